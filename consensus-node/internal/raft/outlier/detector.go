@@ -22,6 +22,10 @@ type Local struct {
 	Sync Latency
 	// Commit is the time from appending an entry to committing it, measured while the member led.
 	Commit Latency
+	// Read is the duration of its read index rounds.
+	Read Latency
+	// Work is the number of its log entries and read index rounds so far.
+	Work uint64
 	// CPU is the CPU time of its process so far, divided by the number of CPUs that the process may use.
 	CPU time.Duration
 	// Faulty is set if it must not lead because of a storage fault.
@@ -54,25 +58,33 @@ type voter struct {
 
 // Detector is one voter's part in finding degraded members. It is not safe for concurrent use.
 type Detector struct {
-	self     *voter
-	voters   []*voter // by ID; empty unless Active
-	interval time.Duration
-	due      time.Duration // 0 before the first round
-	stalls   samples
+	self                *voter
+	voters              []*voter // by ID; empty unless Active
+	heartbeat, interval time.Duration
+	due                 time.Duration // 0 before the first round
+	stalls              samples
 	// rounds holds the times of the last rounds, and cpu the values of Local.CPU then.
 	rounds, cpu samples
+	// calmFrom is when the last evidence is old enough to rest, and ticked the last call of Tick.
+	calmFrom, ticked time.Duration
+	// work is Local.Work at the start of the current workPeriod, which ends at workUntil.
+	work      uint64
+	workUntil time.Duration
+	resting   bool
 }
+
+// Linux enforces CPU limits in periods of heartbeatLeast. Eight rounds sample all phases of such a period.
+const heartbeatLeast = 100 * time.Millisecond
 
 // New returns the Detector of member self, in a cluster with the given heartbeat interval.
 func New(self uint64, heartbeat time.Duration) *Detector {
-	// Linux enforces CPU limits in periods of 100 ms. Eight rounds sample all phases of such a period.
-	return &Detector{self: &voter{id: self}, interval: max(heartbeat, 100*time.Millisecond) * 7 / 8}
+	return &Detector{self: &voter{id: self}, heartbeat: heartbeat, interval: max(heartbeat, heartbeatLeast) * 7 / 8}
 }
 
 // SetVoters sets the current voters.
 func (d *Detector) SetVoters(ids []uint64) {
 	if len(ids) < 2 || !slices.Contains(ids, d.self.id) {
-		*d = Detector{self: &voter{id: d.self.id}, interval: d.interval}
+		*d = *New(d.self.id, d.heartbeat)
 		return
 	}
 	var voters []*voter
@@ -104,16 +116,23 @@ func (d *Detector) Active() bool { return len(d.voters) > 0 }
 // Due returns the time of the next round.
 func (d *Detector) Due() time.Duration { return d.due }
 
-// Receive records another voter's report, which it retains.
+// Receive records another voter's report, which it retains. It may end a rest, which makes a round due.
 func (d *Detector) Receive(now time.Duration, from uint64, report *peerv1.LatencyReport) {
 	if v := d.voter(from); v != nil && v != d.self {
 		v.report = report
-		v.link.receive(now, report)
+		if slowest := v.link.receive(now, report); slowest > v.link.distance()*5/4+slowMargin {
+			d.wake(now)
+		} else if d.resting && !report.GetCalm() {
+			d.resting, d.due = false, now
+		}
 	}
 }
 
 // Round judges each voter, and calls send with the report for each of the others. send must not retain it.
 func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, report *peerv1.LatencyReport)) {
+	if d.eventful(local) {
+		d.wake(now)
+	}
 	report := d.measure(now, local)
 	d.self.report = report
 	for _, v := range d.voters {
@@ -130,12 +149,14 @@ func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, re
 			report.Suspicions = append(report.Suspicions, s)
 		}
 	}
+	report.Calm = d.calm(now)
 	for _, v := range d.voters {
 		if v != d.self {
 			report.Echoes = v.link.send(now)
 			send(v.id, report)
 		}
 	}
+	d.restIfAllCalm(now)
 }
 
 // measure schedules the next round and returns this member's own figures.
@@ -144,7 +165,10 @@ func (d *Detector) measure(now time.Duration, local Local) *peerv1.LatencyReport
 		d.due = now
 	}
 	stall := max(0, now-d.due)
-	d.due += (stall/d.interval + 1) * d.interval
+	if d.resting = false; stall > slowMargin {
+		d.wake(now)
+	}
+	d.due = min(d.due, now) + (stall/d.interval+1)*d.interval
 	d.stalls.add(stall)
 	d.rounds.add(now)
 	d.cpu.add(local.CPU)

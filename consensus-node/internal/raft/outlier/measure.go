@@ -108,7 +108,8 @@ func (l *link) send(now time.Duration) []*peerv1.LatencyEcho {
 	return echoes
 }
 
-func (l *link) receive(now time.Duration, report *peerv1.LatencyReport) {
+// receive records a report, and returns the slowest of the round trips that it completes.
+func (l *link) receive(now time.Duration, report *peerv1.LatencyReport) (slowest time.Duration) {
 	l.owed = append(l.owed[max(0, len(l.owed)+1-len(l.sent)):], &peerv1.LatencyEcho{SentNs: report.GetSentNs(), HeldNs: int64(now)})
 	for _, echo := range report.GetEchoes() {
 		l.echoed, l.echoedAt = true, now
@@ -117,6 +118,7 @@ func (l *link) receive(now time.Duration, report *peerv1.LatencyReport) {
 			continue
 		}
 		l.trips[i] = max(1, now-l.sent[i]-time.Duration(echo.GetHeldNs()))
+		slowest = max(slowest, l.trips[i])
 		switch {
 		case l.fastest[0] == 0:
 			l.fastest, l.periodBegan = [2]time.Duration{l.trips[i], l.trips[i]}, now
@@ -126,6 +128,7 @@ func (l *link) receive(now time.Duration, report *peerv1.LatencyReport) {
 			l.fastest[0] = min(l.fastest[0], l.trips[i])
 		}
 	}
+	return slowest
 }
 
 // answered reports whether both directions of the link have worked within the given time.

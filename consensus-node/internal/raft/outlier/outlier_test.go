@@ -14,7 +14,7 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-const step = time.Millisecond
+const step, heartbeat = time.Millisecond, 100 * time.Millisecond
 
 // condition is how a member behaves. The zero value is healthy.
 type condition struct {
@@ -28,6 +28,7 @@ type condition struct {
 	commit       time.Duration // its commit latency as a leader
 
 	stopped, deaf, faulty bool
+	older                 bool // its release does not rest
 }
 
 type member struct {
@@ -40,6 +41,8 @@ type member struct {
 	since    time.Duration // when the last sync began or ended
 	cpu      time.Duration
 	messages int
+	rounds   int
+	nextTick time.Duration
 	inbox    []message
 	verdicts string
 }
@@ -60,6 +63,7 @@ type cluster struct {
 //	new voters=N                 start a cluster and run it for 5 s
 //	run for=D [on=(IDS) ...]     replace the condition of these members, and print how member 1's verdicts change
 //	verdicts                     print those of each member
+//	rounds                       run for 3 s, and print each member's number of rounds
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		var c *cluster
@@ -79,6 +83,8 @@ func TestTranscripts(t *testing.T) {
 					c.members[id-1].condition = conditionOf(t, d)
 				}
 				return c.run(duration)
+			case "rounds":
+				return c.countRounds(3 * time.Second)
 			case "verdicts":
 				var out strings.Builder
 				for _, m := range c.members {
@@ -93,7 +99,7 @@ func TestTranscripts(t *testing.T) {
 
 func conditionOf(t *testing.T, d *datadriven.TestData) condition {
 	t.Helper()
-	c := condition{stopped: d.HasArg("stopped"), deaf: d.HasArg("deaf"), faulty: d.HasArg("faulty")}
+	c := condition{stopped: d.HasArg("stopped"), deaf: d.HasArg("deaf"), faulty: d.HasArg("faulty"), older: d.HasArg("older")}
 	for name, field := range map[string]any{
 		"sync": &c.sync, "one-in": &c.oneIn, "writes": &c.writes, "runs": &c.runs, "period": &c.period,
 		"distance": &c.distance, "loses-one-in": &c.losesOneIn, "busy": &c.busy, "commit": &c.commit,
@@ -108,7 +114,7 @@ func newCluster(voters uint64) *cluster {
 	var ids []uint64
 	for id := uint64(1); id <= voters; id++ {
 		ids = append(ids, id)
-		c.members = append(c.members, &member{id: id, detector: outlier.New(id, 100*time.Millisecond), verdicts: "[]"})
+		c.members = append(c.members, &member{id: id, detector: outlier.New(id, heartbeat), verdicts: "[]"})
 	}
 	for _, m := range c.members {
 		m.detector.SetVoters(ids)
@@ -133,6 +139,17 @@ func (c *cluster) run(duration time.Duration) string {
 	return out.String()
 }
 
+func (c *cluster) countRounds(duration time.Duration) string {
+	for _, m := range c.members {
+		m.rounds = 0
+	}
+	out := strings.TrimSpace(c.run(duration)) + "; rounds:"
+	for _, m := range c.members {
+		out += fmt.Sprint(" ", m.rounds)
+	}
+	return out
+}
+
 func (c *cluster) step(m *member) {
 	now := c.now + time.Duration(m.id)*(time.Hour+83*time.Millisecond) // the clocks disagree
 	m.cpu += step * time.Duration(m.busy) / 100
@@ -146,13 +163,18 @@ func (c *cluster) step(m *member) {
 		}
 		return in.due <= c.now
 	})
-	if now < m.detector.Due() {
-		return
-	}
-	local := outlier.Local{Sync: m.log.Latency(now), Commit: outlier.Latency{Age: now}, CPU: m.cpu, Faulty: m.faulty}
+	local := outlier.Local{Sync: m.log.Latency(now), Commit: outlier.Latency{Age: now}, Work: uint64(m.syncs), CPU: m.cpu, Faulty: m.faulty}
 	if m.commit > 0 {
 		local.Commit = outlier.Latency{Took: m.commit}
 	}
+	due := now >= m.detector.Due() && !m.detector.Resting()
+	if now >= m.nextTick {
+		due, m.nextTick = m.detector.Tick(now, local) || due, now.Truncate(heartbeat)+heartbeat
+	}
+	if !due {
+		return
+	}
+	m.rounds++
 	m.detector.Round(now, local, func(to uint64, report *peerv1.LatencyReport) { c.send(m, c.members[to-1], proto.CloneOf(report)) })
 	var verdicts []string
 	for _, v := range m.detector.Verdicts(now) {
@@ -176,6 +198,7 @@ func (m *member) write(now time.Duration) {
 
 // send keeps the messages of a link in order, as TCP does.
 func (c *cluster) send(from, to *member, report *peerv1.LatencyReport) {
+	report.Calm = report.GetCalm() && !from.older && !to.older
 	due := c.now + step + max(from.distance, to.distance)
 	for _, m := range []*member{from, to} {
 		if m.messages++; m.losesOneIn > 0 && m.messages%m.losesOneIn == 0 {

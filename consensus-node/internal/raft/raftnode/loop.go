@@ -238,6 +238,7 @@ func (l *loop) tick() {
 		l.succession.tick(l)
 	}
 	l.called.ticks++
+	l.outliers.tick()
 	l.sends.tick()
 	l.delayedCommits.release()
 	l.reads.tick()

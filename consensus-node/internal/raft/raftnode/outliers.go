@@ -33,7 +33,7 @@ type outliers struct {
 	timer    *time.Timer // fires when a round is due; nil under a Stepper
 	verdicts []outlier.Verdict
 
-	// commits times one entry per round while this node leads. timed is its index, or 0.
+	// commits times one entry per tick while this node leads. timed is its index, or 0.
 	commits  outlier.Timer
 	timed    uint64
 	timeNext bool
@@ -67,8 +67,25 @@ func (o *outliers) setVoters(voters []uint64) {
 }
 
 func (o *outliers) schedule(now time.Duration) {
-	if o.timer != nil && o.detector.Active() {
+	if o.timer != nil && o.detector.Active() && !o.detector.Resting() {
 		o.timer.Reset(o.detector.Due() - now)
+	}
+}
+
+// tick runs the rounds of a resting detector, whose reports thus leave with the leader's heartbeats.
+func (o *outliers) tick() {
+	o.timeNext = true
+	if now := o.n.cfg.Now(); o.detector.Tick(now, o.local(now)) {
+		o.round()
+	}
+}
+
+// local returns this member's measurements, except for its CPU time, which costs a system call.
+func (o *outliers) local(now time.Duration) outlier.Local {
+	return outlier.Local{
+		Sync: o.log.latency(now), Commit: o.commits.Latency(now), Read: o.l.reads.latency(now),
+		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: o.n.Fault() != nil,
+		Priority: o.n.cfg.Priority, Yielding: o.l.priorities.yielding(), Neutral: !o.n.cfg.AvoidDegraded,
 	}
 }
 
@@ -78,10 +95,8 @@ func (o *outliers) round() {
 		return
 	}
 	now := o.n.cfg.Now()
-	local := outlier.Local{
-		Sync: o.log.latency(now), Commit: o.commits.Latency(now), CPU: o.n.cfg.CPU(), Faulty: o.n.Fault() != nil,
-		Priority: o.n.cfg.Priority, Yielding: o.l.priorities.yielding(), Neutral: !o.n.cfg.AvoidDegraded,
-	}
+	local := o.local(now)
+	local.CPU = o.n.cfg.CPU()
 	var out []*raftpb.Message
 	o.detector.Round(now, local, func(to uint64, report *peerv1.LatencyReport) {
 		if data, err := report.MarshalVT(); err == nil {
@@ -89,7 +104,6 @@ func (o *outliers) round() {
 		}
 	})
 	o.n.transport.Send(out)
-	o.timeNext = true
 	o.update(now)
 	o.deposeLeader(now)
 	o.schedule(now)
@@ -102,7 +116,10 @@ func (o *outliers) receive(m *raftpb.Message) {
 		return
 	}
 	now := o.n.cfg.Now()
-	o.detector.Receive(now, m.GetFrom(), report)
+	rested := o.detector.Resting()
+	if o.detector.Receive(now, m.GetFrom(), report); rested {
+		o.schedule(now)
+	}
 	o.update(now)
 }
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/outlier"
 )
 
 // readIDBytes is the length of an attempt ID: the member ID, a per-start nonce and a counter.
@@ -109,6 +111,16 @@ type readRounds struct {
 	// attempts counts the requests, and only responses from attempt valid on count.
 	attempts, valid uint64
 	nonce           uint64
+	// took is the duration of the last round, which ended at the given time.
+	took, ended time.Duration
+}
+
+// latency returns the duration of the last round, or the age of the oldest in flight if that is longer.
+func (r *readRounds) latency(now time.Duration) outlier.Latency {
+	if len(r.flights) > 0 && now-r.flights[0].began > r.took {
+		return outlier.Latency{Took: now - r.flights[0].began}
+	}
+	return outlier.Latency{Took: r.took, Age: now - r.ended}
 }
 
 // startRound starts the next round if canAsk and the rounds in flight allow it.
@@ -193,6 +205,10 @@ func (r *readRounds) answer(states []raft.ReadState) {
 		n := 0
 		for attempt := r.answered(s.RequestCtx); n < len(r.flights) && r.flights[n].first <= attempt; {
 			n++
+		}
+		if n > 0 {
+			r.ended = r.n.cfg.Now()
+			r.took = r.ended - r.flights[0].began
 		}
 		for _, f := range r.flights[:n] {
 			f.index, r.ticks = s.Index, 0

@@ -88,10 +88,11 @@ func (s *Stepper) Busy() bool { return s.n.loop.storageBusy() }
 // Tick advances the clock by one tick.
 func (s *Stepper) Tick() error { return s.input(s.n.loop.tick) }
 
-// ReportDue returns the value of Config.Now at which Report is due, or false if the node sends no reports.
+// ReportDue returns the value of Config.Now at which Report is due, or false if the node sends no reports
+// or only at ticks.
 func (s *Stepper) ReportDue() (time.Duration, bool) {
 	detector := s.n.loop.outliers.detector
-	return detector.Due(), detector.Active()
+	return detector.Due(), detector.Active() && !detector.Resting()
 }
 
 // Report sends the latency reports of one round.

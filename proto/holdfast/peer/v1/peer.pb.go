@@ -650,7 +650,10 @@ type LatencyReport struct {
 	// The sender's --leader-priority.
 	Priority int64 `protobuf:"zigzag64,11,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The sender does not want to lead now: it is stopping, being removed, or applying a backlog.
-	Yielding      bool `protobuf:"varint,12,opt,name=yielding,proto3" json:"yielding,omitempty"`
+	Yielding bool `protobuf:"varint,12,opt,name=yielding,proto3" json:"yielding,omitempty"`
+	// The sender has had little work and measured nothing slow for a while. Reports are less frequent while all
+	// voters say so. Older releases never do: they would take an echo that is held for longer as a slow answer.
+	Calm          bool `protobuf:"varint,13,opt,name=calm,proto3" json:"calm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -765,6 +768,13 @@ func (x *LatencyReport) GetPriority() int64 {
 func (x *LatencyReport) GetYielding() bool {
 	if x != nil {
 		return x.Yielding
+	}
+	return false
+}
+
+func (x *LatencyReport) GetCalm() bool {
+	if x != nil {
+		return x.Calm
 	}
 	return false
 }
@@ -1027,7 +1037,7 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
 	"\x0fSilenceResponse\x12\x1b\n" +
-	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xb9\x03\n" +
+	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xcd\x03\n" +
 	"\rLatencyReport\x12\x17\n" +
 	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x125\n" +
 	"\x06echoes\x18\x02 \x03(\v2\x1d.holdfast.peer.v1.LatencyEchoR\x06echoes\x12\x17\n" +
@@ -1043,7 +1053,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\tdistances\x18\n" +
 	" \x03(\v2\x1a.holdfast.peer.v1.DistanceR\tdistances\x12\x1a\n" +
 	"\bpriority\x18\v \x01(\x12R\bpriority\x12\x1a\n" +
-	"\byielding\x18\f \x01(\bR\byielding\"c\n" +
+	"\byielding\x18\f \x01(\bR\byielding\x12\x12\n" +
+	"\x04calm\x18\r \x01(\bR\x04calm\"c\n" +
 	"\bDistance\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\"\n" +
 	"\rround_trip_ns\x18\x02 \x01(\x03R\vroundTripNs\x12\x16\n" +

@@ -578,6 +578,16 @@ func (m *LatencyReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Calm {
+		i--
+		if m.Calm {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.Yielding {
 		i--
 		if m.Yielding {
@@ -1099,6 +1109,9 @@ func (m *LatencyReport) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfZigzag(uint64(m.Priority))
 	}
 	if m.Yielding {
+		n += 2
+	}
+	if m.Calm {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -2801,6 +2814,26 @@ func (m *LatencyReport) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Yielding = bool(v != 0)
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Calm", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Calm = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4831,6 +4864,26 @@ func (m *LatencyReport) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Yielding = bool(v != 0)
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Calm", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Calm = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
