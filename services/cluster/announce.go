@@ -30,7 +30,7 @@ type announcer struct {
 }
 
 func newAnnouncer(identity *consensusv1.Announcement) *announcer {
-	first := &consensusv1.Announcement{Version: version.Holdfast, AwaitsLineage: true}
+	first := &consensusv1.Announcement{Version: version.Holdfast, AwaitsLineage: true, AcceptsUnchanged: true}
 	proto.Merge(first, identity)
 	a := &announcer{}
 	a.current.set(first)

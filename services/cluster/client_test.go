@@ -48,7 +48,7 @@ func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
 			}
 		}
 	}()
-	for {
+	for last := new(consensusv1.Topology); ; {
 		select {
 		case <-received:
 		case <-time.After(time.Second):
@@ -61,6 +61,11 @@ func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
 		n.mu.Unlock()
 		if silent {
 			continue
+		}
+		if proto.Equal(report, last) && report.GetServices()[0].GetAcceptsUnchanged() {
+			report = &consensusv1.Topology{Unchanged: true}
+		} else {
+			last = proto.CloneOf(report)
 		}
 		if err := stream.Send(report); err != nil {
 			return err
@@ -161,6 +166,21 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 		}
 		stop()
 		require.True(t, a.last().GetDraining() && b.last().GetDraining(), "a clean shutdown is announced")
+	})
+}
+
+func TestAnUnchangedTopologyKeepsTheNodeReachable(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		nodes := &fakeNodes{}
+		nodes.add("a:1", report(1, 1, 1, 1, "a"))
+		c, _, _ := start(t, Config{Endpoints: []string{"http://a:1"}, Dial: nodes.dial})
+		time.Sleep(2 * announceEvery)
+		synctest.Wait()
+		before, _ := c.State()
+		time.Sleep(time.Minute)
+		after, _ := c.State()
+		require.NoError(t, after.Member(1).Err)
+		require.Same(t, before.Reports["a:1"], after.Reports["a:1"])
 	})
 }
 

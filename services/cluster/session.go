@@ -132,10 +132,12 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 		return false, explain(ctx, err)
 	}
 	sending.Go(func() { s.client.announcer.send(ctx, stream) })
-	for {
-		report, err := stream.Recv()
+	for report := new(consensusv1.Topology); ; {
+		next, err := stream.Recv()
 		if err != nil {
 			return joined, explain(ctx, err)
+		} else if !next.GetUnchanged() {
+			report = next
 		}
 		silence.Stop()
 		s.update(ctx, func(state *State) *State {

@@ -67,3 +67,10 @@ func TestEndedStreamsAreKeptWithinLimits(t *testing.T) {
 		require.Len(t, r.Registrations(), endedMax)
 	})
 }
+
+func TestOlderServicesGetTheWholeTopologyAgain(t *testing.T) {
+	topology, current := &consensusv1.Topology{ClusterId: 9}, &consensusv1.Announcement{AcceptsUnchanged: true}
+	require.EqualValues(t, 9, message(topology, true, &consensusv1.Announcement{}).GetClusterId())
+	require.EqualValues(t, 9, message(topology, false, current).GetClusterId())
+	require.True(t, message(topology, true, current).GetUnchanged())
+}

@@ -36,7 +36,7 @@ func New(b *backend.Backend, registry *Registry) *Service {
 	return &Service{backend: b, registry: registry, refusals: rate.Sometimes{Interval: refusalLogInterval}}
 }
 
-// topologyInterval is how often an unchanged topology is sent again. Packet loss does not end a stream,
+// topologyInterval is how often an unchanged topology is confirmed. Packet loss does not end a stream,
 // so receivers need this heartbeat to expire the topology of a silent node.
 const topologyInterval = time.Second
 
@@ -77,7 +77,7 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 	var last *consensusv1.Topology
 	ticker := clock.Boottime{}.NewTicker(topologyInterval)
 	defer ticker.Stop()
-	for {
+	for due := false; ; {
 		_, leaderChanged := s.backend.Raft.Leadership()
 		changed := s.registry.watch()
 		topology, err := s.topology()
@@ -93,23 +93,31 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 			})
 			return status.Error(codes.FailedPrecondition, "auth is enabled, and this proxy's release does not enforce it: upgrade the proxy")
 		}
-		if !proto.Equal(topology, last) {
-			if err := stream.Send(proto.CloneOf(topology)); err != nil {
+		if unchanged := proto.Equal(topology, last); !unchanged || due {
+			if err := stream.Send(message(topology, unchanged, caller)); err != nil {
 				return fmt.Errorf("sending a topology: %w", err)
 			}
-			last = topology
 		}
+		last, due = topology, false
 		select {
 		case <-changed:
 		case <-leaderChanged:
 		case <-ticker.C():
-			last = nil
+			due = true
 		case <-s.backend.Raft.Stopped():
 			return rpctypes.ErrGRPCStopped
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// message returns what to send to the caller for a topology. The receiver owns it.
+func message(topology *consensusv1.Topology, unchanged bool, caller *consensusv1.Announcement) *consensusv1.Topology {
+	if unchanged && caller.GetAcceptsUnchanged() {
+		return &consensusv1.Topology{Unchanged: true}
+	}
+	return proto.CloneOf(topology)
 }
 
 func (s *Service) topology() (*consensusv1.Topology, error) {

@@ -1344,9 +1344,11 @@ type Announcement struct {
 	// because they would exit when the generation changes.
 	AwaitsLineage bool `protobuf:"varint,16,opt,name=awaits_lineage,json=awaitsLineage,proto3" json:"awaits_lineage,omitempty"`
 	// The service's --zone.
-	Zone          string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Zone string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The service understands Topology.unchanged.
+	AcceptsUnchanged bool `protobuf:"varint,18,opt,name=accepts_unchanged,json=acceptsUnchanged,proto3" json:"accepts_unchanged,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Announcement) Reset() {
@@ -1461,6 +1463,13 @@ func (x *Announcement) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *Announcement) GetAcceptsUnchanged() bool {
+	if x != nil {
+		return x.AcceptsUnchanged
+	}
+	return false
 }
 
 // ServiceHealth is the result of a service's check of itself.
@@ -1649,7 +1658,10 @@ type Topology struct {
 	HeartbeatMs uint32 `protobuf:"varint,22,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ElectionMs  uint32 `protobuf:"varint,23,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
 	// The longest round trip from the node to a voter, rounded down to tenths of a second.
-	RoundTripMs   uint32 `protobuf:"varint,24,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
+	RoundTripMs uint32 `protobuf:"varint,24,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
+	// The last topology on this stream still holds, and no other field is set. Only sent to a service that announces
+	// accepts_unchanged.
+	Unchanged     bool `protobuf:"varint,25,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1829,6 +1841,13 @@ func (x *Topology) GetRoundTripMs() uint32 {
 		return x.RoundTripMs
 	}
 	return 0
+}
+
+func (x *Topology) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 type Member struct {
@@ -3129,7 +3148,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xa6\x03\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xd3\x03\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3142,7 +3161,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12-\n" +
 	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x12%\n" +
 	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
-	"\x04zone\x18\x11 \x01(\tR\x04zone\"\xcc\x01\n" +
+	"\x04zone\x18\x11 \x01(\tR\x04zone\x12+\n" +
+	"\x11accepts_unchanged\x18\x12 \x01(\bR\x10acceptsUnchanged\"\xcc\x01\n" +
 	"\rServiceHealth\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x04R\x03lag\x12\x1a\n" +
@@ -3154,7 +3174,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xdd\x06\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xfb\x06\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3179,7 +3199,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x16 \x01(\rR\vheartbeatMs\x12\x1f\n" +
 	"\velection_ms\x18\x17 \x01(\rR\n" +
 	"electionMs\x12\"\n" +
-	"\rround_trip_ms\x18\x18 \x01(\rR\vroundTripMs\x1a;\n" +
+	"\rround_trip_ms\x18\x18 \x01(\rR\vroundTripMs\x12\x1c\n" +
+	"\tunchanged\x18\x19 \x01(\bR\tunchanged\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
