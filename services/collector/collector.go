@@ -13,6 +13,7 @@ import (
 	"runtime/metrics"
 	"time"
 
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/internal/cgroup"
 )
 
@@ -128,33 +129,41 @@ const (
 	// allocated since the last release. Scanning a large heap is expensive.
 	idleBytes = 1 << 20
 	idleShare = 8
+	// trickleBytes replaces idleBytes if the process has been idle since the last release. Light load would
+	// otherwise cause a collection every few seconds.
+	trickleBytes = 4 << 20
 )
 
 // idleTracker detects an idle process from periodic samples of its total allocation.
 type idleTracker struct {
 	last, given uint64 // total bytes allocated at the last sample and at the last release
 	quiet       int
+	trickle     bool // no interval has been busy since the last release
 }
 
 // come records a sample and reports whether to release memory now. live is the size of the live
 // heap.
 func (r *idleTracker) come(allocated, live uint64) bool {
 	if allocated-r.last > quietBytes {
-		r.quiet = 0
+		r.quiet, r.trickle = 0, false
 	} else {
 		r.quiet++
 	}
 	r.last = allocated
-	if r.quiet < quietChecks || allocated-r.given < max(idleBytes, live/idleShare) {
+	least := uint64(idleBytes)
+	if r.trickle {
+		least = trickleBytes
+	}
+	if r.quiet < quietChecks || allocated-r.given < max(least, live/idleShare) {
 		return false
 	}
-	r.given = allocated
+	r.given, r.trickle = allocated, true
 	return true
 }
 
 func settle(r *idleTracker) {
 	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
-	for range time.Tick(checkInterval) {
+	for range (clock.Boottime{}).NewTicker(checkInterval).C() {
 		metrics.Read(samples)
 		if r.come(samples[0].Value.Uint64(), samples[1].Value.Uint64()) {
 			debug.FreeOSMemory()

@@ -87,7 +87,7 @@ func TestIdleComesAfterWork(t *testing.T) {
 	}
 	require.False(t, sample(mib/4))
 	require.True(t, sample(mib/4))
-	for range 3 {
+	for range 15 {
 		require.False(t, sample(mib/4))
 	}
 	require.True(t, sample(mib/4), "little by little it is worth it again")
