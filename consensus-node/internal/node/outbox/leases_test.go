@@ -52,7 +52,7 @@ func TestLeaseFollowersHearOfLeases(t *testing.T) {
 	require.NotNil(t, reset, "a jump goes at once")
 	require.True(t, reset.GetReset_())
 	require.Equal(t, uint64(70), reset.GetLeaseSequence())
-	for range 100 {
+	for range 10 { // then they rest
 		now = now.Add(outbox.HeartbeatInterval - time.Millisecond)
 		require.NotNil(t, leases.Of(cursor.Heartbeat(), now), "each heartbeat is one for leases too")
 	}
@@ -132,4 +132,22 @@ func TestLeaseChangesArePublishedAgain(t *testing.T) {
 		require.Len(t, m.GetLeaseChanges(), int(14-from))
 		require.Empty(t, m.GetRevisions(), "keys from now on")
 	}
+}
+
+func TestLeaseHeartbeatsRestWhileNothingChanges(t *testing.T) {
+	var leases outbox.Leases
+	now := time.Unix(1000, 0)
+	forwarded := func(heartbeats int, head int64) (n int) {
+		for range heartbeats {
+			if now = now.Add(outbox.HeartbeatInterval); leases.Of(&feedv1.Message{HeadRevision: head}, now) != nil {
+				n++
+			}
+		}
+		return n
+	}
+	require.Equal(t, 11, forwarded(11, 1), "a lost change is noticed at once")
+	for range 5 {
+		require.Equal(t, 1, forwarded(4, 1))
+	}
+	require.Equal(t, 11, forwarded(11, 2))
 }
