@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// checkInterval is the interval between read barriers.
+	// checkInterval is the interval between updates of the condition. Every second one takes a read barrier while
+	// all is well, and otherwise each.
 	checkInterval = 250 * time.Millisecond
 	// lostAfter is how long the source of the watches may go unconfirmed. With the time to learn of a write and
 	// to check, a watch that misses one ends within 5 T.
@@ -108,7 +109,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Checker confirms that the proxy's watches follow the cluster. Four times a second it takes a read barrier,
+// Checker confirms that the proxy's watches follow the cluster. Twice a second it takes a read barrier,
 // whose revision the hubs must then reach. The resulting Condition decides whether watches that require a
 // leader end, and what the health checks report. Its cost does not depend on the number of watches or events.
 //
@@ -218,7 +219,9 @@ func (f *Checker) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if f.check() && !start(&routed, routing.Control) {
+		condition, _ := f.Condition()
+		rests := condition == Current && !routed.Load() && clock.Next(2*checkInterval) <= checkInterval
+		if f.check() && !rests && !start(&routed, routing.Control) {
 			start(&hedged, routing.Barrier)
 		}
 	}
