@@ -41,7 +41,7 @@ func (d Dir) CheckPins() error {
 
 // Watch repeats CheckPins until it fails or ctx ends.
 func (d Dir) Watch(ctx context.Context) error {
-	for clock.Pause(ctx, watchInterval) == nil && d.Pins.Check() == nil {
+	for clock.Pause(ctx, clock.Next(watchInterval)) == nil && d.Pins.Check() == nil {
 	}
 	return d.CheckPins()
 }

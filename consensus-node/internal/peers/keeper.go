@@ -85,7 +85,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	}
 	waiting, last := Waiting{Log: t.Log, Message: "waiting for a change of the member list"}, automember.None
 	for {
-		goal, pause := k.observe(ctx).Goal(), time.Second
+		goal, pause := k.observe(ctx).Goal(), clock.Next(time.Second)
 		if goal != last {
 			waiting.Reset()
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -87,7 +88,7 @@ type probe struct {
 func (r *Rivals) Run(ctx context.Context) error {
 	var probing sync.WaitGroup
 	defer probing.Wait()
-	ticker := time.NewTicker(rivalInterval)
+	ticker := clock.Boottime{}.NewTicker(rivalInterval)
 	defer ticker.Stop()
 	results, found := make(chan probe), map[string]*peerv1.InspectResponse{}
 	busy, notBefore, misses := map[string]bool{}, map[string]time.Time{}, map[string]int{}
@@ -107,7 +108,7 @@ func (r *Rivals) Run(ctx context.Context) error {
 			} else if p.friend && slices.Contains(r.Listed, p.url) {
 				notBefore[p.url] = time.Now().Add(aliasInterval)
 			}
-		case <-ticker.C:
+		case <-ticker.C():
 			targets := r.targets()
 			maps.DeleteFunc(found, func(url string, _ *peerv1.InspectResponse) bool { _, watched := targets[url]; return !watched })
 			for url, listed := range targets {

@@ -18,7 +18,7 @@ const (
 	feedVersion = 1
 	// silence is how long a source may be silent before another is used.
 	silence             = timing.T
-	sourceCheckInterval = 250 * time.Millisecond
+	sourceCheckInterval = 200 * time.Millisecond
 	feedRetry           = 100 * time.Millisecond
 	// fetchTimeout limits the wait for missing changes.
 	fetchTimeout = timing.T

@@ -62,11 +62,15 @@ func (s *Service) joinOncePromoted(ctx context.Context) {
 func (s *Service) runHeartbeats(ctx context.Context) error {
 	var beats sync.WaitGroup
 	defer beats.Wait()
+	ticker := s.cfg.Clock.NewTicker(beatEvery) // in step with the process's other periodic messages
+	defer ticker.Stop()
 	timer := s.cfg.Clock.NewTimer(0)
 	defer timer.Stop()
 	ended := make(chan error)
 	for inFlight, due := 0, false; ; {
 		select {
+		case <-ticker.C():
+			due = true
 		case <-timer.C():
 			due = true
 		case <-s.beatNow:
@@ -82,7 +86,7 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 			continue
 		}
 		inFlight, due = inFlight+1, false
-		timer.Reset(beatEvery)
+		timer.Stop()
 		beats.Go(func() {
 			answer, err := s.beat(ctx)
 			select { // before confirm, which waits for a long time while a large table loads

@@ -95,13 +95,13 @@ func (w *route) suspect() {
 
 func (w *route) run(ctx context.Context) {
 	defer close(w.ended)
-	ticker := time.NewTicker(directlyEvery)
+	ticker := clock.Boottime{}.NewTicker(directlyEvery)
 	defer ticker.Stop()
 	// An instance on standby has no entry in the membership that could announce a new address.
 	address := w.to.address
 	for {
 		select {
-		case <-ticker.C:
+		case <-ticker.C():
 		case <-w.suspected:
 		case <-ctx.Done():
 			return

@@ -141,6 +141,13 @@ func (n *Nodes) has(node string, head int64) {
 	}
 }
 
+// knownToHave reports whether a node had a revision, which is not 0, when it last answered.
+func (n *Nodes) knownToHave(node string, revision int64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return revision > 0 && n.heads[node] >= revision
+}
+
 func (n *Nodes) answered(node string) {
 	n.mu.Lock()
 	n.first = node

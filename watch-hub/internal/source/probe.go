@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -32,7 +31,7 @@ func (f *Feeder) probe(ctx context.Context) {
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	var previous round
-	for clock.Pause(ctx, probeEvery*3/4+rand.N(probeEvery/4)) == nil {
+	for clock.Pause(ctx, clock.Next(probeEvery)) == nil {
 		f.mu.Lock()
 		f.busLags = f.busHead < f.probed && !f.busHeard.IsZero()
 		// A follower is usually a little behind the bus, so the previous round counts too.
@@ -44,6 +43,9 @@ func (f *Feeder) probe(ctx context.Context) {
 			if state.Reports[node] == nil { // unreachable, or of another history whose revisions mean nothing here
 				f.config.Nodes.has(node, 0)
 				continue
+			}
+			if !f.follows(node) && f.config.Nodes.knownToHave(node, previous.head) {
+				continue // it would only serve history, and there is no newer one
 			}
 			probing.Go(func() { f.probeNode(ctx, node, rounds[:]) })
 		}

@@ -34,7 +34,7 @@ func (a *Alarms) Cleared() uint64 { return a.cleared.Load() }
 
 // Run checks the alarms until ctx ends.
 func (a *Alarms) Run(ctx context.Context) error {
-	for clock.Pause(ctx, checkInterval) == nil {
+	for clock.Pause(ctx, clock.Next(checkInterval)) == nil {
 		a.step(ctx)
 	}
 	return nil

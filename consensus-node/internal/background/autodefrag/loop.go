@@ -90,7 +90,7 @@ func (l *Loop) State(ctx context.Context, _ *peerv1.StorageStateRequest) (*peerv
 
 // Run defragments whenever it is due, until ctx ends.
 func (l *Loop) Run(ctx context.Context) error {
-	for clock.Pause(ctx, checkInterval) == nil {
+	for clock.Pause(ctx, clock.Next(checkInterval)) == nil {
 		l.step(ctx, time.Now)
 	}
 	return nil

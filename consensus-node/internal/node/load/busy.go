@@ -31,7 +31,7 @@ func CPUTime() time.Duration {
 func Watch(ctx context.Context, log *slog.Logger, setBusy func(bool)) error {
 	l := ownUsage
 	last, at := CPUTime(), time.Now()
-	for clock.Pause(ctx, sampleInterval) == nil {
+	for clock.Pause(ctx, clock.Next(sampleInterval)) == nil {
 		used, now := CPUTime(), time.Now()
 		if l.sample(float64(used-last) / float64(now.Sub(at))) {
 			log.DebugContext(ctx, "CPU load state changed", "busy", l.busy)

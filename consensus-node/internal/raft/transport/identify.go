@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
@@ -36,7 +37,7 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 
 // monitor measures the round trip on the message connection and compares the histories, until ctx ends or they differ.
 func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
-	next := time.NewTicker(identifyEvery)
+	next := clock.Boottime{}.NewTicker(identifyEvery)
 	defer next.Stop()
 	for {
 		began := time.Now()
@@ -47,7 +48,7 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 			}
 		}
 		select {
-		case <-next.C:
+		case <-next.C():
 		case <-ctx.Done():
 			return nil
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
@@ -153,7 +154,7 @@ func (h *Hubs) Run(ctx context.Context) {
 	}()
 	for {
 		table, changed := h.config.Topology.Changed()
-		next := checkInterval
+		next := clock.Next(checkInterval)
 		if h.reconcile(table) { //nolint:contextcheck // h.ctx is this context
 			next = placeShortest + rand.N(placeLongest-placeShortest)
 		}

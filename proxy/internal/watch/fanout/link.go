@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -244,11 +245,11 @@ func (l *link) run(ctx context.Context) error {
 // deleted a million keys can block the stream for seconds, so monitor also sends health checks
 // outside the stream, and a response counts as a message.
 func (l *link) monitor(ctx context.Context, hub healthpb.HealthClient, silent func()) {
-	ticker := time.NewTicker(askAfter / 2)
+	ticker := clock.Boottime{}.NewTicker(askAfter / 2)
 	defer ticker.Stop()
 	for {
 		select {
-		case <-ticker.C:
+		case <-ticker.C():
 		case <-ctx.Done():
 			return
 		}
