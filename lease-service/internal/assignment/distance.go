@@ -5,16 +5,19 @@ import (
 	"time"
 )
 
-// The distance is the fastest of the last tripsMax round trips, and of at least tripsMin, so that load does not
-// pass for distance.
+// The distance comes from the last tripsMax round trips, and from at least tripsMin.
 const tripsMin, tripsMax = 6, 60
 
 // Distance estimates the round trip to the leader. The zero value is ready to use.
+//
+// Load must not pass for distance, or leases would move whenever CPUs are short. Distance delays every round trip
+// equally, and load does not. The estimate therefore rises only to the fastest round trip less twice its lead over
+// the median, and falls only to a round trip that was measured.
 type Distance struct {
 	leader string
 	trips  []time.Duration
-	// shortest is the estimate, if known is set.
-	shortest time.Duration
+	// estimate counts if known is set.
+	estimate time.Duration
 	known    bool
 }
 
@@ -25,12 +28,13 @@ func (d *Distance) Observe(leader string, trip time.Duration) {
 		d.leader, d.trips = leader, nil
 	}
 	d.trips = append(d.trips[max(0, len(d.trips)+1-tripsMax):], max(trip, 0))
-	if shortest := slices.Min(d.trips); len(d.trips) >= tripsMin {
-		d.shortest, d.known = shortest, true
-	} else {
-		d.shortest = min(d.shortest, shortest)
+	sorted := slices.Sorted(slices.Values(d.trips))
+	fastest, median := sorted[0], sorted[len(sorted)/2]
+	if len(sorted) >= tripsMin {
+		d.estimate, d.known = max(d.estimate, fastest-2*(median-fastest)), true
 	}
+	d.estimate = min(d.estimate, fastest)
 }
 
 // RoundTrip returns the estimate; ok is false until there is one.
-func (d *Distance) RoundTrip() (trip time.Duration, ok bool) { return d.shortest, d.known }
+func (d *Distance) RoundTrip() (trip time.Duration, ok bool) { return d.estimate, d.known }
