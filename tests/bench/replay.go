@@ -13,6 +13,9 @@ import (
 
 const (
 	replayPerSecond = 1000
+	// replayPendingMax limits the writes that await a response, so that a slow machine lowers the rate instead of
+	// causing timeouts. Later writes start late, which their latency includes.
+	replayPendingMax = 250
 	// compressFlag makes Holdfast's members compress values.
 	compressFlag = "--compress-values"
 )
@@ -102,7 +105,7 @@ func (replay) due(n int) time.Duration { return time.Duration(n) * time.Second /
 // write sends each change when it is due, and not before the previous change of its key has returned.
 func (r replay) write(ctx context.Context, lease int64) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(pendingMax)
+	group.SetLimit(replayPendingMax)
 	revisions, began := map[string]chan int64{}, time.Now() // each key's next mod revision
 	for n, c := range r.changes {
 		due, previous, next := began.Add(r.due(n)), revisions[string(c.key)], make(chan int64, 1)
