@@ -37,6 +37,15 @@ func TestChangesBecomeEvents(t *testing.T) {
 	}, events.texts())
 }
 
+func TestAStartingMemberReportsNoEarlierElection(t *testing.T) {
+	for self, want := range map[uint64][]string{1: {"a became the leader in term 4"}, 2: nil} {
+		first := observation{self: self, leader: 1, term: 4, members: map[uint64]member.Member{1: {Name: "a"}, 2: {Name: "b"}}}
+		var events Events
+		events.compare(time.Now(), baseline(first, 0), first)
+		require.Equal(t, want, events.texts())
+	}
+}
+
 func TestOneKindDoesNotDisplaceTheOthers(t *testing.T) {
 	var events Events
 	events.Defragmented("a", time.Second)

@@ -24,8 +24,8 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 			if err != nil {
 				return nil // the node is stopping
 			}
-			if before.members == nil { // only an election counts, and only if this node has seen it
-				before, before.term = after, first
+			if before.members == nil {
+				before = baseline(after, first)
 			}
 			if _, named := after.members[after.leader]; !named { // the next observation may have the leader
 				after.leader, after.term = 0, before.term
@@ -40,6 +40,15 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 		}
 	}
 	return nil
+}
+
+// baseline returns what the first observation is compared with. Only an election that this node has won since
+// startTerm counts: another leader may have been elected long before the node started.
+func baseline(first observation, startTerm uint64) observation {
+	if first.leader == first.self || first.leader == 0 {
+		first.term = startTerm
+	}
+	return first
 }
 
 func (s *Service) observe() (observation, error) {
