@@ -3,6 +3,7 @@ package status_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -106,6 +107,24 @@ func TestSidesNameTheirEndpoints(t *testing.T) {
 	require.Contains(t, out, "failed: At "+led+": cluster 1, generation began 2023-11-14 22:14:20 UTC, voters n1, n2 (leader), n3, revision 7; the table shows this side\n"+
 		"failed: At "+stale+": cluster 1, generation began 2023-11-14 22:13:20 UTC, voters n1, n2, n3, no leader, revision 7\n"+
 		"warning: The side of these endpoints is unknown: "+vague+"\n")
+}
+
+func TestAStoppedEndpointIsReportedOnce(t *testing.T) {
+	listed, unlisted, paused := listen(t), listen(t), listen(t)
+	overview := released(1, 1, 1)
+	for _, l := range []net.Listener{listed, paused} {
+		overview.Instances = append(overview.Instances, &statusv1.Instance{
+			Role: statusv1.Role_ROLE_PROXY, Address: l.Addr().String(), Health: statusv1.Health_HEALTH_DOWN,
+		})
+	}
+	first := serveScript(t, 0, overview)
+	require.NoError(t, listed.Close())
+	require.NoError(t, unlisted.Close())
+	for l, warned := range map[net.Listener]bool{listed: false, unlisted: true, paused: true} {
+		out, _ := run(t, "--endpoints", first+","+l.Addr().String(), "--command-timeout=1m")
+		require.Contains(t, out, "ok: works")
+		require.Equal(t, warned, strings.Contains(out, "Not compared"), out)
+	}
 }
 
 func TestSlowEndpoints(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -48,18 +49,16 @@ type answer struct {
 // survey asks all endpoints, and returns the overview to print, with its verdict. It fails if none answers.
 // ctx must have a deadline.
 func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*statusv1.OverviewResponse, error) {
-	var answers []*answer
-	var problems []string
+	var answers, failed []*answer
 	for _, a := range askAll(ctx, via, endpoints) {
 		if a.err != nil {
-			problems = append(problems, fmt.Sprintf("%s: %v", config.DialAddress(a.endpoint), a.err))
+			failed = append(failed, a)
 		} else {
 			answers = append(answers, a)
 		}
 	}
-	slices.Sort(problems)
 	if answers == nil {
-		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape(strings.Join(problems, "; ")))
+		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape(problems(failed)))
 	}
 	recheckRivals(ctx, via, answers)
 	slices.SortStableFunc(answers, preference)
@@ -69,12 +68,30 @@ func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*stat
 		// One side's own findings could advise replacing the members that hold the only real data.
 		overview.Verdict.Findings = disagreement(sides, unplaced)
 	}
-	if problems != nil {
+	if failed = slices.DeleteFunc(failed, func(a *answer) bool { return listedAsStopped(overview, a) }); len(failed) > 0 {
 		overview.Verdict.Findings = append(overview.Verdict.Findings, &statusv1.Finding{
-			Severity: statusv1.Severity_SEVERITY_WARNING, Text: "Not compared with the other endpoints: " + strings.Join(problems, "; "),
+			Severity: statusv1.Severity_SEVERITY_WARNING, Text: "Not compared with the other endpoints: " + problems(failed),
 		})
 	}
 	return overview, nil
+}
+
+func problems(failed []*answer) string {
+	var texts []string
+	for _, a := range failed {
+		texts = append(texts, fmt.Sprintf("%s: %v", config.DialAddress(a.endpoint), a.err))
+	}
+	slices.Sort(texts)
+	return strings.Join(texts, "; ")
+}
+
+// listedAsStopped reports whether nothing listens at a failed endpoint and the overview already says that it is down.
+// One that is only silent may belong to another cluster.
+func listedAsStopped(overview *statusv1.OverviewResponse, a *answer) bool {
+	return strings.HasSuffix(a.err.Error(), syscall.ECONNREFUSED.Error()) &&
+		slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool {
+			return i.GetHealth() == statusv1.Health_HEALTH_DOWN && config.DialAddress(i.GetAddress()) == config.DialAddress(a.endpoint)
+		})
 }
 
 // askAll asks the endpoints concurrently, and returns their answers in the same order. Once one has answered,
