@@ -1,6 +1,11 @@
 package config
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
 
 // parseArgs parses the arguments without setting any flag, because a configuration file may
 // override all of them. Like etcd, it accepts -name for --name.
@@ -26,7 +31,7 @@ func (p *parser) parseArgs(args []string) (settings []setting) {
 		flag, more := p.all.Lookup(name), i+1 < len(args)
 		switch {
 		case flag == nil:
-			p.problem("unknown flag: %s (see --help)", redactValue(spelled))
+			p.problem("unknown flag: %s (%s)", redactValue(spelled), p.hint(name))
 			if !hasValue && more && !strings.HasPrefix(args[i+1], "-") {
 				i++ // presumably its value
 			}
@@ -44,6 +49,19 @@ func (p *parser) parseArgs(args []string) (settings []setting) {
 		settings = append(settings, setting{flag, value, "--" + name})
 	}
 	return settings
+}
+
+// hint returns advice for an unknown flag, which names the only similar one if there is one.
+func (p *parser) hint(unknown string) string {
+	const lengthMin, editsMax = 6, 2
+	names := &cobra.Command{SuggestionsMinimumDistance: editsMax}
+	p.all.VisitAll(func(f *pflag.Flag) {
+		names.AddCommand(&cobra.Command{Use: f.Name, Hidden: f.Hidden, Run: func(*cobra.Command, []string) {}})
+	})
+	if similar := names.SuggestionsFor(unknown); len(similar) == 1 && len(unknown) >= lengthMin {
+		return "did you mean --" + similar[0] + "?"
+	}
+	return "see --help"
 }
 
 func (p *parser) stray(arg string) {

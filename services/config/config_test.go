@@ -139,6 +139,7 @@ func TestBadInput(t *testing.T) {
 		{"etcd's flag", []string{"--cert-file=x"}, nil, nil, "--cert-file" + refused},
 		{"etcd's flag, one dash", []string{"-auto-tls"}, nil, nil, "--auto-tls" + refused},
 		{"unknown flag", []string{"--nope", "1"}, nil, nil, "unknown flag: --nope (see --help)"},
+		{"mistyped flag", []string{"--client-cert-atuh"}, nil, nil, "unknown flag: --client-cert-atuh (did you mean --client-cert-auth?)"},
 		{"unknown short flag", []string{"-x"}, nil, nil, "unknown flag: -x (see --help)"},
 		{"no value", []string{"--name"}, nil, nil, "flag --name needs a value (see --help)"},
 		{"stray", []string{"--name", "a", "b"}, nil, nil, `unexpected argument "b": flags start with --, and lists must not contain spaces (see --help)`},
