@@ -2,6 +2,7 @@ package verdict
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -14,7 +15,11 @@ func (c cluster) evenVoters() *statusv1.Finding {
 	if n == 0 || n%2 == 1 {
 		return nil
 	}
-	return finding(warning, "Add or remove one voter.", "The number of voters is even: %d tolerate no more failures than %d", n, n-1)
+	step := "Add or remove one voter."
+	if learners := c.withRole(statusv1.Role_ROLE_LEARNER).running(); len(learners) > 0 {
+		step = fmt.Sprintf("Promote the learner with `holdfast ctl member promote %x`, or remove one voter.", learners[0].GetMemberId())
+	}
+	return finding(warning, step, "The number of voters is even: %d tolerate no more failures than %d", n, n-1)
 }
 
 func (c cluster) mixedVersions() *statusv1.Finding {
