@@ -73,6 +73,8 @@ func (s *scan) record(t recordType, payload []byte, r *Record, opening bool) err
 		}
 		r.Snapshot, r.Reset = SnapshotRecord{m.GetIndex(), m.GetTerm(), m.GetConfState()}, t == recordReset
 		return s.setSnapshot(r.Snapshot, r.Reset)
+	case recordCompressed:
+		return errors.New("a compressed record is not alone in its group")
 	}
 	return fmt.Errorf("unknown record type %d", t)
 }
