@@ -143,6 +143,9 @@ func (n *Node) openDisk() error {
 		volumes.LogVolume = n.cfg.logVolume
 	}
 	n.volume = space.NewMonitor(volumes)
+	if n.cfg.ForceNewCluster {
+		n.log.Warn("--force-new-cluster has removed all other members: drop the flag before the next start")
+	}
 	if storage.noSync {
 		n.log.Warn("--unsafe-no-fsync is set: a power failure or kernel crash loses acknowledged writes and can corrupt this member")
 	}

@@ -20,7 +20,7 @@ var (
 	ErrCompacted = errors.New("the source has compacted revisions that were not copied yet")
 	// ErrDiverged is returned, wrapped, if the source is another cluster, or was restored to an earlier
 	// state.
-	ErrDiverged = errors.New("the source's history is not the one that was copied")
+	ErrDiverged = errors.New("the source is not the cluster or the generation that was copied")
 	// ErrStopped is returned by Sync after Run has returned.
 	ErrStopped = errors.New("the follower has stopped")
 )
