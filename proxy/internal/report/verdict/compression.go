@@ -1,6 +1,8 @@
 package verdict
 
 import (
+	"regexp"
+
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
@@ -23,7 +25,25 @@ func (c cluster) compression() []*statusv1.Finding {
 	if m.Status == nil && len(members) > 0 { // no quota
 		m = members[0]
 	}
-	return []*statusv1.Finding{setting, m.compressionRatio(), m.compressionGain()}
+	findings := []*statusv1.Finding{setting, m.compressionRatio(len(wanted) == 0), m.compressionGain()}
+	if len(wanted) > 0 {
+		findings = append(findings, c.oldBackups()...)
+	}
+	return findings
+}
+
+// beforeCompression matches the versions that cannot read compressed values.
+var beforeCompression = regexp.MustCompile(`^v?0\.[0-3]\.`)
+
+// oldBackups warns of backup processes that look healthy only until they take a snapshot.
+func (c cluster) oldBackups() (findings []*statusv1.Finding) {
+	for _, record := range c.backupRecords() {
+		if report := record.GetReport(); beforeCompression.MatchString(report.GetVersion()) {
+			findings = append(findings, finding(warning, "Upgrade it to release 0.4 or later.",
+				"The backup to %s runs %s, which stops at its next snapshot of compressed values", report.GetDestination(), report.GetVersion()))
+		}
+	}
+	return findings
 }
 
 // plainBytes returns what the member's database would use without compression.
@@ -31,12 +51,15 @@ func (i Instance) plainBytes() int64 {
 	return i.Status.GetDbSizeInUse() + i.Description.GetCompression().GetSavedBytes()
 }
 
-func (i Instance) compressionRatio() *statusv1.Finding {
+// compressionRatio reports what the member saves. off says that no member has the flag.
+func (i Instance) compressionRatio(off bool) *statusv1.Finding {
 	state, stored, step := i.Description.GetCompression(), i.Status.GetDbSizeInUse(), ""
 	if stored <= 0 || !state.GetActive() && state.GetSavedBytes() == 0 {
 		return nil
 	}
-	if !state.GetWanted() {
+	if quota := i.Status.GetDbSizeQuota(); off && quota > 0 && i.plainBytes() > quota {
+		step = "The flag is off, and the expanded values would exceed the quota. Set --compress-values, or raise --quota-backend-bytes."
+	} else if off {
 		step = "The flag is off. `holdfast ctl defrag --cluster` expands the remaining values."
 	}
 	return finding(ok, step, "Compression stores %s in %s (ratio %.1f)", size(i.plainBytes()), size(stored), float64(i.plainBytes())/float64(stored))
@@ -47,7 +70,7 @@ func (i Instance) compressionGain() *statusv1.Finding {
 	expected := int64(state.GetEstimatedShare() * float64(i.plainBytes()))
 	gains := float64(expected) <= gainShareMax*float64(stored)
 	switch {
-	case expected <= 0 || state.GetWanted() && !gains:
+	case expected <= 0 || state.GetWanted() && (!gains || !state.GetActive()):
 		return nil
 	case !gains:
 		return finding(ok, "", "--compress-values would save little of the %s in use", size(stored))

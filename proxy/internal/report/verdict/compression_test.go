@@ -1,13 +1,27 @@
 package verdict
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
+
+// compressing returns members a, b, ... that use half of a quota of 200 MB.
+func compressing(states ...*statusv1.Compression) (c cluster) {
+	for i, state := range states {
+		c = append(c, Instance{
+			Instance:    &statusv1.Instance{Name: string(rune('a' + i)), Role: statusv1.Role_ROLE_FOLLOWER, Health: healthy},
+			Status:      &pb.StatusResponse{DbSizeInUse: 100e6, DbSizeQuota: 200e6},
+			Description: &statusv1.DescribeResponse{Compression: state},
+		})
+	}
+	return c
+}
 
 func TestCompression(t *testing.T) {
 	on := &statusv1.Compression{Wanted: true, Active: true, SavedBytes: 500e6}
@@ -21,18 +35,53 @@ func TestCompression(t *testing.T) {
 		"Compression stores 100 MB in 100 MB (ratio 1.0)\n" +
 			"A defragmentation would compress the 100 MB in use to about 20 MB\n": {{Wanted: true, Active: true, EstimatedShare: 0.2}},
 	} {
-		var c cluster
-		for i, state := range states {
-			c = append(c, Instance{
-				Instance:    &statusv1.Instance{Name: string(rune('a' + i)), Role: statusv1.Role_ROLE_FOLLOWER, Health: healthy},
-				Status:      &pb.StatusResponse{DbSizeInUse: 100e6, DbSizeQuota: 200e6},
-				Description: &statusv1.DescribeResponse{Compression: state},
-			})
-		}
 		got := ""
-		for _, f := range present(c.compression()...) {
+		for _, f := range present(compressing(states...).compression()...) {
 			got += f.GetText() + "\n"
 		}
 		require.Equal(t, want, got)
+	}
+}
+
+func TestCompressionAdvisesOnlyADefragmentationThatHelps(t *testing.T) {
+	on := &statusv1.Compression{Wanted: true, Active: true}
+	for name, tc := range map[string]struct {
+		cluster cluster
+		want    []string
+	}{
+		"not in effect": {
+			compressing(&statusv1.Compression{Wanted: true, EstimatedShare: 0.2}, nil),
+			[]string{"Set the flag on all members or on none. It needs release 0.4."},
+		},
+		"forgotten on the fullest member": {
+			compressing(&statusv1.Compression{SavedBytes: 50e6}, on),
+			[]string{"Set the flag on all members or on none. It needs release 0.4.", ""},
+		},
+		"off": {
+			compressing(&statusv1.Compression{SavedBytes: 50e6}),
+			[]string{"The flag is off. `holdfast ctl defrag --cluster` expands the remaining values."},
+		},
+		"off, and too large to expand": {
+			compressing(&statusv1.Compression{SavedBytes: 500e6}),
+			[]string{"The flag is off, and the expanded values would exceed the quota. Set --compress-values, or raise --quota-backend-bytes."},
+		},
+	} {
+		var steps []string
+		for _, f := range present(tc.cluster.compression()...) {
+			steps = append(steps, f.GetNextStep())
+		}
+		assert.Equal(t, tc.want, steps, name)
+	}
+}
+
+func TestCompressionWarnsOfABackupThatCannotReadIt(t *testing.T) {
+	for version, warned := range map[string]bool{"0.1.0-dev": true, "0.3.2": true, "0.4.0-dev": false, "0.10.0": false} {
+		for _, wanted := range []bool{false, true} {
+			c := compressing(&statusv1.Compression{Wanted: wanted, Active: wanted})
+			c[0].Description.Backups = []*statusv1.BackupRecord{{Report: &statusv1.ReportRequest{Destination: "/backup", Version: version}}}
+			assert.Equal(t, warned && wanted, slices.ContainsFunc(present(c.compression()...), func(f *statusv1.Finding) bool {
+				return f.GetText() == "The backup to /backup runs "+version+", which stops at its next snapshot of compressed values"
+			}), "%s, wanted: %v", version, wanted)
+		}
 	}
 }
