@@ -138,10 +138,16 @@ func (b *base) expand(dst, row []byte) (plain []byte, err error) {
 	if damage := b.file.guard(func() { plain, err = l.decoder.Expand(dst, row) }); damage != nil {
 		return nil, damage
 	}
-	if err != nil {
-		return nil, b.file.markDamaged(fmt.Errorf("%w: %w", errChanged, err))
+	if err == nil {
+		return plain, nil
 	}
-	return plain, nil
+	var kv mvccpb.KeyValue
+	_ = dbformat.DecodeRow(&kv, row) // only for the message
+	err = fmt.Errorf("key %q at revision %d: %w", kv.GetKey(), kv.GetModRevision(), err)
+	if b.file.accepted { // the other values stay readable
+		return nil, damaged(b.file.path, err)
+	}
+	return nil, b.file.markDamaged(fmt.Errorf("%w: %w", errChanged, err))
 }
 
 // last returns the highest stored revision, or a revision below all valid ones if there is none.

@@ -203,3 +203,25 @@ func TestIncompressibleValuesAreStoredAsTheyAre(t *testing.T) {
 	}
 	require.NoError(t, s.ForEach(bucketBaseUses, func(key, _ []byte) error { return fmt.Errorf("unexpected row %x", key) }))
 }
+
+func TestAcceptedChangeOfACompressedValueAffectsOnlyItsDependents(t *testing.T) {
+	rng := newRand(t)
+	s, shared := open(t, filepath.Join(t.TempDir(), "db"), compressing()), randomText(rng, 500)
+	allowCompression(t, s, 1)
+	putSiblings(t, s, 1, 2, shared)
+	putSiblings(t, s, 3, 1, "short")
+	require.NoError(t, s.Close(t.Context()))
+	file, err := os.ReadFile(s.path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(s.path, bytes.ReplaceAll(file, []byte(shared), []byte(randomText(rng, len(shared)))), 0o600))
+	require.NoError(t, os.WriteFile(s.path+acceptSuffix, nil, 0o600))
+
+	s = open(t, s.path, compressing())
+	r := reader(t, s)
+	_, err = r.Value(rev(3, 0))
+	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorContains(t, err, `key "key2"`)
+	require.NoError(t, s.Damage())
+	_, err = r.Value(rev(4, 0))
+	require.NoError(t, err)
+}

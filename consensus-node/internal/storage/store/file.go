@@ -33,6 +33,7 @@ type file struct {
 	opened   survey
 	damage   atomic.Pointer[error] // see Store.Damage
 	onDamage func()
+	accepted bool                      // an operator has accepted changed data for this Open
 	verified atomic.Pointer[time.Time] // see Store.Verified
 	scrub    scrub                     // guarded by Store.commitMu
 	encoder  delta.Encoder             // guarded by Store.commitMu once the file is the Store's
@@ -163,6 +164,7 @@ func (f *file) settleChecksum() error {
 	// The first commit writes a seal too, so a start does not depend on this one. With one valid meta page a repair may
 	// need the pages that a commit would overwrite; see boltfile.ReplaceFreelist.
 	accepted := exists(f.path + acceptSuffix)
+	f.accepted = accepted
 	if found.sealed && writer == writerStore || found.oneMeta && !accepted {
 		return nil
 	}
