@@ -69,7 +69,7 @@ func TestBadCompressedBatches(t *testing.T) {
 	require.NoError(t, err)
 	data, size := good.GetCompressed(), good.GetDecodedSize()
 	var wide bytes.Buffer
-	encoder, err := zstd.NewWriter(&wide, zstd.WithWindowSize(2*zstream.WindowBytes), zstd.WithEncoderConcurrency(1))
+	encoder, err := zstd.NewWriter(&wide, zstd.WithWindowSize(2*zstream.WindowBytesMax), zstd.WithEncoderConcurrency(1))
 	require.NoError(t, err)
 	_, err = encoder.Write([]byte{0x12, 0})
 	require.NoError(t, err)

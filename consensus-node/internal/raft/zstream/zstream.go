@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	// WindowBytes is how far back a message can refer, which determines the memory of both sides.
-	WindowBytes = 1 << 20
+	// windowBytes is how far back a message can refer, which determines the memory of both sides. A decoder accepts up
+	// to WindowBytesMax.
+	windowBytes, WindowBytesMax = 256 << 10, 1 << 20
 	// MessageBytesMax limits a message. It allows for a request of the default maximum size.
 	MessageBytesMax = 4 << 20
 	// messageBytesMin is the smallest message that is worth the CPU time.
 	messageBytesMin = 256
 	// keptBytesMax limits the output buffer that is kept for the next message.
-	keptBytesMax = 1 << 20
+	keptBytesMax = 256 << 10
 )
 
 // Encoder compresses the messages of one frame. The zero value is ready to use, and allocates on first use.
@@ -46,8 +47,8 @@ func Bound(size int) int {
 // even if it is larger.
 func (e *Encoder) Encode(parts ...[]byte) (_ []byte, err error) {
 	if e.encoder == nil {
-		e.encoder, err = zstd.NewWriter(&e.out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(WindowBytes),
-			zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)) // the frame never ends, so no checksum is sent
+		e.encoder, err = zstd.NewWriter(&e.out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes),
+			zstd.WithLowerEncoderMem(true), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)) // the frame never ends, so no checksum is sent
 		if err != nil {
 			return nil, err
 		}
@@ -89,7 +90,7 @@ func (d *Decoder) Decode(compressed []byte, size int) (_ []byte, err error) {
 	}
 	d.in.Reset(compressed)
 	if d.decoder == nil { // without concurrency, it starts no goroutine and reads only the blocks that it is asked for
-		if d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytes)); err != nil {
+		if d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytesMax)); err != nil {
 			return nil, err
 		}
 	}
