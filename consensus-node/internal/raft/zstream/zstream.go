@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// windowBytes is how far back a message can refer, which determines the memory of both sides. A decoder accepts up
-	// to WindowBytesMax.
-	windowBytes, WindowBytesMax = 256 << 10, 1 << 20
+	// windowBytes is how far back a message can refer, which determines the memory of both sides.
+	windowBytes = 256 << 10
+	// WindowBytesMax is the largest window that a Decoder accepts.
+	WindowBytesMax = 1 << 20
 	// MessageBytesMax limits a message. It allows for a request of the default maximum size.
 	MessageBytesMax = 4 << 20
 	// messageBytesMin is the smallest message that is worth the CPU time.
