@@ -356,8 +356,8 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 		msgs[last], msgs[last-1] = msgs[last-1], msgs[last]
 	}
 	out := l.outbox[:0]
-	for _, m := range msgs {
-		l.trimProbe(m)
+	for i, m := range msgs {
+		l.trimProbe(m, msgs[i+1:])
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
 			work := appendWork{msg: m}
