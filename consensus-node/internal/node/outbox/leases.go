@@ -19,7 +19,7 @@ type Leases struct {
 // A lease-service of any release takes a second without a message for a failure, so one may still be lost.
 const restAfter, restEvery = 10, 4
 
-// leaseState is what a heartbeat tells a lease-service.
+// leaseState is the content of a heartbeat to a lease-service.
 type leaseState struct {
 	head                   int64
 	sequence, term, leader uint64

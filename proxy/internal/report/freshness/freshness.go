@@ -220,8 +220,8 @@ func (f *Checker) Run(ctx context.Context) {
 			return
 		}
 		condition, _ := f.Condition()
-		rests := condition == Current && !routed.Load() && clock.Next(2*checkInterval) <= checkInterval
-		if f.check() && !rests && !start(&routed, routing.Control) {
+		skip := condition == Current && !routed.Load() && clock.Next(2*checkInterval) <= checkInterval
+		if f.check() && !skip && !start(&routed, routing.Control) {
 			start(&hedged, routing.Barrier)
 		}
 	}
