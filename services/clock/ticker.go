@@ -3,17 +3,15 @@ package clock
 import (
 	"sync"
 	"time"
-)
 
-// epoch is the origin of aligned ticks. It differs per process, so that the processes on one
-// machine do not all wake at once.
-var epoch = time.Now()
+	"github.com/holdfastdb/holdfast/services/internal/phase"
+)
 
 // Next returns the time until the next multiple of every since a process-wide epoch. The result is
 // at most every. Scheduling periodic work at these instants coalesces wakeups; waking an idle
 // process costs far more than the work itself.
 func Next(every time.Duration) time.Duration {
-	into := time.Since(epoch) % every
+	into := time.Since(phase.Origin()) % every
 	if into < 0 { // possible with a test's fake time
 		into += every
 	}

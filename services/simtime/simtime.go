@@ -2,10 +2,15 @@
 package simtime
 
 import (
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/internal/phase"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 // Test is synctest.Test with GOMAXPROCS set to 1 while it runs. Use it instead of synctest.Test.
@@ -13,14 +18,23 @@ import (
 // In Go 1.26 all timers of a bubble share one context of the race detector. If two threads fire timers
 // at once, they corrupt it and the test binary crashes (https://go.dev/issue/78156). The detector still finds
 // races on one thread, because it checks synchronization and not timing.
+//
+// The instants at which the tickers of services/clock fire come from the test's seed, not from when the process started.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
+	drawPhase.Do(func() { // once, because parallel tests share it
+		rng := rand.New(rand.NewPCG(testseed.For(t), 0))
+		phase.Move(time.Unix(0, rng.Int64N(int64(time.Hour))))
+	})
 	bubbles.add(1)
 	defer bubbles.add(-1)
 	synctest.Test(t, f)
 }
 
-var bubbles counter
+var (
+	bubbles   counter
+	drawPhase sync.Once
+)
 
 // counter keeps GOMAXPROCS at 1 while any of several parallel tests is in a bubble.
 type counter struct {
