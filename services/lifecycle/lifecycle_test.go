@@ -153,6 +153,20 @@ func TestStopIsBounded(t *testing.T) {
 	})
 }
 
+// A Stop that waits for another process, such as a leader's for its successor, may use all its time.
+func TestRunMayEndAfterAStopThatTookAllTheTime(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		slow := lifecycle.Part{
+			Name: "slow",
+			Stop: func(ctx context.Context) error { <-ctx.Done(); return nil },
+			Run:  func(ctx context.Context) error { <-ctx.Done(); time.Sleep(100 * time.Millisecond); return nil },
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.NoError(t, lifecycle.NewGroup(discard, 3*time.Second, slow, slow).Run(ctx))
+	})
+}
+
 func TestErrorsWhileStoppingAreReturned(t *testing.T) {
 	var j journal
 	a, b := j.part("a"), j.part("b")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 )
 
 // Part is a component of a process. Any of its functions may be nil. A part without Run does its
@@ -78,8 +79,8 @@ func (r *runner) run(ctx context.Context, failed func(error)) {
 	failed(r.err)
 }
 
-// stop stops a running part, waiting until ctx ends at most. It returns the joined errors of Run
-// and Stop.
+// stop stops a running part, waiting until ctx ends at most. If Stop has used up that time, Run still
+// gets stopAtLeast to return. It returns the joined errors of Run and Stop.
 func (r *runner) stop(ctx context.Context) error {
 	r.become(Stopping)
 	var err error
@@ -89,10 +90,11 @@ func (r *runner) stop(ctx context.Context) error {
 		}
 	}
 	r.cancel()
+	deadline, _ := ctx.Deadline()
 	select {
 	case <-r.ended:
 		err = errors.Join(r.err, err)
-	case <-ctx.Done():
+	case <-time.After(max(time.Until(deadline), stopAtLeast)):
 		err = errors.Join(fmt.Errorf("%s did not stop in time", r.Name), err)
 	}
 	if err != nil {
