@@ -1,12 +1,15 @@
 package relay
 
 import (
+	"io"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func (c *client) echoes(t *testing.T) {
@@ -88,6 +91,30 @@ func TestDistance(t *testing.T) {
 		require.GreaterOrEqual(t, time.Since(begun), 2*distance)
 	}
 	require.Empty(t, hear(t, c.lines), "the end arrives after the data")
+}
+
+// A reader that was delayed gets its backlog at once, also over a distance.
+func TestArrivedPacketsAreReadTogether(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		n := &Network{}
+		source, sender := io.Pipe()
+		far, buffer := n.distant(source, time.Second), make([]byte, 16)
+		for _, packet := range []string{"a", "b", "c"} {
+			_, err := sender.Write([]byte(packet))
+			require.NoError(t, err)
+			time.Sleep(400 * time.Millisecond)
+		}
+		time.Sleep(300 * time.Millisecond)
+		require.NoError(t, sender.Close())
+		for _, want := range []string{"ab", "c"} {
+			count, err := far.Read(buffer)
+			require.NoError(t, err)
+			require.Equal(t, want, string(buffer[:count]))
+		}
+		_, err := far.Read(buffer)
+		require.ErrorIs(t, err, io.EOF)
+		require.NoError(t, far.Close())
+	})
 }
 
 func TestConnectionsShareTheBandwidth(t *testing.T) {
