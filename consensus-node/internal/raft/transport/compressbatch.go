@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/compression"
 )
 
 // A receiver offers encodingZstd under batchEncodingKey in the header of a Messages stream. The sender may then
@@ -23,7 +23,7 @@ const (
 
 // compressor compresses the batches of one stream.
 type compressor struct {
-	encoder zstream.Encoder
+	encoder compression.Encoder
 	always  bool // Config.Compress
 }
 
@@ -40,7 +40,7 @@ func (c *Config) compressorFor(stream messageStream) *compressor {
 func (c *compressor) wants(batch *outgoing) bool {
 	wanted := c.always && slices.ContainsFunc(batch.messages, carriesEntries) ||
 		batch.bytes >= backlogBytes && slices.ContainsFunc(batch.messages, carriesCommitted)
-	return wanted && batch.bytes <= zstream.MessageBytesMax/2 && c.encoder.Wants(batch.bytes)
+	return wanted && batch.bytes <= compression.MessageBytesMax/2 && c.encoder.Wants(batch.bytes)
 }
 
 func carriesEntries(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 }
@@ -60,7 +60,7 @@ func (c *compressor) compress(batch *outgoing) (*peerv1.MessageBatch, error) {
 }
 
 // expand returns the batch in uncompressed form. After an error the stream must end.
-func expand(decoder *zstream.Decoder, batch *peerv1.MessageBatch) (*peerv1.MessageBatch, error) {
+func expand(decoder *compression.Decoder, batch *peerv1.MessageBatch) (*peerv1.MessageBatch, error) {
 	if len(batch.GetCompressed()) == 0 {
 		return batch, nil
 	}

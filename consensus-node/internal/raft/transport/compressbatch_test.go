@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/compression"
 )
 
 // appendOf returns an append with one entry, which is committed if commit is at least index.
@@ -59,7 +59,7 @@ func TestOnlyABacklogIsCompressed(t *testing.T) {
 	require.Greater(t, share(false, zeros), 1.0, "a write waits for it")
 	require.Less(t, share(true, zeros), 0.1)
 	require.Greater(t, share(true, zeros[:backlogBytes/2]), 1.0, "a follower that is only just behind")
-	require.Greater(t, share(true, make([]byte, zstream.MessageBytesMax/2)), 1.0, "too large to copy")
+	require.Greater(t, share(true, make([]byte, compression.MessageBytesMax/2)), 1.0, "too large to copy")
 	require.Greater(t, share(true, random), 1.0)
 	require.Less(t, share(true, random), 0.1, "it refers to the earlier batch")
 }
@@ -69,21 +69,21 @@ func TestBadCompressedBatches(t *testing.T) {
 	require.NoError(t, err)
 	data, size := good.GetCompressed(), good.GetDecodedSize()
 	var wide bytes.Buffer
-	encoder, err := zstd.NewWriter(&wide, zstd.WithWindowSize(2*zstream.WindowBytesMax), zstd.WithEncoderConcurrency(1))
+	encoder, err := zstd.NewWriter(&wide, zstd.WithWindowSize(2*compression.WindowBytesMax), zstd.WithEncoderConcurrency(1))
 	require.NoError(t, err)
 	_, err = encoder.Write([]byte{0x12, 0})
 	require.NoError(t, err)
 	require.NoError(t, encoder.Flush())
 	for name, batch := range map[string]*peerv1.MessageBatch{
 		"no size":      {Compressed: data},
-		"huge size":    {Compressed: data, DecodedSize: zstream.MessageBytesMax + 1},
+		"huge size":    {Compressed: data, DecodedSize: compression.MessageBytesMax + 1},
 		"longer":       {Compressed: data, DecodedSize: size / 4},
 		"shorter":      {Compressed: data, DecodedSize: size + 1},
 		"truncated":    {Compressed: data[:len(data)-1], DecodedSize: size},
 		"no Zstandard": {Compressed: noise(100), DecodedSize: size},
 		"wide window":  {Compressed: wide.Bytes(), DecodedSize: 2},
 	} {
-		_, err := expand(&zstream.Decoder{}, batch)
+		_, err := expand(&compression.Decoder{}, batch)
 		require.Equal(t, codes.InvalidArgument, status.Code(err), name)
 	}
 }

@@ -3,7 +3,7 @@ package wal
 import (
 	"errors"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
+	"github.com/holdfastdb/holdfast/services/compression"
 )
 
 // A recordCompressed starts with one byte, which is 1 if it starts a new frame, and the size of the records that it holds.
@@ -11,7 +11,7 @@ const compressedHeadSize = 5
 
 // compressor packs the records of a group into one compressed record.
 type compressor struct {
-	encoder zstream.Encoder
+	encoder compression.Encoder
 	inFrame bool // this process has written a compressed record to the current segment
 	packed  group
 	parts   [][]byte
@@ -19,7 +19,7 @@ type compressor struct {
 
 // packedBound returns the most bytes that a group takes in packed form.
 func packedBound(g *group) int64 {
-	return groupHeaderSize + align(recordHeaderSize+compressedHeadSize+int64(zstream.Bound(int(g.size()))))
+	return groupHeaderSize + align(recordHeaderSize+compressedHeadSize+int64(compression.Bound(int(g.size()))))
 }
 
 // pack returns g in packed form, which must be written before the next call.

@@ -7,8 +7,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/services/compression"
 )
 
 // segmentInfo is the in-memory summary of a segment.
@@ -31,7 +31,7 @@ type scan struct {
 	infos   []segmentInfo
 	others  []string
 	buf     []byte // content of the segment being read
-	decoder zstream.Decoder
+	decoder compression.Decoder
 
 	// State of the last segment.
 	cur     segment

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/effort"
+	"github.com/holdfastdb/holdfast/services/compression"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -31,7 +31,7 @@ const (
 type Encoder struct {
 	candidates candidates
 	decoder    compressed.Decoder
-	backoff    effort.Backoff
+	backoff    compression.Backoff
 
 	kv                      mvccpb.KeyValue
 	block, other, row, back []byte

@@ -1,6 +1,6 @@
-// Package zstream compresses a sequence of messages as one Zstandard frame, so that each can refer to the earlier ones.
+// Package compression compresses a sequence of messages as one Zstandard frame, so that each can refer to the earlier ones.
 // The receiver must decode all of them, in order.
-package zstream
+package compression
 
 import (
 	"bytes"
@@ -9,8 +9,6 @@ import (
 	"io"
 
 	"github.com/klauspost/compress/zstd"
-
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/effort"
 )
 
 const (
@@ -30,7 +28,7 @@ const (
 type Encoder struct {
 	encoder *zstd.Encoder
 	out     bytes.Buffer
-	backoff effort.Backoff
+	backoff Backoff
 }
 
 // Wants reports whether to compress a message of the given size. It declines most messages while they do not shrink.

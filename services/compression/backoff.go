@@ -1,5 +1,4 @@
-// Package effort keeps compression from wasting CPU time on data that does not shrink, such as encrypted values.
-package effort
+package compression
 
 const (
 	// uselessPercent is the share of its size that data may keep for compression to count as useful.
@@ -10,7 +9,8 @@ const (
 	doublingsMax = 7
 )
 
-// Backoff decides whether to try to compress the next piece of data. The zero value is ready to use.
+// Backoff decides whether to try to compress the next piece of data, so that little CPU time is wasted on data that
+// does not shrink, such as encrypted values. The zero value is ready to use.
 type Backoff struct{ failures, skip int }
 
 // Try reports whether to make an attempt, whose result the caller must pass to Useful.

@@ -1,4 +1,4 @@
-package zstream_test
+package compression_test
 
 import (
 	"bytes"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/zstream"
+	"github.com/holdfastdb/holdfast/services/compression"
 )
 
 func noise(size int) []byte {
@@ -17,13 +17,13 @@ func noise(size int) []byte {
 }
 
 func TestMessagesStayWithinTheBound(t *testing.T) {
-	var encoder zstream.Encoder
-	var decoder zstream.Decoder
-	for _, size := range []int{1, 300, 64 << 10, 64<<10 + 1, zstream.MessageBytesMax, 300} {
+	var encoder compression.Encoder
+	var decoder compression.Decoder
+	for _, size := range []int{1, 300, 64 << 10, 64<<10 + 1, compression.MessageBytesMax, 300} {
 		message := noise(size)
 		data, err := encoder.Encode(message[:size/2], message[size/2:])
 		require.NoError(t, err)
-		require.LessOrEqual(t, len(data), zstream.Bound(size))
+		require.LessOrEqual(t, len(data), compression.Bound(size))
 		got, err := decoder.Decode(data, size)
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(message, got))
@@ -31,7 +31,7 @@ func TestMessagesStayWithinTheBound(t *testing.T) {
 }
 
 func TestIncompressibleMessagesAreRarelyTried(t *testing.T) {
-	var encoder zstream.Encoder
+	var encoder compression.Encoder
 	tries := func(message func() []byte) (n int) {
 		for range 2000 {
 			if encoder.Wants(1000) {
@@ -47,13 +47,13 @@ func TestIncompressibleMessagesAreRarelyTried(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	seed, err := new(zstream.Encoder).Encode(bytes.Repeat([]byte("message"), 100))
+	seed, err := new(compression.Encoder).Encode(bytes.Repeat([]byte("message"), 100))
 	require.NoError(f, err)
 	f.Add(seed, 700)
 	f.Fuzz(func(t *testing.T, data []byte, size int) {
-		if got, err := new(zstream.Decoder).Decode(data, size); err == nil {
+		if got, err := new(compression.Decoder).Decode(data, size); err == nil {
 			require.Len(t, got, size)
-			require.LessOrEqual(t, size, zstream.MessageBytesMax)
+			require.LessOrEqual(t, size, compression.MessageBytesMax)
 		}
 	})
 }
