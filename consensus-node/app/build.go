@@ -290,13 +290,13 @@ func (n *Node) buildAPI() {
 		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
-		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica,
+		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
-		Compress: n.cfg.storage.compress, QuotaBytes: n.space.QuotaBytes,
-		Warnings: n.dir.RejectedWarnings,
-		RunID:    rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
+		QuotaBytes: n.space.QuotaBytes,
+		Warnings:   n.dir.RejectedWarnings,
+		RunID:      rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
@@ -308,7 +308,7 @@ func (n *Node) buildAPI() {
 func (n *Node) buildLoops() {
 	n.storage = &storagehealth.Checker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
-		Dispute: n.agreement.Dispute,
+		Dispute: n.agreement.Dispute, Outgrown: func() bool { return n.isLearner() && n.space.Usage().Full(quota.None) },
 	}
 	n.tracker = &peers.Tracker{
 		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},
@@ -317,5 +317,6 @@ func (n *Node) buildLoops() {
 	}
 	n.hashes = consistency.Members{
 		MemberID: n.memberID, Leads: n.leads, Node: n.machine, Packer: n.packer, Client: n.client, Timeout: n.cfg.limits().RequestTimeout,
+		Transport: n.transport, Agreement: n.agreement,
 	}
 }

@@ -22,7 +22,8 @@ import (
 // Parts returns the node's goroutines in start order. Servers go after them, and LastPart after the
 // servers.
 func (n *Node) Parts() []lifecycle.Part {
-	quotaAlarm := storagehealth.QuotaAlarm{MemberID: n.memberID, Full: n.space.Full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log}
+	full := func() bool { return !n.isLearner() && n.space.Full() }
+	quotaAlarm := storagehealth.QuotaAlarm{MemberID: n.memberID, Full: full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log}
 	compaction := autocompact.Loop{
 		Mode: autocompact.Mode(n.cfg.Space.CompactMode.String()), Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
 		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
@@ -190,3 +191,6 @@ func (n *Node) replicaParts() []lifecycle.Part {
 		return nil
 	}}}
 }
+
+// isLearner reports whether this member is a learner or a replica now. No write depends on one, so it raises no NOSPACE alarm.
+func (n *Node) isLearner() bool { return n.raft.Status().Learner }

@@ -83,6 +83,65 @@ func TestMemberThatDiffersFromTheMajority(t *testing.T) {
 	}
 }
 
+// etcd's periodic check sees the same difference before the member exits. Its alarm would stop the majority for good.
+func TestTheCorruptionCheckLeavesARejectedMemberAlone(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c")
+	fork(all, 0)
+	for _, m := range all[:2].stopAll() {
+		m.start(all, "--corrupt-check-time=2ms")
+	}
+	all[:2].ready()
+	all[2].start(all, auto+"=false").exits(2, "differs from that of the majority")
+	for _, m := range all[:2] {
+		m.put("key", "still writable")
+	}
+}
+
+// A member that keeps running through a rollback is only ahead at first, so the new leader is connected to it.
+func TestTheCorruptionCheckLeavesARunningReplicaAlone(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c", "replica")
+	voters, replica := all[:3].found(), all[3]
+	replica.start(voters, "--replica").await("ready to serve")
+	images := voters.stopAll().diskImages()
+	voters.start(voters).ready()
+	for i := range 10 {
+		voters[0].put(fmt.Sprint("lost", i), "value")
+	}
+	replica.keys()
+	for _, m := range voters.stopAll().useDisks(images) {
+		m.start(voters, "--corrupt-check-time=20ms")
+	}
+	replica.await("moved aside")
+	voters[0].put("key", "still writable")
+}
+
+// etcd's check at the start sees a difference too, but not which side has the majority or acknowledged writes.
+func TestTheInitialCheckLeavesAnotherHistoryToTheRunningHash(t *testing.T) {
+	t.Parallel()
+	const check = "--feature-gates=InitialCorruptCheck=true"
+	for name, keys := range map[string]int{"it starts first": 3, "it starts last": 30} { // only a member that is behind can compare
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			all := newMembers(t, "a", "b", "c")
+			fork(all, keys)
+			want, c := all[0].keys(), all[2]
+			if name == "it starts first" {
+				all[:2].stopAll()
+				c.start(all, check).await("initial corruption check found no difference")
+				all[0].start(all, check)
+				all[1].start(all, check)
+			} else {
+				c.start(all, check)
+			}
+			c.await("moved aside")
+			all.whole()
+			require.Equal(t, want, c.keys())
+		})
+	}
+}
+
 func TestMembersThatDifferWithoutAMajority(t *testing.T) {
 	t.Parallel()
 	all := newMembers(t, "a", "b", "c")

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/compression"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/methods"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -51,7 +52,7 @@ func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 	if err := s.checkHello(first.GetHello()); err != nil {
 		return err
 	}
-	hello := &consensusv1.Hello{Version: ProtocolVersion, ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID}
+	hello := &consensusv1.Hello{Version: ProtocolVersion, ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Compresses: s.backend.Compress}
 	if err := stream.Send(&consensusv1.AnswerBatch{Hello: hello}); err != nil {
 		return err
 	}
@@ -127,7 +128,11 @@ func (c *callStream) send(ctx context.Context) error {
 // runs out of flow-control credit and stops sending. The pause is finite because every call is answered in
 // bounded time.
 func (c *callStream) receive(ctx context.Context, batch *consensusv1.CallBatch) error {
+	var decoder compression.Decoder
 	for {
+		if err := expandRequests(&decoder, batch); err != nil {
+			return status.Errorf(codes.InvalidArgument, "the compressed requests of a batch are malformed: %v", err)
+		}
 		c.queue.Taken(batch.GetTaken())
 		for _, id := range batch.GetCancelled() {
 			c.cancels.Cancel(id)

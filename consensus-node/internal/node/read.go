@@ -12,6 +12,11 @@ func (n *Node) Linearize(ctx context.Context) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
+	return n.AtIndex(ctx, index)
+}
+
+// AtIndex waits for a view that includes the log entry at index. The caller releases it.
+func (n *Node) AtIndex(ctx context.Context, index uint64) (*View, error) {
 	if err := n.applied.wait(ctx, index); err != nil {
 		return nil, err
 	}

@@ -119,6 +119,12 @@ func (a *Agreement) Check(id uint64, theirs *peerv1.History) error {
 	return nil
 }
 
+// Differs reports whether a member's report shows other entries in this generation. Unlike Check, it records nothing.
+func (a *Agreement) Differs(theirs *peerv1.History) bool {
+	state := a.state()
+	return state != nil && theirs.GetGeneration() == state.Generation() && a.Node.History.Differs(state.Index, theirs) != 0
+}
+
 // Forget implements transport.Witness.
 func (a *Agreement) Forget(id uint64) {
 	a.mu.Lock()

@@ -133,7 +133,11 @@ func (c *client) startRead(op *operation) {
 	op.number = w.operations
 	op.local = w.rng.IntN(4) == 0
 	op.until = w.now + uint64(w.rng.IntN(4*w.faults.ElectionTicks))*tickMoments
-	if !op.local {
+	switch {
+	case op.local:
+	case op.number%3 == 0:
+		op.read = op.on.stepper.JoinPeriodicRead()
+	default:
 		op.read = op.on.stepper.JoinRead()
 	}
 	w.note(op.on, evInvoke, op.number, 1, boolNumber(op.local))

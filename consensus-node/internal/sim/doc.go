@@ -60,6 +60,7 @@
 //   - power cut: each write since the last sync is kept, lost or torn. Like kill, it happens
 //     immediately or at one of the next crash points. The variant "cut" strikes in the middle of a
 //     file system call of the log, and "all" strikes every machine at once.
+//     Both also aim at the steps that follow the arrival of a snapshot.
 //   - failed sync, failed write (with all, some or none of the data written), full disk: the process
 //     must exit by itself. The disk is repaired later.
 //   - failed database commit: the process exits and uncommitted data is lost.

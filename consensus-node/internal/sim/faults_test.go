@@ -20,6 +20,8 @@ type Faults struct {
 	// file system; All are power cuts of all machines.
 	// Fringe ends the process of a member that does not lead.
 	Kill, PowerCut, Cut, All, Fringe int
+	// Receipt is the probability that a process ends at one of the crash points that follow the arrival of a snapshot.
+	Receipt float64
 	// DownMax bounds how long a machine is down.
 	DownMax uint64
 	// SyncFail and WriteFail make calls of the log's disk fail, Full fills it up, StoreFail makes a commit of the database fail, Flip
@@ -78,5 +80,6 @@ func randomFaults(r *rand.Rand) Faults {
 		Queue:        oneOf(r, 4, 6, 64),
 		Clients:      1 + r.IntN(5),
 		CommitDelay:  oneOf[time.Duration](r, 0, time.Millisecond), // until the next tick
+		Receipt:      oneOf(r, 0, 0, 0.3),
 	}
 }

@@ -41,9 +41,10 @@ var mutations = []struct {
 	{"reads before it has applied", readBeforeApplied, 50, asDrawn},
 	{"uses ids of reads again", reusedReadIDs, 50, asDrawn},
 	{"refuses what is open", unknownIsRefused, 100, asDrawn},
-	{"forgets a received snapshot", lostSnapshot, 200, func(f *Faults) {
+	{"forgets a received snapshot", lostSnapshot, 50, func(f *Faults) {
 		// DBSnapshots all the time, and processes that end while they install them.
 		f.SnapshotCount, f.CatchUpEntries, f.Partition, f.Pause, f.Kill, f.Every, f.Voters = 1, 1, 4, 4, 6, 2*tickMoments, 3
+		f.Receipt = 0.5
 	}},
 }
 

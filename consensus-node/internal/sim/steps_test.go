@@ -216,6 +216,9 @@ func (m *machine) receive(p *packet) error {
 	if err != nil {
 		return err
 	}
+	if w := m.w; !w.healed && w.faults.Receipt > 0 && w.rng.Float64() < w.faults.Receipt {
+		m.doomed, m.doomPower, m.doomIn = true, w.rng.IntN(2) == 0, w.rng.IntN(8)
+	}
 	if err := m.point(); err != nil {
 		m.w.net.answer(p.sending, m.id, errLost)
 		return err

@@ -55,17 +55,22 @@ func (c *consensusClient) awaitCluster(ctx context.Context) (uint64, bool) {
 // advertised returns the current address for proxies.
 func (c *consensusClient) advertised() string { return cmp.Or(c.address(), c.instance.GetAddress()) }
 
-func (c *consensusClient) heartbeat(ctx context.Context, leave, reachable bool) (*consensusv1.LeaseHeartbeatResponse, error) {
+// beatKind holds the flags of a consensusv1.LeaseHeartbeatRequest.
+type beatKind struct{ leave, reachable, periodic bool }
+
+func (c *consensusClient) heartbeat(ctx context.Context, kind beatKind) (*consensusv1.LeaseHeartbeatResponse, error) {
 	instance := proto.CloneOf(c.instance)
 	instance.Address = c.advertised()
 	return call(ctx, c, "heartbeat to", beatTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.LeaseHeartbeatResponse, error) {
-		if _, silent := c.unanswered.Load(node.Address); silent && !leave {
+		if _, silent := c.unanswered.Load(node.Address); silent && !kind.leave {
 			if err := c.ping(ctx, node); err != nil {
 				return nil, err
 			}
 			c.unanswered.Delete(node.Address)
 		}
-		request := &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: leave, Reachable: &reachable, RoundTripUs: c.roundTripUs()}
+		request := &consensusv1.LeaseHeartbeatRequest{
+			Instance: instance, Leave: kind.leave, Reachable: &kind.reachable, Periodic: kind.periodic, RoundTripUs: c.roundTripUs(),
+		}
 		sent := c.clock.Now()
 		response, err := node.LeaseHeartbeat(ctx, request)
 		if err == nil && response.HeldUs != nil {

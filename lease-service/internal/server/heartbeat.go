@@ -17,6 +17,8 @@ const (
 	beatEvery   = rendezvous.RemovalTimeout / 4
 	beatRetry   = 100 * time.Millisecond
 	beatTimeout = timing.T
+	// beatHoldMax is how long the leader may hold a periodic heartbeat.
+	beatHoldMax = 100 * time.Millisecond
 	// leaveTimeout limits the time spent trying to leave the lease-service membership. By then the leader
 	// removes the instance anyway. leaveMax leaves the rest of a stop's time to the other parts of the process.
 	leaveTimeout = 2 * timing.T
@@ -67,28 +69,37 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 	timer := s.cfg.Clock.NewTimer(0)
 	defer timer.Stop()
 	ended := make(chan error)
-	for inFlight, due := 0, false; ; {
+	// Only a heartbeat that leaves on time after a successful one is periodic, which lets the leader hold it.
+	// An urgent one may overlap it until heldUntil, and the leader then confirms both.
+	var heldUntil time.Duration
+	for inFlight, due, periodic := 0, false, false; ; {
 		select {
 		case <-ticker.C():
 			due = true
 		case <-timer.C():
-			due = true
+			due, periodic = true, false
 		case <-s.beatNow:
-			due = true
+			due, periodic = true, false
 		case err := <-ended:
 			if inFlight--; err != nil {
 				timer.Reset(beatRetry)
 			}
+			periodic, heldUntil = err == nil && !due, 0
 		case <-ctx.Done():
 			return nil
 		}
-		if !due || time.Duration(inFlight)*beatEvery >= s.wait(beatTimeout/2) || s.left.Load() {
+		now := s.cfg.Clock.Now()
+		if !due || time.Duration(inFlight)*beatEvery >= s.wait(beatTimeout/2) && (periodic || now >= heldUntil) || s.left.Load() {
 			continue
 		}
 		inFlight, due = inFlight+1, false
 		timer.Stop()
+		mayHold := periodic && inFlight == 1
+		if heldUntil = 0; mayHold {
+			heldUntil = now + beatHoldMax
+		}
 		beats.Go(func() {
-			answer, err := s.beat(ctx)
+			answer, err := s.beat(ctx, mayHold)
 			select { // before confirm, which waits for a long time while a large table loads
 			case ended <- err:
 			case <-ctx.Done():
@@ -101,11 +112,12 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 }
 
 // beat sends one heartbeat.
-func (s *Service) beat(ctx context.Context) (assignment.Confirmation, error) {
+func (s *Service) beat(ctx context.Context, periodic bool) (assignment.Confirmation, error) {
 	// The ownership lease counts from before the send, because the response's delay is unknown.
 	sent := s.cfg.Clock.Now()
 	// The instance of a learner or of a degraded member goes on standby, like one that proxies cannot reach.
-	response, err := s.consensus.heartbeat(ctx, false, s.inbound.check(sent) && !s.learner.Load() && !s.cfg.Nodes.Degraded())
+	reachable := s.inbound.check(sent) && !s.learner.Load() && !s.cfg.Nodes.Degraded()
+	response, err := s.consensus.heartbeat(ctx, beatKind{reachable: reachable, periodic: periodic})
 	if err != nil {
 		s.cfg.Metrics.heartbeats.WithLabelValues("failed").Inc()
 		s.cfg.Logger.DebugContext(ctx, "heartbeat failed", "error", err)
@@ -145,7 +157,7 @@ func (s *Service) leave(ctx context.Context) error {
 	s.changedLocked()
 	s.mu.Unlock()
 	for ctx.Err() == nil {
-		response, err := s.consensus.heartbeat(ctx, true, false)
+		response, err := s.consensus.heartbeat(ctx, beatKind{leave: true})
 		if err == nil && !s.consensus.present(response) {
 			return nil
 		}

@@ -84,6 +84,8 @@ type Backend struct {
 	// Replica and Zone are the flags of those names. Replica has an effect only on a learner.
 	Replica bool
 	Zone    string
+	// Compress is --compress-values.
+	Compress bool
 	// RoundTrip, if set, returns the round trip to a member, or 0 if it is not known.
 	RoundTrip func(id uint64) time.Duration
 	// RanAsReplica, if set, reports whether a member had --replica when this node last reached it.
@@ -192,6 +194,19 @@ func (b *Backend) LinearView(ctx context.Context) (*node.View, error) {
 	bounded, cancel := context.WithTimeout(ctx, b.Limits.RequestTimeout)
 	defer cancel()
 	return b.Node.Linearize(bounded)
+}
+
+// Linearize returns a view (read snapshot) that includes every acknowledged write. If periodic is set, it waits
+// for the leader's next heartbeats instead of causing more. The caller must release the view.
+func (b *Backend) Linearize(ctx context.Context, periodic bool) (*node.View, error) {
+	if !periodic {
+		return b.Node.Linearize(ctx)
+	}
+	index, err := b.Raft.PeriodicReadIndex(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return b.Node.AtIndex(ctx, index)
 }
 
 // NotLeader returns the error that makes another Holdfast service try a different node.

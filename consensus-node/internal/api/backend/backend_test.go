@@ -24,6 +24,7 @@ func TestErrorsOfWaits(t *testing.T) {
 		{raftnode.ErrStopped, rpctypes.ErrGRPCStopped},
 		{fmt.Errorf("wrapped: %w", context.DeadlineExceeded), rpctypes.ErrGRPCTimeout},
 		{context.Canceled, rpctypes.ErrGRPCCanceled},
+		{raftnode.ErrTransferring, rpctypes.ErrGRPCLeaderChanged},
 		{rpctypes.ErrGRPCCompacted, rpctypes.ErrGRPCCompacted},
 	} {
 		require.Equal(t, tc.want.Error(), b.MapError(t.Context(), "x", tc.err).Error())

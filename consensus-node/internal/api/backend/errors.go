@@ -60,6 +60,9 @@ func waitError(err error) error {
 	if errors.Is(err, raftnode.ErrStopped) || errors.Is(err, store.ErrClosed) {
 		return rpctypes.ErrGRPCStopped
 	}
+	if errors.Is(err, raftnode.ErrTransferring) {
+		return rpctypes.ErrGRPCLeaderChanged
+	}
 	if errors.Is(err, store.ErrCorrupt) {
 		return status.Errorf(codes.DataLoss, "holdfast: %v; %s", err, store.DamageRemedy)
 	}

@@ -29,7 +29,7 @@ func (e *estimate) of(database *store.Store) float64 {
 
 func (s *Service) compression() *statusv1.Compression {
 	database := s.Backend.Store
-	c := &statusv1.Compression{Wanted: s.Compress, Active: database.Compressing(), SavedBytes: database.Saved()}
+	c := &statusv1.Compression{Wanted: s.Backend.Compress, Active: database.Compressing(), SavedBytes: database.Saved()}
 	if s.QuotaBytes > 0 && database.SizeInUse() >= s.QuotaBytes/2 {
 		c.EstimatedShare = s.estimate.of(database)
 	}

@@ -46,6 +46,14 @@ func TestAStartingMemberReportsNoEarlierElection(t *testing.T) {
 	}
 }
 
+// A sole voter can win its election before the first observation reads the term.
+func TestAnElectionThatAMemberWinsAtOnceIsReported(t *testing.T) {
+	first := observation{self: 1, leader: 1, term: 2, members: map[uint64]member.Member{1: {Name: "a"}}}
+	var events Events
+	events.compare(time.Now(), baseline(first, first.term), first)
+	require.Equal(t, []string{"a became the leader in term 2"}, events.texts())
+}
+
 func TestOneKindDoesNotDisplaceTheOthers(t *testing.T) {
 	var events Events
 	events.Defragmented("a", time.Second)

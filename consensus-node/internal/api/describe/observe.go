@@ -42,10 +42,13 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 	return nil
 }
 
-// baseline returns what the first observation is compared with. Only an election that this node has won since
-// startTerm counts: another leader may have been elected long before the node started.
+// baseline returns what the first observation is compared with. Only an election that this node has won, or one
+// after startTerm, counts: another leader may have been elected long before the node started.
 func baseline(first observation, startTerm uint64) observation {
-	if first.leader == first.self || first.leader == 0 {
+	switch first.leader {
+	case first.self: // it has won in this run, perhaps before startTerm was read
+		first.term = 0
+	case 0:
 		first.term = startTerm
 	}
 	return first

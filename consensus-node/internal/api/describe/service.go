@@ -31,9 +31,7 @@ type Service struct {
 	// InitialCluster is the value of --initial-cluster, or empty if the flag is not set.
 	InitialCluster string
 	AutoCompaction bool
-	// Compress is --compress-values.
-	Compress   bool
-	QuotaBytes int64
+	QuotaBytes     int64
 	// Warnings, if set, returns those about the data directory.
 	Warnings func() []string
 	Events   *Events

@@ -175,7 +175,7 @@ func (c *Coordinator) LeaseHeartbeat(
 	if err := c.changeView(bounded, term); err != nil {
 		return nil, c.backend.MapError(ctx, "LeaseHeartbeat", err)
 	}
-	view, err := c.backend.Node.Linearize(bounded)
+	view, err := c.backend.Linearize(bounded, request.GetPeriodic())
 	if err != nil {
 		return nil, c.backend.MapError(ctx, "LeaseHeartbeat", err)
 	}

@@ -224,7 +224,11 @@ func (a *arrival) start(call *consensusv1.Call) read {
 			mayLag = !linear && d.lag.mayLag()
 		}
 		long := work.long || work.keys.visitsMany(d.backend.Node.Keys(), call)
-		return read{arrival: a, call: call, keys: work.keys, run: work.read, linear: linear || mayLag, mayLag: mayLag, long: long}
+		r := read{arrival: a, call: call, keys: work.keys, run: work.read, linear: linear || mayLag, mayLag: mayLag, long: long}
+		if !linear || long || !call.GetPeriodic() || d.lag.mayLag() {
+			return r
+		}
+		go d.readPeriodic(r)
 	}
 	return read{}
 }

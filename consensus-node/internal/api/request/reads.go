@@ -93,6 +93,21 @@ func (d *Dispatcher) readRound(reads []read) {
 	}
 }
 
+// readPeriodic answers a read that can wait for the leader's next heartbeats. It stays out of the rounds, where it
+// would delay other reads.
+func (d *Dispatcher) readPeriodic(r read) {
+	ctx, cancel := context.WithTimeout(r.ctx, d.backend.Limits.RequestTimeout)
+	defer cancel()
+	view, err := d.backend.Linearize(ctx, true)
+	if err != nil {
+		d.failReads([]read{r}, err)
+		return
+	}
+	defer view.Release()
+	d.lag.caughtUp.Store(true)
+	d.run(r, view)
+}
+
 // readWithoutBarrier serves, without a read index, the serializable reads that were queued for one only
 // because this member might lag. It returns the other reads.
 func (d *Dispatcher) readWithoutBarrier(reads []read) []read {

@@ -23,6 +23,12 @@ type Cluster interface {
 	// Others concurrently asks every other member for its hash at a revision. If wait is set, each
 	// member first waits until it has applied that revision.
 	Others(ctx context.Context, revision int64, wait bool) []Sample
+	// Connected reports whether this member exchanges Raft messages with another.
+	Connected(member uint64) bool
+	// Settle waits until the running hash has had time to disconnect a member with another history.
+	Settle(ctx context.Context) error
+	// OtherHistory reports whether the running hash shows that a member has applied other entries than this one.
+	OtherHistory(ctx context.Context, member uint64) bool
 	// Confirm returns nil once this member has confirmed its leadership and applied everything
 	// committed before the call.
 	Confirm(ctx context.Context) error
@@ -31,6 +37,10 @@ type Cluster interface {
 	// Raise activates a member's CORRUPT alarm.
 	Raise(ctx context.Context, member uint64) error
 }
+
+// errDisconnected excludes a member from a comparison. It may have another history, for which the running hash
+// rejects it. An alarm would then stop the other members, and outlast the cause.
+var errDisconnected = errors.New("the leader does not replicate to it")
 
 // Checker compares the members' key space hashes.
 type Checker struct {
@@ -56,12 +66,13 @@ func (e *DifferenceError) Error() string {
 		ids[i] = fmt.Sprintf("%x", id)
 	}
 	return fmt.Sprintf("member %x has different keys or values than member %s at revision %d (compact revision %d): "+
-		"remove the corrupt member from the cluster, empty its data directory and add it again, or restore a snapshot on all members",
+		"remove the corrupt member from the cluster, move its data directory aside and add it again, or restore a snapshot on all members",
 		e.Self, strings.Join(ids, ", "), e.Revision, e.Compact)
 }
 
 // Initial compares this member with the members that are currently comparable. It returns a
 // *DifferenceError on a mismatch. Any other error means that this member's data cannot be read.
+// Members with another history do not count: the running hash finds which side has the majority, and keeps the other's data.
 func (c *Checker) Initial(ctx context.Context) error {
 	own, err := c.cluster.Own(0)
 	if err != nil {
@@ -72,7 +83,7 @@ func (c *Checker) Initial(ctx context.Context) error {
 	found := &DifferenceError{Self: self.Member, Revision: own.Revision, Compact: own.Compact}
 	for _, other := range others {
 		c.note(self, other)
-		if self.comparable(other) && other.Hash.Sum != own.Sum {
+		if self.comparable(other) && other.Hash.Sum != own.Sum && !c.cluster.OtherHistory(ctx, other.Member) {
 			found.Others = append(found.Others, other.Member)
 		}
 	}
@@ -134,8 +145,16 @@ func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error
 			return false, err
 		}
 	}
-	for _, other := range others {
-		c.note(self, other)
+	if accused, _ := judge(self, others, len(others)+1); len(accused)+len(ahead(others, head, compact)) > 0 {
+		if err := c.cluster.Settle(ctx); err != nil {
+			return false, err
+		}
+	}
+	for i, other := range others {
+		if other.Err == nil && !c.cluster.Connected(other.Member) {
+			others[i].Err = errDisconnected
+		}
+		c.note(self, others[i])
 	}
 	accused, compared := judge(self, others, len(others)+1)
 	accused = append(accused, ahead(others, head, compact)...)

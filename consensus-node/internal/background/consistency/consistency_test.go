@@ -52,6 +52,8 @@ type fake struct {
 	confirm []error // of the calls in their order; nil when used up
 	raised  []uint64
 	asked   []int64
+	cut     []uint64
+	leaving []uint64 // cut once the checker has waited
 }
 
 func (f *fake) Self() uint64 { return 1 }
@@ -84,6 +86,15 @@ func (f *fake) Confirm(context.Context) error {
 	return err
 }
 
+func (f *fake) Connected(member uint64) bool { return !slices.Contains(f.cut, member) }
+
+func (f *fake) OtherHistory(_ context.Context, member uint64) bool { return !f.Connected(member) }
+
+func (f *fake) Settle(context.Context) error {
+	f.cut = append(f.cut, f.leaving...)
+	return nil
+}
+
 func (f *fake) Raised(member uint64) bool { return slices.Contains(f.raised, member) }
 
 func (f *fake) Raise(_ context.Context, member uint64) error {
@@ -103,6 +114,17 @@ func TestAnAlarmIsRaisedOnce(t *testing.T) {
 	f.raised = nil
 	require.NoError(t, c.Compare(t.Context()))
 	require.Equal(t, []uint64{2}, f.raised)
+}
+
+// Two members of another history are no evidence, against themselves or against the cluster.
+func TestDisconnectedMembersAreNotCompared(t *testing.T) {
+	ahead := at(4, 8, 3)
+	ahead.Hash.Head += 100
+	for _, f := range []*fake{{cut: []uint64{3, 4}}, {cut: []uint64{3}, leaving: []uint64{4}}, {leaving: []uint64{3, 4}}} {
+		f.own, f.others = at(1, 7, 3).Hash, []Sample{at(2, 7, 3), at(3, 8, 3), ahead}
+		require.NoError(t, checker(f).Compare(t.Context()))
+		require.Empty(t, f.raised)
+	}
 }
 
 // Who lost leadership while it asked accuses nobody: what it holds may be behind.
@@ -158,4 +180,7 @@ func TestTheInitialCheckRefusesADifference(t *testing.T) {
 	require.Equal(t, []uint64{6}, difference.Others)
 	require.NotContains(t, err.Error(), "\n")
 	require.Empty(t, f.raised)
+
+	f.cut = []uint64{6}
+	require.NoError(t, checker(f).Initial(t.Context()), "it has another history")
 }

@@ -14,19 +14,26 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
+
+// settleWait covers the interval at which members compare their running hashes, and the exit of one that is rejected.
+const settleWait = 3 * timing.T
 
 // Members is the [Cluster] of a running member.
 type Members struct {
-	MemberID uint64
-	Leads    func() bool
-	Node     *node.Node
-	Packer   *propose.Packer
-	Client   peers.Client
+	MemberID  uint64
+	Leads     func() bool
+	Node      *node.Node
+	Packer    *propose.Packer
+	Client    peers.Client
+	Transport *transport.Transport
+	Agreement *peers.Agreement
 	// Timeout limits the wait for the other members' hashes.
 	Timeout time.Duration
 }
@@ -47,6 +54,23 @@ func (m Members) Own(revision int64) (Hash, error) {
 
 // Now implements [Cluster].
 func (m Members) Now() (head, compact int64) { return m.Node.Revisions() }
+
+// Connected implements [Cluster].
+func (m Members) Connected(id uint64) bool { return !m.Transport.ActiveSince(id).IsZero() }
+
+// Settle implements [Cluster].
+func (m Members) Settle(ctx context.Context) error {
+	settled, cancel := m.Client.Within(ctx, settleWait)
+	defer cancel()
+	<-settled.Done()
+	return ctx.Err()
+}
+
+// OtherHistory implements [Cluster].
+func (m Members) OtherHistory(ctx context.Context, id uint64) bool {
+	other, _ := m.Node.Members().Get(id)
+	return m.Agreement.Differs(m.Transport.History(ctx, id, other.PeerURLs))
+}
 
 // Confirm implements [Cluster].
 func (m Members) Confirm(ctx context.Context) error {
@@ -122,7 +146,7 @@ func (c *Checker) Run(ctx context.Context, s Schedule) error {
 		if !s.Leads() {
 			continue
 		}
-		const steps = 3 // confirm leadership twice and query the others once
+		const steps = 4 // confirm leadership twice, query the others once, and let a difference settle
 		bounded, cancel := context.WithTimeout(ctx, steps*s.Timeout)
 		if err := check(bounded); err != nil && ctx.Err() == nil {
 			c.log.Warn("failed to compare the members' hashes", "error", err)

@@ -5,6 +5,7 @@ package storagehealth
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -23,6 +24,9 @@ import (
 // checks of the disk.
 const checkInterval = 500 * time.Millisecond
 
+var errOutgrown = errors.New("the database has filled its memory map, so this member has stopped replicating: " +
+	"restart it with the voters' --compress-values and --quota-backend-bytes, and defragment it")
+
 // Checker reports a damaged database and low disk space to Raft (raftnode.Condition). Such a fault keeps the
 // member from leading, and is what its health check and Status report.
 type Checker struct {
@@ -34,6 +38,9 @@ type Checker struct {
 	Dir datadir.Dir
 	// Dispute returns why the member's data cannot be trusted, or nil.
 	Dispute func() error
+	// Outgrown reports whether the file has reached its limit on a member that raises no alarm for that. It then
+	// stops replicating, as on a full disk.
+	Outgrown func() bool
 	// DamageFound triggers a check.
 	DamageFound <-chan struct{}
 	// Changed is called when the member has become unhealthy or healthy.
@@ -76,12 +83,16 @@ func (h *Checker) Check() {
 	if short && !h.short {
 		h.Log.Warn("this member cannot catch up: its disk cannot hold the leader's snapshot", "error", fault)
 	}
+	outgrown, headroom := h.Outgrown(), disk.HeadroomBytes
+	if outgrown {
+		fault, headroom = cmp.Or(fault, errOutgrown), 0
+	}
 	if damage != nil {
 		fault = fmt.Errorf("%w; %s", damage, store.DamageRemedy)
 	}
 	wasFaulty := h.Raft.Fault() != nil
 	fault = cmp.Or(fault, h.Dispute())
-	h.Raft.SetCondition(raftnode.Condition{Fault: fault, LowSpace: disk.Low, HeadroomBytes: disk.HeadroomBytes})
+	h.Raft.SetCondition(raftnode.Condition{Fault: fault, LowSpace: disk.Low || outgrown, HeadroomBytes: headroom})
 
 	switch {
 	case disk.Low && !h.low:

@@ -233,6 +233,7 @@ func (l *loop) tick() {
 		l.successors.tick()
 		l.conditions.tick()
 		l.priorities.tick()
+		l.reads.release()
 		l.raw.Tick()
 		l.countHeartbeat()
 		l.succession.tick(l)
@@ -277,11 +278,17 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	}
 	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
+	if l.reads.holds(m) {
+		return
+	}
 	if m.GetType() == raftpb.MsgHeartbeat { // Now is later than the start of any read that m helps to confirm
 		l.obeyed.helped(m.GetTerm(), l.n.cfg.Now())
 		l.everywhere = m.GetIndex()
 	}
 	_ = l.raw.Step(m)
+	if m.GetType() == raftpb.MsgHeartbeat && m.GetFrom() == l.leader {
+		l.reads.start(true)
+	}
 	if m.GetType() == raftpb.MsgTimeoutNow {
 		l.priorities.called(m)
 		l.called = called{by: m, last: l.lastIndex}
@@ -371,6 +378,7 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 		case !l.conditions.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			l.sends.start(m)
+		case m.GetType() == raftpb.MsgHeartbeat && superseded(m, msgs[i+1:]):
 		case m.GetType() == raftpb.MsgHeartbeat:
 			m.Index = new(l.everywhere) // Raft does not use this field in heartbeats
 			l.delayedCommits.beats(m)

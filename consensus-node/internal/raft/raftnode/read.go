@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/outlier"
 )
@@ -23,6 +24,8 @@ type readRound struct {
 	done    chan struct{}
 	index   uint64
 	readers atomic.Int32
+	// urgent is set, under the queue's lock, once a reader has joined that does not wait for a heartbeat.
+	urgent bool
 }
 
 // readQueue holds the next read index request, which new readers can still join because it has not been sent.
@@ -30,14 +33,17 @@ type readQueue struct {
 	mu      sync.Mutex
 	next    *readRound
 	stopped bool
-	wake    chan struct{} // signaled when next is created
+	wake    chan struct{} // signaled when next becomes urgent
 }
 
 // ReadIndex returns an index that covers every write acknowledged by any member before the call.
 // The caller may read once its state has applied that index. ReadIndex retries until ctx is done,
 // and returns the context's error or [ErrStopped] on failure.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
-	r := n.reads.join()
+	return n.awaitRead(ctx, n.reads.join(true))
+}
+
+func (n *Node) awaitRead(ctx context.Context, r *readRound) (uint64, error) {
 	if r == nil {
 		return 0, ErrStopped
 	}
@@ -52,7 +58,7 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 	}
 }
 
-func (q *readQueue) join() *readRound {
+func (q *readQueue) join(urgent bool) *readRound {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.stopped {
@@ -60,6 +66,9 @@ func (q *readQueue) join() *readRound {
 	}
 	if q.next == nil {
 		q.next = &readRound{done: make(chan struct{})}
+	}
+	if urgent && !q.next.urgent {
+		q.next.urgent = true
 		select {
 		case q.wake <- struct{}{}:
 		default:
@@ -69,11 +78,14 @@ func (q *readQueue) join() *readRound {
 	return q.next
 }
 
-// take removes and returns the joinable round, if any. Later readers start a new one.
-func (q *readQueue) take() *readRound {
+// take removes and returns the joinable round if it is urgent or a heartbeat is due. Later readers start a new one.
+func (q *readQueue) take(heartbeat bool) *readRound {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r := q.next
+	if r == nil || !r.urgent && !heartbeat {
+		return nil
+	}
 	q.next = nil
 	return r
 }
@@ -95,6 +107,7 @@ const (
 type flight struct {
 	*readRound
 	first uint64 // its first attempt; the response to that or any later one completes it
+	// began excludes the time for which the leader may hold a periodic round, so it can be in the future.
 	began time.Duration
 }
 
@@ -113,6 +126,8 @@ type readRounds struct {
 	nonce           uint64
 	// took is the duration of the last round, which ended at the given time.
 	took, ended time.Duration
+	// held has the periodic requests of other members, at most one each, until this leader's next tick.
+	held []*raftpb.Message
 }
 
 // latency returns the duration of the last round, or the age of the oldest in flight if that is longer.
@@ -123,21 +138,31 @@ func (r *readRounds) latency(now time.Duration) outlier.Latency {
 	return outlier.Latency{Took: r.took, Age: now - r.ended}
 }
 
-// startRound starts the next round if canAsk and the rounds in flight allow it.
-func (r *readRounds) startRound() {
+// startRound starts the next round if it is urgent.
+func (r *readRounds) startRound() { r.start(false) }
+
+// start starts the next round if canAsk and the rounds in flight allow it. A periodic round also needs heartbeat, which
+// means that this member is about to send or answer one.
+func (r *readRounds) start(heartbeat bool) {
 	n := len(r.flights)
-	if !r.canAsk() || n == roundsMax || n > 0 && r.n.cfg.Now()-r.flights[n-1].began < r.n.cfg.Tick/roundsPerTick {
+	if !r.canAsk() || n == roundsMax || n > 0 && r.flights[n-1].urgent && r.n.cfg.Now()-r.flights[n-1].began < r.n.cfg.Tick/roundsPerTick {
 		return
 	}
-	round := r.n.reads.take()
+	round := r.n.reads.take(heartbeat)
 	if round == nil {
 		return
 	}
-	if r.flights = append(r.flights, flight{readRound: round, first: r.attempts + 1, began: r.n.cfg.Now()}); n > 0 && r.current() {
+	if n == 0 || !r.current() {
+		r.invalidate()
+	}
+	f := flight{readRound: round, first: r.attempts + 1, began: r.n.cfg.Now()}
+	if round.urgent || r.leader == r.n.cfg.ID {
 		r.ask()
 	} else {
-		r.restart()
+		f.began, r.ticks = f.began+r.n.cfg.Tick, r.ticks-1 // the leader's hold is no delay
+		r.ask(periodicMark)
 	}
+	r.flights = append(r.flights, f)
 }
 
 // current reports whether the term and leader are still those of the attempts in flight.
@@ -161,10 +186,10 @@ func (r *readRounds) canAsk() bool {
 // termBegan reports whether this node is the leader and has committed an entry in its term.
 func (l *loop) termBegan() bool { return l.barrier != 0 && l.commit >= l.barrier }
 
-// ask sends a request with a new ID for all rounds in flight.
-func (r *readRounds) ask() {
+// ask sends a request with a new ID, followed by mark, for all rounds in flight.
+func (r *readRounds) ask(mark ...byte) {
 	r.attempts++
-	r.l.raw.ReadIndex(r.id(r.attempts))
+	r.l.raw.ReadIndex(append(r.id(r.attempts), mark...))
 }
 
 // id returns the ID of an attempt, in a new slice, because Raft retains it.
@@ -178,18 +203,23 @@ func (r *readRounds) id(attempt uint64) []byte {
 
 // answered returns the attempt that a response is for, or 0 if it does not count.
 func (r *readRounds) answered(id []byte) uint64 {
-	if len(id) != readIDBytes {
+	if len(id) < readIDBytes {
 		return 0
 	}
-	if attempt := binary.LittleEndian.Uint64(id[16:]); attempt >= r.valid && bytes.Equal(id, r.id(attempt)) {
+	if attempt := binary.LittleEndian.Uint64(id[16:]); attempt >= r.valid && bytes.HasPrefix(id, r.id(attempt)) {
 		return attempt
 	}
 	return 0
 }
 
-// restart replaces all attempts with one, so that late responses to them do not match.
-func (r *readRounds) restart() {
+// invalidate ensures that late responses to the attempts so far do not match.
+func (r *readRounds) invalidate() {
 	r.term, r.leader, r.ticks, r.valid = r.l.term, r.l.leader, 0, r.attempts+1
+}
+
+// restart replaces all attempts with one.
+func (r *readRounds) restart() {
+	r.invalidate()
 	r.ask()
 }
 
@@ -208,7 +238,7 @@ func (r *readRounds) answer(states []raft.ReadState) {
 		}
 		if n > 0 {
 			r.ended = r.n.cfg.Now()
-			r.took = r.ended - r.flights[0].began
+			r.took = max(0, r.ended-r.flights[0].began)
 		}
 		for _, f := range r.flights[:n] {
 			f.index, r.ticks = s.Index, 0

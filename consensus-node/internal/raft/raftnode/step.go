@@ -252,7 +252,10 @@ func (p *Proposal) Withdraw() bool { return p.p.claimed.CompareAndSwap(false, tr
 type Read struct{ r *readRound }
 
 // JoinRead joins the next read index round, as [Node.ReadIndex] does.
-func (s *Stepper) JoinRead() *Read { return &Read{s.n.reads.join()} }
+func (s *Stepper) JoinRead() *Read { return &Read{s.n.reads.join(true)} }
+
+// JoinPeriodicRead is JoinRead for [Node.PeriodicReadIndex].
+func (s *Stepper) JoinPeriodicRead() *Read { return &Read{s.n.joinPeriodic()} }
 
 // CanAsk reports whether there is a new read index round that the loop has not seen.
 func (s *Stepper) CanAsk() bool { return len(s.n.reads.wake) > 0 }

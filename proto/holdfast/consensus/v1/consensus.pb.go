@@ -345,7 +345,9 @@ type Hello struct {
 	// From the caller, the expected cluster ID (0 accepts any). From the node, its cluster ID.
 	ClusterId uint64 `protobuf:"varint,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Member id of the node; 0 from a caller.
-	MemberId      uint64 `protobuf:"varint,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	MemberId uint64 `protobuf:"varint,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// From the node: it runs with --compress-values, so another member should use CallBatch.compressed_requests.
+	Compresses    bool `protobuf:"varint,5,opt,name=compresses,proto3" json:"compresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -408,6 +410,13 @@ func (x *Hello) GetMemberId() uint64 {
 	return 0
 }
 
+func (x *Hello) GetCompresses() bool {
+	if x != nil {
+		return x.Compresses
+	}
+	return false
+}
+
 type CallBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -415,9 +424,11 @@ type CallBatch struct {
 	Taken uint64  `protobuf:"varint,2,opt,name=taken,proto3" json:"taken,omitempty"`
 	Calls []*Call `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
 	// IDs of calls that their clients cancelled. A write among them may already be proposed.
-	Cancelled     []uint64 `protobuf:"varint,4,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cancelled []uint64 `protobuf:"varint,4,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"`
+	// The requests of the calls that have request_bytes, in order, as the next part of the stream's one Zstandard frame.
+	CompressedRequests []byte `protobuf:"bytes,5,opt,name=compressed_requests,json=compressedRequests,proto3" json:"compressed_requests,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *CallBatch) Reset() {
@@ -478,6 +489,13 @@ func (x *CallBatch) GetCancelled() []uint64 {
 	return nil
 }
 
+func (x *CallBatch) GetCompressedRequests() []byte {
+	if x != nil {
+		return x.CompressedRequests
+	}
+	return nil
+}
+
 type Call struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Chosen by the proxy; increasing and never reused on a stream.
@@ -509,7 +527,11 @@ type Call struct {
 	Connection uint64 `protobuf:"fixed64,14,opt,name=connection,proto3" json:"connection,omitempty"`
 	// With METHOD_SNAPSHOT: fail with Unavailable instead of sending a state that may lack acknowledged writes. Older
 	// nodes ignore it.
-	Linearizable  bool `protobuf:"varint,15,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
+	Linearizable bool `protobuf:"varint,15,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
+	// With METHOD_FENCE: a routine check, which may wait for two of the leader's heartbeats. Older nodes ignore it.
+	Periodic bool `protobuf:"varint,16,opt,name=periodic,proto3" json:"periodic,omitempty"`
+	// If not 0, request is empty, and has this many bytes in CallBatch.compressed_requests.
+	RequestBytes  uint32 `protobuf:"varint,17,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -647,6 +669,20 @@ func (x *Call) GetLinearizable() bool {
 		return x.Linearizable
 	}
 	return false
+}
+
+func (x *Call) GetPeriodic() bool {
+	if x != nil {
+		return x.Periodic
+	}
+	return false
+}
+
+func (x *Call) GetRequestBytes() uint32 {
+	if x != nil {
+		return x.RequestBytes
+	}
+	return 0
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -2556,7 +2592,9 @@ type LeaseHeartbeatRequest struct {
 	Reachable *bool `protobuf:"varint,3,opt,name=reachable,proto3,oneof" json:"reachable,omitempty"`
 	// The fastest recent round trip to the leader, in microseconds. An instance that is much farther away than
 	// another is left out of the membership. Older instances omit it, as do those that have just started.
-	RoundTripUs   *uint32 `protobuf:"varint,4,opt,name=round_trip_us,json=roundTripUs,proto3,oneof" json:"round_trip_us,omitempty"`
+	RoundTripUs *uint32 `protobuf:"varint,4,opt,name=round_trip_us,json=roundTripUs,proto3,oneof" json:"round_trip_us,omitempty"`
+	// Nothing waits for the response, so the leader may hold it up to 100 ms for its next Raft heartbeats. Older nodes ignore it.
+	Periodic      bool `protobuf:"varint,5,opt,name=periodic,proto3" json:"periodic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2617,6 +2655,13 @@ func (x *LeaseHeartbeatRequest) GetRoundTripUs() uint32 {
 		return *x.RoundTripUs
 	}
 	return 0
+}
+
+func (x *LeaseHeartbeatRequest) GetPeriodic() bool {
+	if x != nil {
+		return x.Periodic
+	}
+	return false
 }
 
 type LeaseHeartbeatResponse struct {
@@ -3064,18 +3109,22 @@ var File_holdfast_consensus_v1_consensus_proto protoreflect.FileDescriptor
 
 const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\n" +
-	"%holdfast/consensus/v1/consensus.proto\x12\x15holdfast.consensus.v1\x1a\x1bholdfast/feed/v1/feed.proto\"q\n" +
+	"%holdfast/consensus/v1/consensus.proto\x12\x15holdfast.consensus.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\x91\x01\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\x04R\tclusterId\x12\x1b\n" +
-	"\tmember_id\x18\x04 \x01(\x04R\bmemberId\"\xa6\x01\n" +
+	"\tmember_id\x18\x04 \x01(\x04R\bmemberId\x12\x1e\n" +
+	"\n" +
+	"compresses\x18\x05 \x01(\bR\n" +
+	"compresses\"\xd7\x01\n" +
 	"\tCallBatch\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
-	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\"\xc0\x04\n" +
+	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x81\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3095,7 +3144,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\n" +
 	"connection\x18\x0e \x01(\x06R\n" +
 	"connection\x12\"\n" +
-	"\flinearizable\x18\x0f \x01(\bR\flinearizable\"\xaf\x01\n" +
+	"\flinearizable\x18\x0f \x01(\bR\flinearizable\x12\x1a\n" +
+	"\bperiodic\x18\x10 \x01(\bR\bperiodic\x12#\n" +
+	"\rrequest_bytes\x18\x11 \x01(\rR\frequestBytes\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -3256,12 +3307,13 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\x12)\n" +
 	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\x12/\n" +
 	"\x11checkpoint_age_ms\x18\x05 \x01(\x12H\x00R\x0fcheckpointAgeMs\x88\x01\x01B\x14\n" +
-	"\x12_checkpoint_age_ms\"\xd1\x01\n" +
+	"\x12_checkpoint_age_ms\"\xed\x01\n" +
 	"\x15LeaseHeartbeatRequest\x126\n" +
 	"\binstance\x18\x01 \x01(\v2\x1a.holdfast.feed.v1.InstanceR\binstance\x12\x14\n" +
 	"\x05leave\x18\x02 \x01(\bR\x05leave\x12!\n" +
 	"\treachable\x18\x03 \x01(\bH\x00R\treachable\x88\x01\x01\x12'\n" +
-	"\rround_trip_us\x18\x04 \x01(\rH\x01R\vroundTripUs\x88\x01\x01B\f\n" +
+	"\rround_trip_us\x18\x04 \x01(\rH\x01R\vroundTripUs\x88\x01\x01\x12\x1a\n" +
+	"\bperiodic\x18\x05 \x01(\bR\bperiodicB\f\n" +
 	"\n" +
 	"_reachableB\x10\n" +
 	"\x0e_round_trip_us\"\xc3\x01\n" +

@@ -53,6 +53,8 @@ type Call struct {
 	// NoServerTimeout exempts the call from the request timeout once a node has accepted it. Only its context
 	// then limits it.
 	NoServerTimeout bool
+	// Periodic marks a barrier that no client waits for. The node may delay it to save messages.
+	Periodic bool
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
 	Checked consensusv1.Method
 	// Client and ResponseBytesMax are the fields of consensusv1.Call for a read of keys.

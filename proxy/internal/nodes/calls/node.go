@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/services/compression"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -101,7 +103,7 @@ func (n *dialer) open() (*callStream, error) {
 		return nil, fmt.Errorf("calls: handshake with %s: %w", n.endpoint, cmp.Or(err, context.DeadlineExceeded))
 	}
 	return batch.Open[*consensusv1.Call, *consensusv1.Answer](
-		&binding{stream: stream, clusterID: clusterID}, cancel, n.config.Limits,
+		&binding{stream: stream, clusterID: clusterID, inMember: n.config.Topology.Table().Own != ""}, cancel, n.config.Limits,
 		func(call *consensusv1.Call, id uint64) { call.Id = id }), nil
 }
 
@@ -110,10 +112,21 @@ type binding struct {
 	stream    consensusv1.Consensus_CallsClient
 	clusterID uint64
 	greeted   bool
+	// A proxy inside a member compresses its writes once the node has asked for that. One in the split system does not: all
+	// writes pass through it, so that would cost the most CPU time.
+	inMember bool
+	compress atomic.Bool
+	encoder  compression.Encoder
 }
 
 func (b *binding) Send(calls []*consensusv1.Call, cancelled []uint64, taken uint64) error {
-	return b.stream.Send(&consensusv1.CallBatch{Calls: calls, Cancelled: cancelled, Taken: taken})
+	message := &consensusv1.CallBatch{Calls: calls, Cancelled: cancelled, Taken: taken}
+	if b.compress.Load() {
+		if err := compressRequests(&b.encoder, message); err != nil {
+			return err
+		}
+	}
+	return b.stream.Send(message)
 }
 
 func (b *binding) Recv() ([]*consensusv1.Answer, uint64, error) {
@@ -130,6 +143,7 @@ func (b *binding) Recv() ([]*consensusv1.Answer, uint64, error) {
 				hello.GetClusterId(), b.clusterID)
 		}
 		b.greeted = true
+		b.compress.Store(b.inMember && hello.GetCompresses())
 	}
 	if !b.greeted && len(message.GetAnswers()) > 0 {
 		return nil, 0, errors.New("calls: node sent responses before its handshake")

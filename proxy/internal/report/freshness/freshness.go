@@ -199,13 +199,15 @@ func (f *Checker) Run(ctx context.Context) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	var routed, hedged atomic.Bool // whether a barrier is in progress, at the usual node and at any voter
-	start := func(running *atomic.Bool, work routing.Work) bool {
+	start := func(running *atomic.Bool, work routing.Work, periodic bool) bool {
 		if running.Swap(true) {
 			return false
 		}
 		reading.Go(func() {
 			defer running.Store(false)
-			if answer, err := f.config.Calls.Do(ctx, calls.Barrier(work)); err == nil {
+			barrier := calls.Barrier(work)
+			barrier.Periodic = periodic
+			if answer, err := f.config.Calls.Do(ctx, barrier); err == nil {
 				f.confirm(answer.GetRevision(), work == routing.Control)
 			}
 		})
@@ -221,8 +223,8 @@ func (f *Checker) Run(ctx context.Context) {
 		}
 		condition, _ := f.Condition()
 		skip := condition == Current && !routed.Load() && clock.Next(2*checkInterval) <= checkInterval
-		if f.check() && !skip && !start(&routed, routing.Control) {
-			start(&hedged, routing.Barrier)
+		if f.check() && !skip && !start(&routed, routing.Control, condition == Current) {
+			start(&hedged, routing.Barrier, false)
 		}
 	}
 }

@@ -1,0 +1,56 @@
+package app
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+)
+
+// A replica's file can reach its limit long before the voters' do, if only they compress or their quota is higher.
+func TestAReplicaStopsAtTheLimitOfItsFile(t *testing.T) {
+	t.Parallel()
+	members := newCluster(t, "--strict-reconfig-check=false")
+	put(t, members, "a")
+	replica, _ := joiner(t, members, "n4", true)
+	replica.cfg.auto.Replica = true
+	// bbolt grows a small file in powers of two, so the map must exceed one to be of use up to its limit.
+	replica.cfg.tuneStore = func(o *store.Options) { o.MapBytes, o.CommitBytes = 4<<20+4<<10, 10<<10 }
+	replica.join()
+
+	const valueBytes = 20 << 10
+	writer, keys := newCaller(t, leaderOf(t, members).calls), 0
+	write := func() int64 {
+		keys++
+		return read[pb.PutResponse](t, writer.put(fmt.Sprint("k", keys), valueBytes)).GetHeader().GetRevision()
+	}
+	atLimit := func() bool { return replica.node.disk.Store.Size() >= replica.node.disk.Store.SizeMax() }
+	for !atLimit() {
+		revision := write()
+		require.Eventually(t, func() bool {
+			applied, _ := replica.node.machine.Revisions()
+			return applied >= revision || atLimit()
+		}, 20*time.Second, time.Millisecond)
+	}
+	require.Eventually(t, func() bool { return replica.node.raft.Fault() != nil }, 20*time.Second, time.Millisecond)
+	require.ErrorContains(t, replica.node.Healthy(t.Context()), "this member has stopped replicating: restart it")
+	require.Eventually(t, func() bool {
+		revision := put(t, members, "b")
+		applied, _ := replica.node.machine.Revisions()
+		return applied < revision-100
+	}, 20*time.Second, time.Millisecond)
+
+	var last int64
+	for range keys {
+		last = write()
+	}
+	require.Empty(t, writer.alarms())
+	require.NoError(t, replica.stop())
+	replica.cfg.tuneStore = nil
+	replica.start(listen(t, replica.address))
+	equalHashes(t, append(members, replica), last)
+}
