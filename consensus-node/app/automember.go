@@ -58,7 +58,7 @@ func (n *Node) buildAutoMembership() {
 	n.keeper = &peers.Keeper{
 		Tracker: n.tracker, Token: c.InitialToken, Listed: c.listed(), FlagURLs: c.flagURLs(), Replica: c.auto.Replica,
 		Ticket: automember.Ticket(rand.Uint64()), Founders: c.discovered.Ticket.Founders, Readable: n.machine.Readable,
-		History: &n.machine.History,
+		History: &n.machine.History, RecordRole: n.recordRole,
 	}
 	n.admission = &membership.Auto{
 		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),
@@ -69,6 +69,13 @@ func (n *Node) buildAutoMembership() {
 		n.admission.ListedURLs[name] = n.keeper.Listed.Strings(name)
 	}
 	n.keeper.Reconcile = n.admission.Serve
+}
+
+func (n *Node) recordRole(learner bool) error {
+	if err := n.dir.CheckPins(); err != nil {
+		return err
+	}
+	return n.dir.RecordRole(learner)
 }
 
 func (n *Node) autoMembershipParts() []lifecycle.Part {

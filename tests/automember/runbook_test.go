@@ -3,6 +3,7 @@ package automember
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -76,6 +77,82 @@ func TestOperatorPromotesALearner(t *testing.T) {
 	a.changeMember("promote", id)
 	require.Equal(t, id, all.whole()["b"])
 	require.NotContains(t, a.output(), "member list changed automatically")
+}
+
+// A successor that joined by itself would be promoted, and change the size of the quorum.
+func TestAnOperatorsLearnerWithoutItsDataDoesNotBecomeAVoter(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b")
+	a, b := all[:1].found()[0], all[1]
+	a.addMember(b, true)
+	b.start(all, stateExisting).await("ready to serve client requests")
+	b.stop(syscall.SIGTERM).changeValue().start(all, stateExisting).exits(2, "damaged", "add it again")
+	require.Empty(t, b.setAside())
+	all[1:].wipe()
+	b.start(all, stateExisting).waits("is a learner that an operator added")
+	require.NotContains(t, a.output(), "member list changed automatically")
+
+	b.stop(syscall.SIGTERM).start(all, "--replica").await("ready to serve client requests")
+}
+
+func TestARemovedLearnerRejoinsByItselfOnlyIfItWasPromoted(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b")
+	a, b := all[:1].found()[0], all[1]
+	id := a.addMember(b, true)
+	b.start(all, stateExisting).await("ready to serve client requests")
+	a.removeMember(id)
+	b.exits(3, "was removed")
+	b.start(all, stateExisting).exits(3, "was removed", "member add --learner")
+	require.NotContains(t, a.output(), "member list changed automatically")
+
+	all[1:].wipe()
+	id = a.addMember(b, true)
+	b.start(all, stateExisting).await("ready to serve client requests")
+	a.changeMember("promote", id)
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		ticket, err := os.ReadFile(filepath.Join(b.dir, "member", "ticket"))
+		require.NoError(c, err)
+		require.NotContains(c, string(ticket), "learner")
+	}, timeout, poll)
+	a.removeMember(id)
+	b.exits(3, "was removed")
+	b.start(all, stateExisting)
+	require.NotEqual(t, id, all.whole()["b"])
+}
+
+// The leader of a release does not know the rule, and no leader knows the role of a removed member.
+func TestAWipedLearnerRemembersItsRole(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b")
+	a, b := all[0], all[1]
+	releases := framework.Releases()
+	a.program = releases[len(releases)-1].Program(t, "holdfast")
+	all[:1].found()
+	id := a.addMember(b, true)
+	b.start(all, stateExisting).await("ready to serve client requests")
+	all[1:].wipe()
+	b.start(all, stateExisting).waits("is a learner that an operator added")
+	a.removeMember(id)
+	b.stop(syscall.SIGTERM).start(all, stateExisting).waits("is a learner that an operator added")
+	require.NotContains(t, a.output(), "member list changed automatically")
+
+	id = a.addMember(b, false)
+	require.Equal(t, id, all.whole()["b"])
+}
+
+func TestAnOperatorsLearnerDoesNotJoinAForcedClusterAsAVoter(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b")
+	a, b := all[:1].found()[0], all[1]
+	a.addMember(b, true)
+	b.start(all, stateExisting).await("ready to serve client requests")
+	all.stopAll()
+	a.start(all[:1], "--force-new-cluster").await("ready to serve client requests")
+	for range 2 {
+		b.start(all, stateExisting).exits(3, "was removed")
+	}
+	require.Empty(t, b.setAside())
 }
 
 func TestOperatorRecoversFromADisaster(t *testing.T) {

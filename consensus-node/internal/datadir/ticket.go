@@ -20,6 +20,8 @@ type Ticket struct {
 	Founders []uint64 `json:"founders,omitempty"`
 	// Callers are the peer URLs of the members that have contacted this directory's process while it waited.
 	Callers [][]string `json:"callers,omitempty"`
+	// Learner is set while the directory's member is a learner that an operator added, and outlasts its removal.
+	Learner bool `json:"learner,omitempty"`
 	// Used is set before Raft first runs.
 	Used bool `json:"used,omitempty"`
 }
@@ -58,6 +60,16 @@ func (d Dir) WriteTicket(t Ticket) error {
 		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
 	}
 	return nil
+}
+
+// RecordRole stores Ticket.Learner if it has changed.
+func (d Dir) RecordRole(learner bool) error {
+	t, err := d.ReadTicket()
+	if err != nil || t.Learner == learner {
+		return err
+	}
+	t.Learner = learner
+	return d.WriteTicket(t)
 }
 
 func moveDurably(from, to string) error {

@@ -20,7 +20,8 @@ func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
 		text += "If the later side started without its volumes, stop it and start it with them. "
 	}
 	return text + "Keep the data of both sides until you know which is wanted; then stop the other side's members, move their " +
-		"data directories away, and have them join with an --initial-cluster that lists the wanted side. If that member is unrelated, correct --initial-cluster"
+		"data directories away, and have them join with an --initial-cluster that lists the wanted side " +
+		"(after member add --learner, for a learner that you had added). If that member is unrelated, correct --initial-cluster"
 }
 
 func describeSides(url string, theirs, own *peerv1.InspectResponse) string {

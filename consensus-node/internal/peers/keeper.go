@@ -32,9 +32,12 @@ type Keeper struct {
 	Readable func(context.Context) error
 	// Reconcile serves a request when this member is the leader.
 	Reconcile func(context.Context, *peerv1.ReconcileRequest) *peerv1.ReconcileResponse
+	// RecordRole stores datadir.Ticket.Learner.
+	RecordRole func(learner bool) error
 
 	current bool
-	placed  bool // the list has had FlagURLs in this run; a later update by an operator stands
+	role    *bool // the latest argument of RecordRole
+	placed  bool  // the list has had FlagURLs in this run; a later update by an operator stands
 	settled atomic.Bool
 }
 
@@ -109,6 +112,12 @@ func (k *Keeper) observe(ctx context.Context) automember.Self {
 	self := automember.Self{Current: k.current, Voter: listed && !m.Learner, Damaged: t.Disk.Store.Damage() != nil, StaysLearner: k.StaysLearner()}
 	if self.Current && (self.Voter || listed && self.StaysLearner) {
 		k.settled.Store(true)
+	}
+	if learner := m.Learner && !automember.Automatic(m.ID); listed && (k.role == nil || *k.role != learner) {
+		k.role = &learner
+		if err := k.RecordRole(learner); err != nil {
+			t.Log.Warn("failed to record this member's role, which decides whether it rejoins after a removal", "error", err)
+		}
 	}
 	if listed && !k.placed {
 		self.Moved = k.FlagURLs != nil && !config.SameURLs(ctx, m.PeerURLs, k.FlagURLs)

@@ -47,6 +47,23 @@ func (e *entrant) findAdded(ctx context.Context, reports automember.Reports) (_ 
 	return nil, ""
 }
 
+// keepRole returns a reason to wait if the process would replace an operator's learner. The leader refuses that too, but
+// not if it runs an earlier release or has removed the learner.
+func (e *entrant) keepRole(ctx context.Context, leader *automember.Report) (wait string, _ error) {
+	if e.Auto.Replica {
+		return "", nil
+	}
+	var members []member.Member
+	for _, roster := range e.rosters(ctx, leader.GetLeaderUrls()) {
+		members = roster.List.Members()
+	}
+	learner, err := e.ticket.role(e.Name, members)
+	if !learner {
+		return "", err
+	}
+	return automember.LeaveToOperator(e.Name, members).Wait, err
+}
+
 // rosters returns the member lists of the members that answer at urls, by member ID.
 func (e *entrant) rosters(ctx context.Context, urls []string) map[uint64]automember.Roster {
 	rosters := map[uint64]automember.Roster{}

@@ -110,10 +110,16 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 		if err := e.unusable.Pins.Check(); err != nil {
 			return Result{}, err
 		}
+		stored := d.readStored()
+		ticket, _ := d.Dir.ReadTicket() // takeTicket reports an error
+		if !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, stored.members, ticket.Learner) {
+			return Result{}, fmt.Errorf(`%w; this member last ran as a learner that an operator added, which --auto-membership does not `+
+				`replace: use "member add --learner" to keep that role`, e.unusable.Cause)
+		}
 		e.urls = append(e.urls, e.unusable.Others...)
 		// Its data may be the only real data, so the others must not start empty, nor release it if they have.
 		e.client.PeerURLs = d.PeerURLs.Strings()
-		e.unusable.Generation = cmp.Or(e.unusable.Generation, d.readStored().generation)
+		e.unusable.Generation = cmp.Or(e.unusable.Generation, stored.generation)
 		d.log.Warn("this member cannot use its data: it sets the data aside and rejoins without manual repair "+
 			"once the others are a healthy quorum", "cause", e.unusable)
 	}
@@ -165,6 +171,9 @@ func (e *entrant) round(ctx context.Context) (wait string, err error) {
 	case step.Founders != nil:
 		return "", e.bootstrap(step.Founders)
 	case step.Leader != nil:
+		if wait, err := e.keepRole(ctx, step.Leader); wait != "" || err != nil {
+			return wait, err
+		}
 		return e.ask(ctx, step.Leader)
 	}
 	return step.Wait, nil
@@ -210,7 +219,7 @@ func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait stri
 	}
 	e.log.Info("joining the cluster as a learner", "cluster_id", fmt.Sprintf("%x", leader.GetClusterId()), "member_id", fmt.Sprintf("%x", e.core.Ticket))
 	e.result.Others = leader.GetLeaderUrls()
-	return "", e.createJoined(&datadir.Joined{ClusterID: leader.GetClusterId(), Self: e.core.Ticket})
+	return "", e.createJoined(&datadir.Joined{ClusterID: leader.GetClusterId(), Self: e.core.Ticket}, false)
 }
 
 // takeAdded makes this process the member that an operator added.
@@ -218,18 +227,19 @@ func (e *entrant) takeAdded(joined *datadir.Joined) error {
 	e.log.Info("joining the cluster as the member that an operator added",
 		"cluster_id", fmt.Sprintf("%x", joined.ClusterID), "member_id", fmt.Sprintf("%x", joined.Self))
 	e.result.Joined = joined
+	learner := false
 	for _, m := range joined.Members {
 		if m.ID == joined.Self {
-			e.result.PeerURLs = m.PeerURLs
+			e.result.PeerURLs, learner = m.PeerURLs, m.Learner
 		} else {
 			e.result.Others = append(e.result.Others, m.PeerURLs...)
 		}
 	}
-	return e.createJoined(joined)
+	return e.createJoined(joined, learner)
 }
 
-func (e *entrant) createJoined(joined *datadir.Joined) error {
-	if err := e.ticket.finish(datadir.Ticket{Number: joined.Self, Joined: true}); err != nil {
+func (e *entrant) createJoined(joined *datadir.Joined, operatorsLearner bool) error {
+	if err := e.ticket.finish(datadir.Ticket{Number: joined.Self, Joined: true, Learner: operatorsLearner}); err != nil {
 		return err
 	}
 	return e.Dir.Create(datadir.Member{Existing: true, Joined: joined})

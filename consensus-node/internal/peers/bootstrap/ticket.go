@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -27,6 +28,7 @@ type ticketFile struct {
 	stamp   datadir.Stamp // of the directory that the process waits with
 	number  uint64
 	callers automember.Callers
+	learner bool   // as in datadir.Ticket
 	plan    uint64 // as in InspectResponse, while there are no callers
 	// writable is false while the directory has old data, and once the ticket is final.
 	writable bool
@@ -42,6 +44,7 @@ func (f *ticketFile) take(oldData, replica bool, removed, plan uint64) (number u
 		return 0, err
 	}
 	f.number, f.callers, f.plan, f.writable = stored.Number, stored.Callers, plan, !oldData
+	f.learner = stored.Learner && !oldData // the caller has judged old data
 	if oldData || stored.Used || f.number != automember.TicketFor(f.number, replica) || f.number == removed {
 		f.number = automember.TicketFor(rand.Uint64(), replica)
 		if f.writable {
@@ -55,7 +58,7 @@ func (f *ticketFile) take(oldData, replica bool, removed, plan uint64) (number u
 }
 
 func (f *ticketFile) write() error {
-	return f.store(datadir.Ticket{Number: f.number, Callers: f.callers})
+	return f.store(datadir.Ticket{Number: f.number, Callers: f.callers, Learner: f.learner})
 }
 
 func (f *ticketFile) store(ticket datadir.Ticket) error {
@@ -131,6 +134,17 @@ func (f *ticketFile) forgetEmpty(reports automember.Reports) (automember.Callers
 	f.callers = remaining
 	f.publish()
 	return remaining, f.write()
+}
+
+// role updates Ticket.Learner from the leader's member list, and returns it.
+func (f *ticketFile) role(name string, members []member.Member) (learner bool, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	before := f.learner
+	if f.learner = automember.WasOperatorsLearner(name, members, before); f.learner != before && f.writable {
+		err = f.write()
+	}
+	return f.learner, err
 }
 
 // finish stores the ticket with which the process becomes a member.

@@ -1,6 +1,7 @@
 package automember
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -133,4 +134,20 @@ func TestPromotionBesideADamagedVoter(t *testing.T) {
 	c.Reports["b"].Faulty = true
 	require.Contains(t, c.Decide(&peerv1.ReconcileRequest{Goal: Leave, MemberId: 2}).Wait, "no quorum")
 	require.Equal(t, member.Promote, c.Decide(&peerv1.ReconcileRequest{Goal: Promote, MemberId: learner}).Kind)
+}
+
+// It would return as a voter.
+func TestADamagedLearnerOfAnOperatorStays(t *testing.T) {
+	up := Link{Connected: true, CaughtUp: true}
+	for learner, removed := range map[uint64]bool{8: false, TicketFor(8<<checksumBits, true): true} {
+		added := member.Member{ID: learner, Name: "e", PeerURLs: []string{"e"}, ClientURLs: []string{"e"}, Learner: true}
+		c := &Cluster{
+			Leader: 1, List: member.NewList(append(three()[:1], added), nil, member.Version{}),
+			Reports: Reports{"a": running(1), "e": running(learner)}, Links: map[uint64]Link{1: up, learner: up},
+		}
+		c.Reports["e"].Faulty = true
+		decision := c.Decide(&peerv1.ReconcileRequest{Goal: Leave, MemberId: learner})
+		require.Equal(t, removed, decision.Member != nil, decision.Wait)
+		require.Equal(t, !removed, strings.Contains(decision.Wait, "a learner that an operator added"))
+	}
 }

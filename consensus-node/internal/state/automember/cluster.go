@@ -123,6 +123,8 @@ func (c *Cluster) serveMember(r *peerv1.ReconcileRequest) Decision {
 		return waitf("the leader's release does not support the request %v", goal)
 	case m.ID == c.Leader || c.healthy(m):
 		return waitf("member %x must report its damage and give up leadership first", m.ID)
+	case OperatorsLearner(m):
+		return LeaveToOperator(m.Name, c.List.Members())
 	}
 	return remove(m, "its database is damaged")
 }

@@ -1,6 +1,7 @@
 package automember
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
@@ -59,11 +60,34 @@ func (c *Cluster) predecessors(r *peerv1.ReconcileRequest) (replaced []member.Me
 		case !c.gone(m):
 			return nil, waitf(`member %x (%s) may still be running at %v: stop it or, if it is permanently lost, run "member remove %[1]x"`,
 				m.ID, m.Name, m.PeerURLs)
+		case OperatorsLearner(m) && !ReplicaID(r.GetTicket()):
+			return nil, LeaveToOperator(m.Name, c.List.Members())
 		default:
 			replaced = append(replaced, m)
 		}
 	}
 	return replaced, c.checkRoom(others)
+}
+
+// OperatorsLearner reports whether m is a learner that an operator added and that has run. Its successor would be promoted.
+func OperatorsLearner(m member.Member) bool { return m.Learner && m.Started() && !Automatic(m.ID) }
+
+// WasOperatorsLearner reports whether the named member is an [OperatorsLearner], or returns before if it is not among members.
+func WasOperatorsLearner(name string, members []member.Member, before bool) bool {
+	if i := slices.IndexFunc(members, func(m member.Member) bool { return m.Name == name }); i >= 0 {
+		return OperatorsLearner(members[i])
+	}
+	return before
+}
+
+// LeaveToOperator returns the advice for the named [OperatorsLearner], which may have been removed from members.
+func LeaveToOperator(name string, members []member.Member) Decision {
+	remove := ""
+	if i := slices.IndexFunc(members, func(m member.Member) bool { return m.Name == name }); i >= 0 {
+		remove = fmt.Sprintf(`run "member remove %x", `, members[i].ID)
+	}
+	return waitf(`%s is a learner that an operator added, and an automatic join would make it a voter: stop it, `+
+		`%smove its data directory away and add it again with "member add --learner"; or start it with --replica`, name, remove)
 }
 
 // checkRoom returns a reason to wait unless a learner can be added to the members.
