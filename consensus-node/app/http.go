@@ -20,7 +20,11 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), n.cfg.timing().Of(2*timing.T))
 		defer cancel()
-		err, warning := n.Healthy(ctx), n.rivals.Conflict().Text
+		err, conflict := n.Healthy(ctx), n.rivals.Conflict()
+		warning := conflict.Text
+		if err != nil && warning != "" && !conflict.Outnumbered { // it may have taken the voters that are missing
+			err = fmt.Errorf("%w; %s", err, warning)
+		}
 		if err != nil || warning == "" {
 			health.Handler(func() error { return err }).ServeHTTP(w, r)
 			return

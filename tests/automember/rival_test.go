@@ -47,6 +47,20 @@ func TestOneMemberRestoredBesideTheOthers(t *testing.T) {
 	all[1].answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 0")
 }
 
+// The old side has more of the listed peers, but no quorum.
+func TestASideWithoutALeaderNamesTheOther(t *testing.T) {
+	t.Parallel()
+	all := newMembers(t, "a", "b", "c").found()
+	a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
+	all.whole()
+	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
+	all.stopAll()[:1].wipe()
+	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
+	all[:1].start(all[:1]).ready()
+	all[1].start(all).await("two generations run on the listed peers")
+	all[1].answers("/health", http.StatusServiceUnavailable, "NO LEADER", otherHistory, "have them join", "member add --learner")
+}
+
 func TestTwoSurvivorsForcedInTurn(t *testing.T) {
 	t.Parallel()
 	const force = "--force-new-cluster"

@@ -51,7 +51,7 @@ func TestQuotaFills(t *testing.T) {
 		_, err = client.Put(t.Context(), "k", strings.Repeat("v", 200_000))
 	}
 	require.ErrorIs(t, err, rpctypes.ErrNoSpace)
-	awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota is full\n  next: .*compact \d+`)
+	awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota is full on .*\n  next: .*compact \d+`)
 	last, err := client.Get(t.Context(), "k")
 	require.NoError(t, err)
 	_, err = client.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())

@@ -14,7 +14,11 @@ import (
 // experience returns what does not work for clients, or else one finding that everything does.
 func (c cluster) experience() []*statusv1.Finding {
 	if f := c.otherHistory(); f != nil {
-		return present(f, c.noLeader())
+		leaderless := c.noLeader()
+		if leaderless != nil { // the voters that seem down may run in the other generation
+			leaderless.NextStep = "Choose a generation first; see docs/generations.md."
+		}
+		return present(f, leaderless)
 	}
 	if f := c.noLeader(); f != nil { // the services' problems follow from it
 		return present(f)
@@ -91,16 +95,21 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 func (c cluster) refusedWrites() *statusv1.Finding {
 	leader, voters := c.withRole(statusv1.Role_ROLE_LEADER)[0], c.voters().running()
 	low := voters.where(func(m Instance) bool { return m.reports(health.LowDiskSpace) })
-	noSpace, fullest := leader.reports("NOSPACE"), c.fullest()
+	alarmed := c.where(func(m Instance) bool { return leader.reports("NOSPACE on " + m.GetName()) }) // learners of earlier releases raise it too
+	noSpace, fullest := leader.reports("NOSPACE"), slices.Concat(c.voters(), alarmed).closestToQuota()
 	switch {
 	case leader.reports("CORRUPT"):
 		return finding(failed, "Find the member with `holdfast ctl alarm list`, replace it, and run `holdfast ctl alarm disarm`.",
 			WritesRefused+"a CORRUPT alarm says that the members' data differs")
-	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareFreed:
+	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareHigh:
 		return finding(failed, "Run `holdfast ctl alarm disarm`.",
 			WritesRefused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
 	case noSpace || leader.quotaShare() >= 1:
-		return finding(failed, c.freeSpace()+" Then run `holdfast ctl alarm disarm`.", WritesRefused+"the quota is full")
+		use := ""
+		if fullest.Status != nil {
+			use = " on " + fullest.GetName() + " (" + fullest.quotaUse() + ")"
+		}
+		return finding(failed, c.freeSpace(fullest)+" Then run `holdfast ctl alarm disarm`.", WritesRefused+"the quota is full%s", use)
 	case len(low) > 0 && len(voters)-len(low) < c.quorum():
 		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", WritesRefused+"disk space is low on %s", low.names())
 	case c.current().GetImporting():

@@ -65,9 +65,20 @@ func (i Instance) compressionRatio(off bool) *statusv1.Finding {
 	return finding(ok, step, "Compression stores %s in %s (ratio %.1f)", size(i.plainBytes()), size(stored), float64(i.plainBytes())/float64(stored))
 }
 
+// compressedBytes estimates what the member's database would use if all values were compressed, or returns 0.
+func (i Instance) compressedBytes() int64 {
+	return int64(i.Description.GetCompression().GetEstimatedShare() * float64(i.plainBytes()))
+}
+
+// defragmentationFrees reports whether a defragmentation would compress the member's database to well below its quota.
+func (i Instance) defragmentationFrees() bool {
+	state, expected := i.Description.GetCompression(), float64(i.compressedBytes())
+	return state.GetWanted() && expected > 0 &&
+		expected <= gainShareMax*float64(i.Status.GetDbSizeInUse()) && expected < quotaShareHigh*float64(i.Status.GetDbSizeQuota())
+}
+
 func (i Instance) compressionGain() *statusv1.Finding {
-	state, stored := i.Description.GetCompression(), i.Status.GetDbSizeInUse()
-	expected := int64(state.GetEstimatedShare() * float64(i.plainBytes()))
+	state, stored, expected := i.Description.GetCompression(), i.Status.GetDbSizeInUse(), i.compressedBytes()
 	gains := float64(expected) <= gainShareMax*float64(stored)
 	switch {
 	case expected <= 0 || state.GetWanted() && (!gains || !state.GetActive()):

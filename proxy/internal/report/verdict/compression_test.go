@@ -85,3 +85,21 @@ func TestCompressionWarnsOfABackupThatCannotReadIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAFullQuotaIsFreedByCompressionBeforeCompaction(t *testing.T) {
+	for _, test := range []struct {
+		state *statusv1.Compression
+		want  string
+	}{
+		{&statusv1.Compression{Wanted: true, Active: true, EstimatedShare: 0.2}, "^Compress the older values"},
+		{&statusv1.Compression{Wanted: true, Active: true, EstimatedShare: 0.78}, "^Drop the history"},
+		{&statusv1.Compression{Wanted: true, Active: true, EstimatedShare: 0.2, SavedBytes: 800e6}, "^Drop the history"},
+		{&statusv1.Compression{Wanted: true, Active: true}, "^Drop the history"},
+		{&statusv1.Compression{Wanted: true, EstimatedShare: 0.2}, "^Once --compress-values is in effect, compress"},
+		{&statusv1.Compression{EstimatedShare: 0.2}, "^Drop the history"},
+	} {
+		c := compressing(test.state)
+		c[0].Status.DbSizeInUse = c[0].Status.DbSizeQuota
+		require.Regexp(t, test.want, c.freeSpace(c[0]), "%v", test.state)
+	}
+}

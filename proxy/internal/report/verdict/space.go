@@ -3,16 +3,16 @@ package verdict
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
 const (
-	// quotaShareHigh is the share of the quota in use that causes a warning. Below quotaShareFreed, a NOSPACE
-	// alarm only needs to be disarmed.
-	quotaShareHigh  = 0.8
-	quotaShareFreed = 0.7
+	// quotaShareHigh is the share of the quota in use that causes a warning. Below it, a NOSPACE alarm only needs
+	// to be disarmed.
+	quotaShareHigh = 0.8
 	// compactionOverdue is how long a client that compacts may pause. Kubernetes compacts every 5 minutes.
 	compactionOverdue = 30 * time.Minute
 	// Growth causes a warning from supersededMin superseded revisions, if it fills the quota within growthHorizon.
@@ -33,9 +33,10 @@ func (i Instance) quotaUse() string {
 	return size(i.Status.GetDbSizeInUse()) + " of " + size(i.Status.GetDbSizeQuota())
 }
 
-// fullest returns the up-to-date member that is closest to its quota, or the zero Instance. Any member's alarm
-// stops writes.
-func (c cluster) fullest() (fullest Instance) {
+// fullest returns the up-to-date voter that is closest to its quota, or the zero Instance. Its alarm stops writes.
+func (c cluster) fullest() Instance { return c.voters().closestToQuota() }
+
+func (c cluster) closestToQuota() (fullest Instance) {
 	for _, m := range c.where(Instance.replicates) {
 		if m.quotaShare() > fullest.quotaShare() {
 			fullest = m
@@ -44,22 +45,57 @@ func (c cluster) fullest() (fullest Instance) {
 	return fullest
 }
 
-// freeSpace returns the step that makes room in the quota.
-func (c cluster) freeSpace() string {
+// betterSettings returns the flags with which a voter that has room holds the same data as m, or "".
+func (c cluster) betterSettings(m Instance) string {
+	for _, v := range c.voters().where(Instance.replicates) {
+		var flags []string
+		if v.Description.GetCompression().GetActive() && !m.Description.GetCompression().GetWanted() {
+			flags = append(flags, "--compress-values")
+		}
+		if quota := v.Status.GetDbSizeQuota(); quota > m.Status.GetDbSizeQuota() {
+			flags = append(flags, fmt.Sprint("--quota-backend-bytes=", quota))
+		}
+		if len(flags) > 0 && v.quotaShare() < quotaShareHigh {
+			return strings.Join(flags, " and ") + ", as on " + label(v.Instance)
+		}
+	}
+	return ""
+}
+
+// freeSpace returns the step that makes room in a member's quota. It prefers those that delete nothing.
+func (c cluster) freeSpace(m Instance) string {
+	if flags := c.betterSettings(m); flags != "" {
+		return "Restart " + label(m.Instance) + " with " + flags + ", and run `holdfast ctl defrag --cluster`; or remove that member."
+	}
 	revision := "REVISION"
-	if known := c.fullest().Status.GetHeader().GetRevision(); known > 0 {
+	if known := m.Status.GetHeader().GetRevision(); known > 0 {
 		revision = strconv.FormatInt(known, 10)
 	}
-	return "Drop the history with `holdfast ctl compact " + revision + "`. If that frees too little, " +
+	compact := "the history with `holdfast ctl compact " + revision + "`."
+	if m.defragmentationFrees() {
+		verb := "Compress"
+		if !m.Description.GetCompression().GetActive() {
+			verb = "Once --compress-values is in effect, compress"
+		}
+		return verb + " the older values with `holdfast ctl defrag --cluster`. Only if that frees too little, drop " + compact
+	}
+	return "Drop " + compact + " If that frees too little, " +
 		"delete keys and compact to the new revision, or raise --quota-backend-bytes."
 }
 
+// nearQuota warns of the fullest voter or, if the voters have room, of a learner that would stop writes once it votes.
 func (c cluster) nearQuota() *statusv1.Finding {
-	m := c.fullest()
-	if m.quotaShare() < quotaShareHigh || m.quotaShare() >= 1 || m.reports("NOSPACE") {
+	m, effect := c.fullest(), ""
+	if m.quotaShare() >= 1 || m.reports("NOSPACE") {
 		return nil
 	}
-	return finding(warning, c.freeSpace(), "The quota is %d%% full on %s (%s)", int(100*m.quotaShare()), m.GetName(), m.quotaUse())
+	if m.quotaShare() < quotaShareHigh {
+		m, effect = c.closestToQuota(), "; that limits writes once it is promoted or recovered from"
+	}
+	if m.quotaShare() < quotaShareHigh {
+		return nil
+	}
+	return finding(warning, c.freeSpace(m), "The quota is %d%% full on %s (%s)%s", int(100*m.quotaShare()), m.GetName(), m.quotaUse(), effect)
 }
 
 // uncompacted warns of a growing history. It uses the longest observation, because a member that has just

@@ -111,8 +111,12 @@ func TestFindings(t *testing.T) {
 		{"an alarm after a compaction", func(c cluster) { c.complain("alarm:NOSPACE", n1, n2, n3) }, "^FAILED .*12 kB of 20 MB in use now\nOK 3 of 3.*\n$"},
 		{"an alarm after freeing a part", func(c cluster) {
 			c.complain("alarm:NOSPACE", n1, n2, n3)
-			c[n1].Status.DbSizeInUse = 12e6
-		}, "^FAILED .*12 MB of 20 MB in use now"},
+			c[n1].Status.DbSizeInUse = 15e6
+		}, "^FAILED .*15 MB of 20 MB in use now"},
+		{"the alarm of an earlier release's replica", func(c cluster) {
+			c.complain("alarm:NOSPACE on n3", n1, n2, n3)
+			c[n3].Role, c[n3].Status.DbSizeInUse = statusv1.Role_ROLE_REPLICA, 21e6
+		}, `^FAILED .*the quota is full on n3 \(21 MB of 20 MB\)`},
 		{"corruption", func(c cluster) { c.complain("alarm:CORRUPT", n1) }, "^FAILED Writes are refused: a CORRUPT"},
 		{"one full disk", func(c cluster) { c.complain(lowDisk, n3) }, lastOne},
 		{"two full disks", func(c cluster) { c.complain(lowDisk, n2, n3) }, "^FAILED Writes are refused: disk space is low on n2, n3"},
@@ -193,4 +197,46 @@ func TestTheQuotaStepCompactsAfterDeleting(t *testing.T) {
 	c := split()
 	c[n1].Status.DbSizeInUse, c[n1].Status.Header = 21e6, &pb.ResponseHeader{Revision: 13}
 	require.Regexp(t, "compact 13`.*delete.*compact to the new revision.*alarm disarm", c.verdict().GetFindings()[0].GetNextStep())
+}
+
+// Where only one member's settings fill its quota, dropping the history of all is the wrong remedy.
+func TestAMemberWithOtherSettingsFillsItsQuotaFirst(t *testing.T) {
+	t.Parallel()
+	const flags = "^Restart n3 with --compress-values and --quota-backend-bytes=20000000, as on n1, and run `holdfast ctl defrag --cluster`"
+	for role, want := range map[statusv1.Role]string{
+		statusv1.Role_ROLE_FOLLOWER: "Writes are refused: the quota is full",
+		statusv1.Role_ROLE_LEARNER:  "The quota is 150% full on n3 (15 MB of 10 MB); that limits writes once it is promoted",
+		statusv1.Role_ROLE_REPLICA:  "The quota is 150% full on n3",
+	} {
+		c := split()
+		for _, m := range c[:n3] {
+			m.Description.Compression = &statusv1.Compression{Wanted: true, Active: true}
+		}
+		c[n3].Role, c[n3].Status.DbSizeInUse, c[n3].Status.DbSizeQuota = role, 15e6, 10e6
+		if role == statusv1.Role_ROLE_FOLLOWER {
+			c.complain("alarm:NOSPACE", n1, n2, n3)
+		}
+		step := func() string {
+			found := present(c.refusedWrites(), c.nearQuota())
+			require.Len(t, found, 1, role)
+			return found[0].GetText() + "\n" + found[0].GetNextStep()
+		}
+		require.Contains(t, step(), want)
+		require.Regexp(t, "(?m)"+flags, step())
+
+		c[n1].Status.DbSizeInUse, c[n2].Status.DbSizeInUse = 19e6, 19e6
+		require.Contains(t, step(), "Drop the history", "the others have no room either")
+	}
+}
+
+func TestVotersOfAnotherGenerationAreNotToBeStarted(t *testing.T) {
+	t.Parallel()
+	c := split()
+	c.kill(n1, n2)
+	c.complain("RAFT NO LEADER", n3)
+	c[n3].Status, c[n3].Description.Conflict = nil, "the member at n1 belongs to another generation"
+	findings := c.experience()
+	require.Len(t, findings, 2)
+	require.Contains(t, findings[1].GetText(), "there is no quorum")
+	require.Contains(t, findings[1].GetNextStep(), "Choose a generation")
 }

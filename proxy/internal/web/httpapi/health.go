@@ -66,6 +66,9 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 		return conflict.Error()
 	}
 	if !serializable && state.Leader == 0 {
+		if conflict := a.otherGeneration(); conflict != "" { // it may have taken the voters that are missing
+			return "RAFT NO LEADER; " + conflict
+		}
 		return "RAFT NO LEADER"
 	}
 	err := a.read(ctx, serializable)
@@ -84,15 +87,24 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	return "RANGE ERROR:" + status.Convert(err).Message()
 }
 
-// warning returns a problem that sending its clients elsewhere would not solve, or "".
-func (a *API) warning() string {
-	table := a.config.Topology.Table()
+// otherGeneration returns a member's report of another generation on the listed peers, or "".
+func (a *API) otherGeneration() string {
 	state, _ := a.config.Topology.State()
 	for _, m := range state.Members {
 		if conflict := state.Reports[m.Address].GetConflict(); conflict != "" {
 			return conflict
 		}
 	}
+	return ""
+}
+
+// warning returns a problem that sending its clients elsewhere would not solve, or "".
+func (a *API) warning() string {
+	if conflict := a.otherGeneration(); conflict != "" {
+		return conflict
+	}
+	table := a.config.Topology.Table()
+	state, _ := a.config.Topology.State()
 	if own := state.Reports[table.Own]; own != nil && own.GetLeader() == 0 && table.HasLeader() {
 		return "this member does not hear the leader, and other members serve its clients: check that they can reach its peer URLs"
 	}
