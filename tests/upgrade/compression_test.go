@@ -139,6 +139,9 @@ func TestCompressedSnapshotRestoresAndExports(t *testing.T) {
 	output, err := run(t, current, "snapshot", "export", snapshot, "--output", exported)
 	require.Error(t, err)
 	require.Contains(t, output, "exists")
+	output, err = run(t, current, "snapshot", "export", snapshot, "--output", "-")
+	require.Error(t, err)
+	require.Contains(t, output, "cannot write to standard output")
 	etcd := framework.Etcd(t, framework.Options{Before: restoreWith(framework.Program(t, "etcdutl"), exported)})
 	require.Equal(t, want, read(t, etcd, compacted), "with etcd's HashKV")
 	for _, release := range framework.Releases() {

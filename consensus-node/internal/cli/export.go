@@ -29,8 +29,11 @@ func exportSnapshot(ctx context.Context, program string, args []string, stdout i
 	if err != nil || file == "" {
 		return err
 	}
-	if e.output == "" {
+	switch e.output {
+	case "":
 		return failure.New(failure.Config, "snapshot export requires --output, the file to create (see --help)")
+	case "-":
+		return failure.New(failure.Config, "snapshot export cannot write to standard output: give --output a file name")
 	}
 	if err := restore.Export(ctx, file, e.output, e.skipHash); err != nil {
 		return err
