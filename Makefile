@@ -211,6 +211,8 @@ test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
 SUITES := $(addprefix tests/,e2e robustness reachability backup auth snapshot migrate upgrade tls operator automember \
 	observe catchup overload replica differential trace status gateway docs badinput locks flags console deps) \
 	consensus-node/internal/sim lease-service/internal/decider
+# This one runs alone. It renews leases of 2 s, which are lost if other suites keep its processes from a CPU for a second.
+QUIET_SUITE := tests/reachability
 # These have their own targets.
 SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
 
@@ -254,8 +256,9 @@ test-race: test-programs
 ## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
+	@failed=0; go test $(GO_TEST_FLAGS) -parallel 4 ./$(QUIET_SUITE) || failed=1; \
 	go test $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
-	$(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES)))
+	$(addprefix ./,$(filter-out $(QUIET_SUITE) $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES))) || failed=1; exit $$failed
 
 # Packages that test-short leaves out: the suites in tests/, and those that start or simulate clusters.
 LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
@@ -283,7 +286,7 @@ test-long:
 PROPERTY_ROUNDS ?= 10
 # The other packages with randomized tests.
 PROPERTIES ?= $(filter-out $(RANDOMIZED),$(sort $(patsubst %/,%,$(dir \
-	$(shell grep -rl --include='*_test.go' services/testseed $(filter-out tests,$(MODULES)))))))
+	$(shell grep -rlE --include='*_test.go' 'services/(testseed|simtime)' $(filter-out tests,$(MODULES)))))))
 
 ## test-properties: Run the property tests with PROPERTY_ROUNDS (10) new seeds, with the race detector
 .PHONY: test-properties
@@ -303,12 +306,13 @@ test-random: test-programs
 	-count=1 -parallel 1 -timeout 0 ./$(p) -duration $(DURATION) || failed=1;) \
 	if cat bin/race/report.* 2>/dev/null; then failed=1; fi; exit $$failed
 
-CLUSTERS ?= 3
+# A cluster of five voters with TLS can need most of a CPU.
+CLUSTERS ?= $(shell echo $$((($$(getconf _NPROCESSORS_ONLN) + 1) / 2)))
 ROUNDS ?= 1
 
 # Each round has new clusters and seeds, which keeps the histories short. These servers have no race detector,
 # which leaves CPU time for only one cluster of each shape, as in test-random.
-## test-faults: Play generated faults on CLUSTERS (3) clusters of each shape at once, ROUNDS (1) times for DURATION
+## test-faults: Play generated faults on CLUSTERS (half the CPUs) clusters of each shape at once, ROUNDS (1) times for DURATION
 .PHONY: test-faults
 test-faults: test-programs
 	@failed=0; for round in $(call rounds,ROUNDS); do go test -count=1 -v -vet=off -timeout 0 ./tests/robustness \

@@ -250,7 +250,6 @@ func TestRangeStreamIsRouted(t *testing.T) {
 				return stream.Send(part(t, &pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Count: int64(n.id)}}, 41))
 			})
 		}
-		r.world.update(func(topology *consensusv1.Topology) { topology.Leader, topology.Term = 2, 3 })
 		ask := func(request *pb.RangeRequest) int64 {
 			stream, err := pb.NewKVClient(r.client).RangeStream(t.Context(), request)
 			require.NoError(t, err)
@@ -261,8 +260,11 @@ func TestRangeStreamIsRouted(t *testing.T) {
 			return m.GetRangeResponse().GetCount()
 		}
 		require.EqualValues(t, 1, ask(&pb.RangeRequest{Key: []byte("k"), Serializable: true}))
-		require.Eventually(t, func() bool { return ask(&pb.RangeRequest{Key: []byte("k")}) == 2 }, within, 10*time.Millisecond)
-		require.EqualValues(t, 1, ask(&pb.RangeRequest{Key: []byte("k"), Serializable: true}))
+		r.world.update(func(topology *consensusv1.Topology) { topology.Leader, topology.Term = 2, 3 })
+		// The proxy gets each node's report separately, and passes over a node until that one has named the new leader.
+		require.Eventually(t, func() bool {
+			return ask(&pb.RangeRequest{Key: []byte("k")}) == 2 && ask(&pb.RangeRequest{Key: []byte("k"), Serializable: true}) == 1
+		}, within, 10*time.Millisecond)
 		// While the leader changes, the proxy has a node validate a call, and does not wait for that once it has a route.
 		notes := slices.DeleteFunc(r.world.notes(), func(note string) bool { return strings.HasSuffix(note, " CHECK") })
 		require.Equal(t, "1 METHOD_RANGE_STREAM from 0", notes[0])

@@ -2,10 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -62,37 +59,15 @@ func withRates(ctx context.Context, st *stage) error {
 	if err := st.warmUp(ctx); err != nil {
 		return err
 	}
-	diskBefore, peerBefore, errBefore := st.transferred()
 	if err := st.measureFor(ctx, 0); err != nil {
 		return err
 	}
-	disk, peer, err := st.transferred()
 	before, after := st.spans[0].before, st.spans[0].after
 	ms := milliseconds(after.at.Sub(before.at))
 	st.light = lightFigures{
 		CPUMsPerS:  1e6 * (after.servers.cpuSeconds - before.servers.cpuSeconds) / ms,
-		DiskKBPerS: float64(disk-diskBefore) / ms, PeerKBPerS: float64(peer-peerBefore) / ms,
+		DiskKBPerS: float64(after.servers.writtenBytes-before.servers.writtenBytes) / ms,
+		PeerKBPerS: float64(after.relayedBytes-before.relayedBytes) / ms,
 	}
-	return errors.Join(errBefore, err)
-}
-
-// transferred returns the bytes that the servers have caused to be written to disk, and have sent through the relays.
-func (st *stage) transferred() (disk, peer int64, _ error) {
-	_, pids := st.pids(nil)
-	for _, pid := range pids {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-		if err != nil {
-			return 0, 0, err
-		}
-		var written int64
-		_, rest, _ := strings.Cut(string(text), "\nwrite_bytes:")
-		if _, err := fmt.Sscan(rest, &written); err != nil {
-			return 0, 0, fmt.Errorf("/proc/%d/io has no write_bytes: %w", pid, err)
-		}
-		disk += written
-	}
-	if st.network != nil {
-		peer = st.network.Carried()
-	}
-	return disk, peer, nil
+	return nil
 }

@@ -38,6 +38,9 @@ func answered(t *testing.T, change func(context.Context) error) error {
 		defer cancel()
 		err = change(ctx)
 		code := status.Code(err)
+		if known, ok := errors.AsType[rpctypes.EtcdError](err); ok { // clientv3 converts etcd's errors, and they have no gRPC status
+			code = known.Code()
+		}
 		return ctx.Err() == nil && code != codes.Unavailable && code != codes.DeadlineExceeded &&
 			!errors.Is(err, rpctypes.ErrUnhealthy) && !errors.Is(err, context.DeadlineExceeded)
 	}, healthyWithin, 100*time.Millisecond)

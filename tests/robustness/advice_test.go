@@ -21,14 +21,14 @@ import (
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
-// replaceAdvice matches the messages that advise the operator to add a member again without its data.
-var replaceAdvice = regexp.MustCompile(`add (it|the member) again|replace this member|have them join|must be added with`)
+// replaceAdvice matches the messages that advise the operator to give up the data of a member or of its side.
+var replaceAdvice = regexp.MustCompile(`add (it|the member) again|replace this member|have them join|must be added with|stop one of them`)
 
-// lastLine returns the last line that the named process has printed.
-func (s *system) lastLine(t *testing.T, name string) (last string) {
+// lastLine returns the last line with a text that the named process has printed.
+func (s *system) lastLine(t *testing.T, name, with string) (last string) {
 	t.Helper()
 	for line := range strings.Lines(s.Output(t)) {
-		if text, ok := strings.CutPrefix(line, name+" | "); ok {
+		if text, ok := strings.CutPrefix(line, name+" | "); ok && strings.Contains(text, with) {
 			last = strings.TrimSpace(text)
 		}
 	}
@@ -41,9 +41,11 @@ func (x *trial) complaints(t *testing.T) map[string]string {
 	said := map[string]string{}
 	for _, name := range x.members() {
 		if !slices.Contains(x.Running(), name) {
-			said[name] = x.lastLine(t, name)
+			said[name] = x.lastLine(t, name, "")
 		} else if healthy, reason := askHealth(t.Context(), x.web, x.healthURL(name)); !healthy {
-			said[name] = reason
+			if said[name] = reason; strings.Contains(reason, "connection refused") { // its client URLs are closed while it waits
+				said[name] += "; " + x.lastLine(t, name, "waiting to join a cluster")
+			}
 		}
 	}
 	return said

@@ -42,19 +42,21 @@ func (x *trial) setAuth(t *testing.T, enabled bool) {
 	}
 	m, begun, auth := x.monitor, x.Now(), pb.NewAuthClient(x.client.ActiveConnection())
 	m.locked(func() { m.authSince = never })
+	var response *pb.AuthEnableResponse
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		ctx, cancel := context.WithTimeout(t.Context(), workload.OpTimeout)
 		defer cancel()
 		var err error
 		if enabled {
-			_, err = auth.AuthEnable(ctx, &pb.AuthEnableRequest{})
+			response, err = auth.AuthEnable(ctx, &pb.AuthEnableRequest{})
 		} else {
 			_, err = auth.AuthDisable(ctx, &pb.AuthDisableRequest{})
 		}
 		assert.NoError(c, err)
 	}, changeTimeout, changePause)
 	if x.authEnabled = enabled; enabled {
-		m.locked(func() { m.authSince = m.now })
+		require.Positive(t, response.GetHeader().GetRevision())
+		m.locked(func() { m.authSince, m.authAfter = m.now, response.GetHeader().GetRevision() })
 		x.enablings = append(x.enablings, trouble{begun, x.Now()})
 	}
 }

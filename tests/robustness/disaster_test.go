@@ -113,6 +113,17 @@ func (d *disaster) write(t *testing.T, key string, members []string) {
 	}
 }
 
+// advance makes a random number of writes through a member, so that either of two histories can be the longer one.
+func (d *disaster) advance(t *testing.T, name string) {
+	t.Helper()
+	for range pick(d.rng, []int{0, 3, 12}) {
+		d.eventually(t, recoverTimeout, func() error {
+			_, err := d.put(t, name, witnessPrefix+name, timestamp())
+			return err
+		})
+	}
+}
+
 // witnessPrefix begins the keys that sides overwrites.
 const witnessPrefix = "witness/"
 
@@ -198,6 +209,7 @@ func rollBack(t *testing.T, d *disaster, args []string) {
 	d.stop(t, signal, d.members()...)
 	images := d.copyData(t, chosen)
 	d.StartAll(t, d.members()...)
+	d.advance(t, d.members()[0])
 	d.write(t, "later", d.members())
 	d.stop(t, signal, d.members()...)
 	for name, image := range images {
@@ -211,6 +223,7 @@ func rollBack(t *testing.T, d *disaster, args []string) {
 		return
 	}
 	d.StartAll(t, chosen...)
+	d.advance(t, chosen[0])
 	d.write(t, "instead", chosen)
 	require.Subset(t, d.wanted, before)
 	d.launch(t, rest...)

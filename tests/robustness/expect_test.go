@@ -116,6 +116,8 @@ type experience struct {
 	// endpoint is set if the process has clients that write, watch and hold leases. Other nodes have readers.
 	endpoint                         bool
 	reads, writes, watches, renewals bool
+	// overdue is set if a lease has had no acknowledgement for its TTL. clientv3 then closes its keepalive channel.
+	overdue bool
 	// silent is set if a watch that requires a leader is open and lacks an event that is not recent.
 	silent bool
 	// prompt is set if a call that requires a leader has recently returned at once, with or without an error.
@@ -169,6 +171,7 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		expect(e.writes, reach, "serves no writes")
 		expect(e.watches, max(reach, feed), "delivers no events")
 		expect(e.renewals, max(reach, owner), "leaves keepalives unanswered")
+		expect(!e.overdue, max(reach, owner), "makes clients give up renewed leases")
 		suspect(e.silent, "keeps a stale watch open", silenceBound)
 		// In the latest release, a member that does not vote keeps naming the last leader.
 		suspect(!e.prompt && s.leaderless() && (!s.mixed || len(s.nonvoters) == 0), "lets a call that requires a leader wait", serviceBound)

@@ -14,6 +14,7 @@ func TestExpectations(t *testing.T) {
 	nodes, proxy := []string{"n1", "n2", "n3"}, []string{"proxy1"}
 	failing := experience{endpoint: true, prompt: true}
 	slow := experience{endpoint: true, reads: true, writes: true, watches: true, renewals: true, healthy: true, slow: true}
+	overdue := experience{endpoint: true, prompt: true, overdue: true}
 	noEvents := experience{endpoint: true, reads: true, writes: true, renewals: true}
 	everything := []string{"serves no reads", "serves no writes", "delivers no events", "leaves keepalives unanswered"}
 	for name, c := range map[string]struct {
@@ -31,6 +32,7 @@ func TestExpectations(t *testing.T) {
 		"slow after a fault":         {nil, "proxy1", slow, []string{"stays slower than before the faults"}},
 		"slow during a fault":        {oneWay(proxy, nodes[2:]), "proxy1", slow, nil},
 		"no link to the lease owner": {oneWay(proxy, []string{"lease1"}), "proxy1", failing, everything},
+		"a lease times out":          {nil, "proxy1", overdue, append(everything, "makes clients give up renewed leases")},
 		"no link to the hub":         {oneWay(proxy, []string{"hub1"}), "proxy1", noEvents, nil},
 		"stale watch":                {oneWay(proxy, nodes), "proxy1", experience{endpoint: true, silent: true}, []string{"keeps a stale watch open"}},
 		"wrongly healthy":            {oneWay(nodes, nodes), "n2", experience{healthy: true}, []string{"is healthy although its clients fail"}},

@@ -60,6 +60,8 @@ type monitor struct {
 	acknowledged int64
 	// authSince is when authentication was enabled, or never.
 	authSince time.Duration
+	// authAfter is the last revision before that. A member that was cut off may still deliver changes up to it.
+	authAfter int64
 	// unfit is a voter with wrong data, which need not serve.
 	unfit string
 	// learner is a member that does not vote, and has had no data before its start.

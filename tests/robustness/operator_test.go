@@ -179,6 +179,7 @@ func raiseReplicas(t *testing.T, x *trial, args []string) {
 		x.retire(t, syscall.SIGKILL, name)
 	}
 	for _, n := range surplus {
+		x.upgradeForAdd(t, n.name)
 		x.join(t, x.rng, n.name, true)
 	}
 }

@@ -125,6 +125,7 @@ func (p *probe) experience() experience {
 		prompt: isRecent(p.answered), slow: p.usual > 0 && p.latency > limit,
 		endpoint: p.endpoint, reads: isRecent(p.read), writes: isRecent(p.written), watches: isRecent(p.delivered) && !silent,
 		renewals: len(kept) > 0 && !slices.ContainsFunc(kept, func(l *keptLease) bool { return !isRecent(l.renewed) }),
+		overdue:  slices.ContainsFunc(kept, func(l *keptLease) bool { return p.now-l.renewed > probeTTL }),
 		silent:   silent, healthy: p.healthy, reason: p.reason,
 	}
 }
@@ -277,7 +278,7 @@ func (p *probe) intrude(ctx context.Context, conn *grpc.ClientConn, user string)
 		defer p.mu.Unlock()
 		if begun > p.authSince {
 			p.report(fmt.Sprintf("%s reveals a key to the %s of user %q: %s", p.name, call, user, kv.Key))
-		} else if call == "watch" && p.now-recent > p.authSince {
+		} else if call == "watch" && p.now-recent > p.authSince && kv.ModRevision > p.authAfter {
 			p.report(fmt.Sprintf("%s keeps serving a watch of user %q from before auth was enabled: %s", p.name, user, kv.Key))
 		}
 	}

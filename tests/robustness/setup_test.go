@@ -164,9 +164,10 @@ func (u *setup) buildOf(name string) func(testing.TB, string) string {
 }
 
 // upgradeForAdd moves a member to the build under test if "member add" needs that, as it does with automatic membership.
+// So does compression, which begins as soon as no member of the latest release is listed.
 func (u *setup) upgradeForAdd(t *testing.T, name string) {
 	t.Helper()
-	if u.config.on("auto-membership") {
+	if u.config.on("auto-membership") || u.config.on("compression") {
 		u.released = except(u.released, name)
 		u.configure(t, name, u.build)
 	}
@@ -291,6 +292,9 @@ func (x *trial) admit(t *testing.T, name string) {
 	t.Helper()
 	votes, url := slices.Contains(x.first, name), x.PeerURL(name)
 	delete(x.removed, name)
+	if x.config.on("compression") {
+		x.upgradeForAdd(t, name)
+	}
 	if x.config.on("auto-membership") && (name == x.replica || votes && x.rng.IntN(2) == 0) {
 		x.setFlags(name, "--initial-cluster", x.initialCluster(x.first), "--initial-cluster-state", "existing")
 		x.Start(t, name)
