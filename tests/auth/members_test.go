@@ -2,6 +2,8 @@ package auth
 
 import (
 	"errors"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -33,12 +35,14 @@ func snapshotBringsTheAuthState(t *testing.T, s *system) {
 	added, demoted, deleted, root := s.login(t, "added"), s.login(t, "demoted"), s.login(t, "deleted"), s.root(t)
 	try(root.UserDelete(bounded(t), &pb.AuthUserDeleteRequest{Name: "deleted"})).ok(t)
 	try(root.RoleDelete(bounded(t), &pb.AuthRoleDeleteRequest{Role: "demoted"})).ok(t)
-	for range 20 {
-		for range 5 {
-			root.put(t, "/s/key").ok(t)
-		}
-		try(root.Hash(bounded(t), &pb.HashRequest{})).ok(t) // commits the database, which lets the log be truncated
+	missed := try(root.Status(bounded(t), &pb.StatusRequest{})).ok(t).GetRaftIndex()
+	for range 100 {
+		root.put(t, "/s/key").ok(t)
 	}
+	for _, name := range []string{"s1", "s2"} { // either may lead, and each truncates after its own database has committed
+		await(t, name+" to truncate its log", func() bool { return s.logBegins(t, name) > missed })
+	}
+
 	s.Start(t, "s3")
 	s.awaitLog(t, "s3 ", "snapshot installed")
 	s.awaitLog(t, "s3 ", "initial corruption check found no difference")
@@ -50,6 +54,15 @@ func snapshotBringsTheAuthState(t *testing.T, s *system) {
 	try(c.Range(bounded(t), request)).fails(t, rpctypes.ErrGRPCUserEmpty)
 	openWatchStream(t, c).refused(t, createWatch("/s/key", nil), rpctypes.ErrGRPCUserEmpty)
 	require.Equal(t, s.authRevision(t), try(c.AuthStatus(bounded(t), &pb.AuthStatusRequest{})).ok(t).GetAuthRevision())
+}
+
+// logBegins returns the index up to which a member has truncated its log.
+func (s *system) logBegins(t *testing.T, name string) uint64 {
+	t.Helper()
+	_, metrics := s.Get(t, s.httpURL(name)+"/metrics")
+	_, rest, _ := strings.Cut(metrics, "\nholdfast_raft_log_begins_index ")
+	value, _, _ := strings.Cut(rest, "\n")
+	return try(strconv.ParseUint(value, 10, 64)).ok(t)
 }
 
 // etcd used to lose the caller's token on the way to the leader.
