@@ -47,15 +47,17 @@ func TestLeases(t *testing.T) {
 			collector.until(bounded(t), t, keepAliveTrace, lacksKeepAlive)
 			require.Empty(t, collector.of(unsampledTrace), "the client decided not to sample")
 
-			other, err := leases.LeaseGrant(bounded(t), &pb.LeaseGrantRequest{TTL: 60})
+			trace := collector.traceOf(bounded(t), t, "lease-service", "expire leases")
+			spans := collector.until(bounded(t), t, trace, lacksExpiry)
+			t.Logf("\n%s", show(spans))
+
+			// Changes that are published together share a span, in the trace of the first sampled one.
+			// So the revoke follows the expiry, and its grant is not sampled.
+			other, err := leases.LeaseGrant(traced(bounded(t), unsampledTrace, "00"), &pb.LeaseGrantRequest{TTL: 60})
 			require.NoError(t, err)
 			_, err = leases.LeaseRevoke(traced(bounded(t), revokeTrace, "01"), &pb.LeaseRevokeRequest{ID: other.ID})
 			require.NoError(t, err)
 			collector.until(bounded(t), t, revokeTrace, lacksRevoke)
-
-			trace := collector.traceOf(bounded(t), t, "lease-service", "expire leases")
-			spans := collector.until(bounded(t), t, trace, lacksExpiry)
-			t.Logf("\n%s", show(spans))
 		})
 	}
 }
