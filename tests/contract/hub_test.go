@@ -222,7 +222,9 @@ func streamsSuite(t *testing.T, s *services, conn grpc.ClientConnInterface) {
 		other := newWatcher(t, b.conn)
 		other.silent = true
 		one := other.register(1, key(t, "b"), head+1)
-		other.until(func() bool { return one.joined })
+		for other.next(); !one.joined; other.next() {
+			other.ack() // or heartbeats and watermarks could use up the credit before the join
+		}
 		others = append(others, other)
 	}
 	_, first := puts(c, key(t, "a"), 10)
