@@ -36,6 +36,24 @@ func restoring(t *testing.T, program, file string) framework.Options {
 	}}
 }
 
+// The target is claimed before it gets the first key, or learns how far the source is compacted.
+func TestPhaseOfAnEmptyTarget(t *testing.T) {
+	t.Parallel()
+	m := simple(t)
+	run := m.follow(t)
+	r, _ := m.status(t)
+	require.Equal(t, "following", r.Phase, "the source is empty too")
+	run.Kill()
+
+	m.source.compact(t, m.source.fill(t, "k/", 10, 10))
+	r, _ = m.status(t)
+	require.Equal(t, "copying", r.Phase)
+
+	m.follow(t)
+	r, _ = m.status(t)
+	require.Equal(t, "following", r.Phase)
+}
+
 // The migrator and the target die during the first copy. Meanwhile the source deletes keys that were
 // copied and keys that were not, and compacts.
 func TestResumeDuringTheCopy(t *testing.T) {

@@ -184,7 +184,7 @@ func TestBackupAndMigrationOfCompressedValues(t *testing.T) {
 	migrate := func(command string) []string {
 		return []string{"migrate", command, "--from", c.Endpoints()[0], "--to", target.Endpoints()[0]}
 	}
-	runUntil(t, current, migrate("run"), migrate("status"), `Phase: +following`)
+	runUntil(t, current, migrate("run"), migrate("status"), `(?s)Phase: +following.*Lag: +0 revisions`)
 	require.Equal(t, want, siblings(target))
 
 	database := func() string {

@@ -37,7 +37,8 @@ type targetReport struct {
 	Users    int64 `json:"users"`
 }
 
-func phaseOf(target *migrationv1.ImportResponse) string {
+// phaseOf returns the phase of the migration. source is nil if it is not known.
+func phaseOf(source *sourceReport, target *migrationv1.ImportResponse) string {
 	switch state := target.GetState(); {
 	case target == nil:
 		return "unknown"
@@ -49,6 +50,8 @@ func phaseOf(target *migrationv1.ImportResponse) string {
 		return "cutover"
 	case target.GetRevision() < state.GetBaseRevision():
 		return "copying"
+	case target.GetRevision() == 1 && source != nil && source.Revision > 1: // the base revision arrives with the first keys
+		return "copying"
 	}
 	return "following"
 }
@@ -56,13 +59,10 @@ func phaseOf(target *migrationv1.ImportResponse) string {
 // status is "migrate status". It prints what it could read even if it returns an error.
 func (m *migrator) status(ctx context.Context) error {
 	target, err := within(ctx, m, "target", m.target.status)
-	r, state := report{Phase: phaseOf(target)}, target.GetState()
+	r, state := report{}, target.GetState()
 	retired := false
 	if err == nil {
 		retired, err = m.retired(ctx, target)
-	}
-	if retired {
-		r.Phase = "aborted"
 	}
 	if err == nil {
 		r.Target = &targetReport{
@@ -75,6 +75,9 @@ func (m *migrator) status(ctx context.Context) error {
 		if r.Source, sourceErr = m.reportSource(ctx, state); err == nil {
 			err = sourceErr
 		}
+	}
+	if r.Phase = phaseOf(r.Source, target); retired {
+		r.Phase = "aborted"
 	}
 	if r.Source != nil && r.Target != nil {
 		if state.GetFinished() == nil {
