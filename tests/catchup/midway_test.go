@@ -34,8 +34,7 @@ func TestKilledMidway(t *testing.T) {
 	s := standalone(t, shortLogs("--snapshot-send-bytes-per-second", fmt.Sprint(1<<20))...)
 	away := s.follower(t)
 	client := s.ClientAt(t, s.others(away)...)
-	s.Kill(t, away, syscall.SIGKILL)
-	fill(t, client)
+	s.strand(t, away, func() { fill(t, client) })
 
 	s.Launch(t, away)
 	s.awaitTransfer(t, away)

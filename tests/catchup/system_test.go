@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -185,6 +186,26 @@ func (s *system) agree(t *testing.T, revision int64) {
 	}, waitTimeout, 100*time.Millisecond)
 }
 
+// strand kills a standalone member, calls write, and waits until the member needs a snapshot, whichever of the others
+// leads. A log is truncated only at a tick that follows a database commit, and that can be well after the last write.
+func (s *system) strand(t *testing.T, name string, write func()) {
+	t.Helper()
+	s.Kill(t, name, syscall.SIGKILL)
+	status, err := s.status(t.Context(), t, s.leader(t))
+	require.NoError(t, err)
+	write()
+	for _, endpoint := range s.others(name) {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			_, metrics := framework.Get(t, endpoint+"/metrics")
+			_, rest, _ := strings.Cut(metrics, "\nholdfast_raft_log_begins_index ")
+			var begins float64
+			_, err := fmt.Sscan(rest, &begins)
+			require.NoError(c, err)
+			require.Greater(c, uint64(begins), status.GetRaftIndex())
+		}, waitTimeout, 20*time.Millisecond, endpoint)
+	}
+}
+
 // snapDir returns the directory of a node's database and received snapshots.
 func (s *system) snapDir(name string) string { return filepath.Join(s.Data, name, "member", "snap") }
 
@@ -225,10 +246,11 @@ func (s *system) peakBytes(t *testing.T, name string) int64 {
 
 // watcher sees everything from a revision on with one watch, and notes it in the order in which it came.
 type watcher struct {
-	mu   sync.Mutex
-	seen []string
-	last int64
-	err  error
+	mu        sync.Mutex
+	seen      []string
+	revisions []int64 // of the events in seen
+	last      int64
+	err       error
 }
 
 // watch begins with the first revision and ends with the test.
@@ -242,7 +264,7 @@ func watch(t *testing.T, client *clientv3.Client) *watcher {
 			w.mu.Lock()
 			for _, e := range r.Events {
 				w.seen = append(w.seen, fmt.Sprintf("%d %v %s", e.Kv.ModRevision, e.Type, e.Kv.Key))
-				w.last = e.Kv.ModRevision
+				w.revisions, w.last = append(w.revisions, e.Kv.ModRevision), e.Kv.ModRevision
 			}
 			if r.Err() != nil {
 				w.err = r.Err()
@@ -254,7 +276,8 @@ func watch(t *testing.T, client *clientv3.Client) *watcher {
 	return w
 }
 
-// upTo waits until the watcher has seen the revision and gives what it saw until then.
+// upTo waits until the watcher has seen the revision, and returns its events without later ones. A write that the load
+// has canceled may still commit later, and only some watchers may have seen it.
 func (w *watcher) upTo(t *testing.T, revision int64) []string {
 	t.Helper()
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
@@ -265,5 +288,9 @@ func (w *watcher) upTo(t *testing.T, revision int64) []string {
 	}, waitTimeout, 20*time.Millisecond)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.Clone(w.seen)
+	end := len(w.seen)
+	for end > 0 && w.revisions[end-1] > revision {
+		end--
+	}
+	return slices.Clone(w.seen[:end])
 }

@@ -103,8 +103,13 @@ func TestThinLinkCarriesEachChangeOnce(t *testing.T) {
 				change, await = idleWatch(t, s.ClientAt(t, s.ClientURL(away)), writer)
 			}
 
-			s.Kill(t, away, syscall.SIGKILL)
-			putRandom(t, writer, missedValues, 0)
+			miss, bySnapshot := func() { putRandom(t, writer, missedValues, 0) }, c.watched && !c.replica
+			if bySnapshot {
+				s.strand(t, away, miss)
+			} else {
+				s.Kill(t, away, syscall.SIGKILL)
+				miss()
+			}
 			change()
 			_, err := writer.Grant(bounded(t), 600) // so that its lease-service is behind too
 			require.NoError(t, err)
@@ -122,7 +127,7 @@ func TestThinLinkCarriesEachChangeOnce(t *testing.T) {
 			received, written := network.Received(away)-before, int64(missedBytes+meanwhile*valueBytes)
 			t.Logf("%s received %d bytes for %d written", away, received, written)
 			require.Less(t, received, written*5/4)
-			require.Equal(t, c.watched && !c.replica, s.installs(t, away) > 0, "whether it came by snapshot")
+			require.Equal(t, bySnapshot, s.installs(t, away) > 0, "whether it came by snapshot")
 		})
 	}
 }
@@ -134,8 +139,7 @@ func TestSnapshotArrivesOverOneMegabit(t *testing.T) {
 	options.Args = shortLogs()
 	s := &system{Cluster: framework.StandaloneCluster(t, options), nodes: []string{"s1", "s2", "s3"}}
 	away, writer := s.follower(t), s.ClientAt(t, s.endpoint(s.leader(t)))
-	s.Kill(t, away, syscall.SIGKILL)
-	putRandom(t, writer, missedValues, 0)
+	s.strand(t, away, func() { putRandom(t, writer, missedValues, 0) })
 	network.Inject(relay.Fault{To: away, Mutual: true, BytesPerSecond: 125_000})
 	s.Launch(t, away)
 	require.Eventually(t, func() bool { return s.installs(t, away) > 0 }, 2*time.Minute, time.Second)
