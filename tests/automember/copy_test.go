@@ -49,7 +49,8 @@ func TestCloneWithTheSameFlags(t *testing.T) {
 	clone.start(all, "--initial-advertise-peer-urls", c.peer).await("starting holdfast")
 	c.start(all)
 	clone.exits(1, "is a copy")
-	clone.start(all, "--initial-advertise-peer-urls", c.peer).exits(1, "is a copy")
+	// The check at the start waits for answers for only a fifth of the election timeout.
+	clone.start(all, "--initial-advertise-peer-urls", c.peer, "--election-timeout=50000").exits(1, "is a copy")
 	require.NotContains(t, clone.output(), "starting holdfast")
 	require.Equal(t, before, all.whole())
 }
