@@ -58,16 +58,23 @@ func (r *rig) status(through string, flags ...string) string {
 	return strings.Join(strings.Fields(string(out)), " ")
 }
 
+// awaitHealthy waits until each process passes its health check. A lease-service that was kept from a CPU
+// for 200 ms fails it until its next heartbeat is confirmed.
+func (r *rig) awaitHealthy(names ...string) {
+	r.t.Helper()
+	for _, name := range names {
+		require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
+			code, body := framework.Get(r.t, r.httpURL(name)+"/health")
+			require.Equal(ct, 200, code, "%s: %s", name, body)
+		}, leaseTimeout, poll)
+	}
+}
+
 // keepSteady renews leases at every frontend for longer than their TTL, and checks that no instance leaves meanwhile.
 func (r *rig) keepSteady(ttl int64, through ...string) *leases {
 	r.t.Helper()
 	_, owners := r.frontends()
-	for _, owner := range owners {
-		require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
-			code, body := framework.Get(r.t, r.httpURL(owner)+"/health")
-			require.Equal(ct, 200, code, body)
-		}, leaseTimeout, poll)
-	}
+	r.awaitHealthy(owners...)
 	kept := r.keep([]int64{ttl}, through...)
 	if r.Name != "split" { // whose lease-services are equally far from the leader
 		r.awaitSoleOwner(kept, owners...)
@@ -180,10 +187,7 @@ func TestOwnersFollowTheLeader(t *testing.T) {
 				r.moveLeader(at)
 				r.awaitSoleOwner(kept, owners[slices.IndexFunc(owners, at)])
 				kept.survive(1)
-				for _, owner := range owners {
-					code, body := framework.Get(t, r.httpURL(owner)+"/health")
-					require.Equal(t, 200, code, "%s: %s", owner, body)
-				}
+				r.awaitHealthy(owners...)
 			}
 			require.Contains(t, r.status(serving[0]), "ok: 3 of 3 voters")
 
