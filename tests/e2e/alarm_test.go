@@ -2,15 +2,12 @@ package e2e
 
 import (
 	"context"
-	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
-	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 func alarmCases() []testCase { return []testCase{{name: "corrupt alarm", run: corruptAlarm}} }
@@ -117,9 +114,7 @@ func corruptAlarm(t *testing.T, s *system) {
 	require.EqualValues(t, longTTL, renewed.TTL)
 	require.Len(t, status.Errors, 1)
 	require.Equal(t, raised, strings.Fields(status.Errors[0]), "the spaces differ from one build of protobuf to the next")
-	code, body := framework.Get(t, s.Endpoints()[0]+"/health")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.JSONEq(t, `{"health":"false","reason":"ALARM CORRUPT"}`, body)
+	awaitAlarm(t, s, "ALARM CORRUPT")
 	require.Equal(t, raised, strings.Fields(ctl(t, s, "alarm", "list")))
 	got := get(t, s, string(k))
 	require.Equal(t, "v", string(got.Kvs[0].Value))

@@ -183,7 +183,7 @@ func membersComeAndGo(t *testing.T, s *system) {
 	require.True(t, list[learner].IsLearner, "an update neither promotes nor forgets a learner")
 	require.Equal(t, []string{s.PeerURL("s4"), "http://127.0.0.1:2"}, list[learner].PeerURLs)
 	require.NoError(t, update(s.PeerURL("s4")))
-	s.Join(t, "s4", listed(listMembers(t, s)))
+	join(t, s, "s4")
 	require.Eventually(t, func() bool { return listMembers(t, s)[learner].Name == "s4" }, healthyWithin, 50*time.Millisecond)
 	learnerServes(t, s, "s4")
 	require.Eventually(t, func() bool {
@@ -218,7 +218,7 @@ func membersComeAndGo(t *testing.T, s *system) {
 	}, healthyWithin, 100*time.Millisecond)
 	require.True(t, err != nil || assert.Regexp(t, `^Member [ 0-9a-f]{16} added to cluster [ 0-9a-f]{16}\n\nETCD_NAME="s5"\n`+
 		`ETCD_INITIAL_CLUSTER="[^"]*s5=`+url+`[^"]*"\nETCD_INITIAL_ADVERTISE_PEER_URLS="`+url+`"\nETCD_INITIAL_CLUSTER_STATE="existing"\n$`, out))
-	s.Join(t, "s5", listed(listMembers(t, s)))
+	join(t, s, "s5")
 	require.Eventually(t, func() bool { return strings.Count(ctl(t, s, "member", "list"), ", started, s") == 4 }, healthyWithin, 100*time.Millisecond)
 	load.flows()
 
@@ -333,12 +333,17 @@ func listMembers(t *testing.T, s *system) map[uint64]*pb.Member {
 	return byID
 }
 
-func listed(members map[uint64]*pb.Member) []*pb.Member {
-	var out []*pb.Member
-	for _, m := range members {
-		out = append(out, m)
+// join starts an added member once every running member has applied the current member list. A joining etcd
+// exits if the list of the first peer that it asks differs from its flags.
+func join(t *testing.T, s *system, name string) {
+	t.Helper()
+	var members []*pb.Member
+	for _, running := range s.Running() {
+		list, err := s.ClientAt(t, s.ClientURL(running)).MemberList(bounded(t)) // linearizable
+		require.NoError(t, err)
+		members = list.Members
 	}
-	return out
+	s.Join(t, name, members)
 }
 
 // leaderName is the name of the member that leads.

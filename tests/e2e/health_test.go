@@ -78,6 +78,17 @@ func unreadyWhenCorrupt(t *testing.T, s *system) {
 	readyz(http.StatusServiceUnavailable, "[-]data_corruption failed: alarm activated: CORRUPT\n\n")
 }
 
+// awaitAlarm waits until /health fails with the reason. A separate proxy asks any member for the alarms, and
+// a follower waits only briefly for entries that it has not applied.
+func awaitAlarm(t *testing.T, s *system, reason string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		code, body := framework.Get(t, s.Endpoints()[0]+"/health")
+		assert.Equal(c, http.StatusServiceUnavailable, code)
+		assert.JSONEq(c, `{"health":"false","reason":"`+reason+`"}`, body)
+	}, timeout, 10*time.Millisecond)
+}
+
 // requireAliveAndNotReady checks a member that has lost the majority. Its clients keep it for what it can still do.
 func requireAliveAndNotReady(t *testing.T, at string, health grpc_health_v1.HealthClient) {
 	t.Helper()

@@ -167,10 +167,8 @@ func outOfSpace(t *testing.T, s *system) {
 	require.NoError(t, err)
 	_, err = s.client.KeepAliveOnce(bounded(t), kept)
 	require.NoError(t, err)
-	code, body := framework.Get(t, s.Endpoints()[0]+"/health")
-	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.JSONEq(t, `{"health":"false","reason":"ALARM NOSPACE"}`, body)
-	code, _ = framework.Get(t, s.Endpoints()[0]+"/health?exclude=NOSPACE")
+	awaitAlarm(t, s, "ALARM NOSPACE")
+	code, _ := framework.Get(t, s.Endpoints()[0]+"/health?exclude=NOSPACE")
 	require.Equal(t, http.StatusOK, code)
 	require.Contains(t, ctl(t, s, "alarm", "list"), "alarm:NOSPACE")
 

@@ -229,6 +229,9 @@ func rangeStreamCompacted(t *testing.T, s *system) {
 	revision := put(t, s, prefix+"0399", "changed")
 	_, err := s.client.Compact(bounded(t), revision)
 	require.NoError(t, err)
+	// The stream's member may be a follower. A linearizable read there waits until it has applied the compaction.
+	_, err = s.kv(t).Range(bounded(t), &pb.RangeRequest{Key: []byte(prefix)})
+	require.NoError(t, err)
 	_, err = rest(stream)
 	require.Equal(t, codes.OutOfRange, status.Code(err))
 	require.Equal(t, "etcdserver: mvcc: required revision has been compacted", status.Convert(err).Message())
