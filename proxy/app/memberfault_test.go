@@ -39,7 +39,7 @@ func TestSnapshotSkipsDamagedMembers(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(3)
 		r.ready()
-		barriers(t, r.nodes[0])
+		barriers(r)
 		followersKnown(t, r)
 		damaged := status.Error(codes.DataLoss, "holdfast: the database is damaged")
 		r.nodes[1].onStream(sends(t, damaged))

@@ -61,19 +61,14 @@ func sends(t *testing.T, err error, blobs ...string) func(*consensusv1.Call, con
 	}
 }
 
-// barriers answers barriers with the world's revision.
-func barriers(t *testing.T, n *node) {
-	t.Helper()
-	n.on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
-		if call.GetMethod() != consensusv1.Method_METHOD_FENCE {
-			return nil, false
-		}
-		data, err := proto.Marshal(&consensusv1.FenceResponse{Revision: 7})
-		if err != nil {
-			t.Error(err)
-		}
-		return &consensusv1.Answer{Response: data, Revision: 7}, true
-	})
+// barriers makes every node answer barriers with revision 7. The proxy also sends a barrier to a
+// follower if the leader's response takes 100 ms.
+func barriers(r *rig) {
+	for _, n := range r.nodes {
+		n.on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
+			return ok(&consensusv1.FenceResponse{Revision: 7}, 7), call.GetMethod() == consensusv1.Method_METHOD_FENCE
+		})
+	}
 }
 
 // snapshot reads a snapshot to its end.
@@ -119,7 +114,7 @@ func TestSnapshotSparesTheLeader(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(3)
 		r.ready()
-		barriers(t, r.nodes[0])
+		barriers(r)
 		before := followersKnown(t, r)
 		r.nodes[1].onStream(sends(t, nil, "a", "b"))
 		got, err := snapshot(r)
@@ -170,7 +165,7 @@ func TestSnapshotFromNodesThatFail(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(2)
 		r.ready()
-		barriers(t, r.nodes[0])
+		barriers(r)
 		followersKnown(t, r)
 		r.nodes[1].onStream(func(_ *consensusv1.Call, stream consensusv1.Consensus_StreamServer) error {
 			<-stream.Context().Done()
@@ -198,7 +193,7 @@ func TestSlowReaderOfASnapshot(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
 		r.ready()
-		barriers(t, r.nodes[0])
+		barriers(r)
 		var sent atomic.Int64
 		ended := make(chan struct{})
 		r.nodes[0].onStream(func(_ *consensusv1.Call, stream consensusv1.Consensus_StreamServer) error {
