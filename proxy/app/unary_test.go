@@ -250,9 +250,11 @@ func TestHTTPAndHealth(t *testing.T) {
 			check, err := healthpb.NewHealthClient(r.client).Check(t.Context(), &healthpb.HealthCheckRequest{})
 			return err == nil && check.GetStatus() == healthpb.HealthCheckResponse_NOT_SERVING
 		}, within, 5*time.Millisecond)
-		_, body = get("/metrics")
+		require.Eventually(t, func() bool { // the metric is set after the health service is updated
+			_, body = get("/metrics")
+			return strings.Contains(body, "\netcd_server_has_leader 0\n")
+		}, within, 5*time.Millisecond)
 		require.Contains(t, body, `grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0`)
-		require.Contains(t, body, "etcd_server_has_leader 0")
 	})
 }
 
