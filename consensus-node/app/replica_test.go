@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
 // A replica's file can reach its limit long before the voters' do, if only they compress or their quota is higher.
@@ -23,10 +24,11 @@ func TestAReplicaStopsAtTheLimitOfItsFile(t *testing.T) {
 	replica.join()
 
 	const valueBytes = 20 << 10
-	writer, keys := newCaller(t, leaderOf(t, members).calls), 0
+	keys := 0
 	write := func() int64 {
 		keys++
-		return read[pb.PutResponse](t, writer.put(fmt.Sprint("k", keys), valueBytes)).GetHeader().GetRevision()
+		request := call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: fmt.Append(nil, "k", keys), Value: make([]byte, valueBytes)})
+		return read[pb.PutResponse](t, askLeader(t, members, request)).GetHeader().GetRevision()
 	}
 	atLimit := func() bool { return replica.node.disk.Store.Size() >= replica.node.disk.Store.SizeMax() }
 	for !atLimit() {
@@ -48,7 +50,8 @@ func TestAReplicaStopsAtTheLimitOfItsFile(t *testing.T) {
 	for range keys {
 		last = write()
 	}
-	require.Empty(t, writer.alarms())
+	alarms := askLeader(t, members, call(t, consensusv1.Method_METHOD_ALARM, &pb.AlarmRequest{}))
+	require.Empty(t, read[pb.AlarmResponse](t, alarms).GetAlarms())
 	require.NoError(t, replica.stop())
 	replica.cfg.tuneStore = nil
 	replica.start(listen(t, replica.address))
