@@ -215,6 +215,7 @@ func TestAMemberThatCatchesUpServesNoReads(t *testing.T) {
 	for i := range 40 {
 		askLeader(t, others, call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i), Value: make([]byte, 100<<10)}))
 	}
+	cutLogs(t, others) // otherwise the member may catch up from the log, which has no rate limit
 	revision := put(t, others, "after")
 	away.start(listen(t, away.address))
 	c, refused := newCaller(t, away.calls), 0
