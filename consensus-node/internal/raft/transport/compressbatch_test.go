@@ -26,7 +26,14 @@ func appendOf(index, commit uint64, data []byte) *raftpb.Message {
 func shares(t *testing.T, cfg Config) func(committed bool, data []byte) float64 {
 	t.Helper()
 	p := newPair(t, cfg, &fakeNode{})
-	p.connect(t)
+	receiver, err := p.out.peer(2)
+	require.NoError(t, err)
+	// Bytes are counted after they are sent, so a heartbeat of p.connect could be mistaken for the first entry.
+	eventually(t, "connected", func() bool {
+		receiver.appends.mu.Lock()
+		defer receiver.appends.mu.Unlock()
+		return receiver.appends.open
+	})
 	index := uint64(0)
 	return func(committed bool, data []byte) float64 {
 		index++
