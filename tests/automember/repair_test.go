@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
-	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
@@ -148,7 +147,7 @@ func TestDuplicateMovedAndRemovedMembers(t *testing.T) {
 	require.Equal(t, before, all.whole())
 
 	c.stop(syscall.SIGTERM)
-	holdfast(t, "ctl", "--endpoints", all[0].client, "--command-timeout=1m", "member", "remove", fmt.Sprintf("%x", before["c"]))
+	all[0].removeMember(before["c"])
 	c.start(all)
 	require.NotEqual(t, before["c"], all.whole()["c"])
 	require.Len(t, c.setAside(), 1)
