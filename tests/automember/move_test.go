@@ -1,6 +1,7 @@
 package automember
 
 import (
+	"fmt"
 	"net"
 	"syscall"
 	"testing"
@@ -25,7 +26,7 @@ func TestAMemberLeavesASilentAddressOnlyWithAnUpdate(t *testing.T) {
 	ids, c := all.whole(), all[2]
 	c.leaveSilently()
 	c.start(all).await("member update")
-	all[0].changeMember("update", ids["c"], "--peer-urls", c.peer)
+	holdfast(t, "ctl", "--endpoints", all[0].client, "--command-timeout=1m", "member", "update", fmt.Sprintf("%x", ids["c"]), "--peer-urls", c.peer)
 	require.Equal(t, ids, all.whole())
 	require.NotContains(t, all[0].output()+all[1].output(), "its peer URLs have changed")
 }

@@ -1,6 +1,7 @@
 package automember
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
@@ -37,10 +39,15 @@ func (m *member) removeMember(id uint64) {
 	}, timeout, poll)
 }
 
-// changeMember runs "member VERB ID" at m.
-func (m *member) changeMember(verb string, id uint64, more ...string) {
-	m.t.Helper()
-	holdfast(m.t, append([]string{"ctl", "--endpoints", m.client, "--command-timeout=1m", "member", verb, fmt.Sprintf("%x", id)}, more...)...)
+// promote repeats "member promote" at m until the leader finds that the learner has caught up.
+func (m *member) promote(id uint64) {
+	cluster := pb.NewClusterClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	var err error
+	require.Eventually(m.t, func() bool {
+		_, err = cluster.MemberPromote(bounded(m.t), &pb.MemberPromoteRequest{ID: id})
+		return !errors.Is(err, rpctypes.ErrGRPCLearnerNotReady)
+	}, timeout, poll)
+	require.NoError(m.t, err)
 }
 
 func TestOperatorAddsVoters(t *testing.T) {
@@ -74,7 +81,7 @@ func TestOperatorPromotesALearner(t *testing.T) {
 			require.Equal(c, http.StatusOK, code, body)
 		}, timeout, poll)
 	}
-	a.changeMember("promote", id)
+	a.promote(id)
 	require.Equal(t, id, all.whole()["b"])
 	require.NotContains(t, a.output(), "member list changed automatically")
 }
@@ -109,7 +116,7 @@ func TestARemovedLearnerRejoinsByItselfOnlyIfItWasPromoted(t *testing.T) {
 	all[1:].wipe()
 	id = a.addMember(b, true)
 	b.start(all, stateExisting).await("ready to serve client requests")
-	a.changeMember("promote", id)
+	a.promote(id)
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		ticket, err := os.ReadFile(filepath.Join(b.dir, "member", "ticket"))
 		require.NoError(c, err)

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"errors"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
@@ -71,7 +73,12 @@ func TestGrowWithHostNamesAndAddresses(t *testing.T) {
 	second = append(second, "--initial-cluster-state", "existing",
 		"--initial-cluster", flag(first, "--initial-cluster")+","+flag(second, "--initial-cluster"))
 	start(t, dir, nil, "holdfast", second...).Await(t, "ready to serve client requests")
-	_, err := pb.NewClusterClient(framework.Dial(t, framework.HostPort(t, client))).MemberPromote(bounded(t), &pb.MemberPromoteRequest{ID: id})
+	cluster := pb.NewClusterClient(framework.Dial(t, framework.HostPort(t, client)))
+	var err error
+	require.Eventually(t, func() bool { // in so short a log, one new entry makes the learner lag by a tenth
+		_, err = cluster.MemberPromote(bounded(t), &pb.MemberPromoteRequest{ID: id})
+		return !errors.Is(err, rpctypes.ErrGRPCLearnerNotReady)
+	}, timeout, poll)
 	require.NoError(t, err)
 	put(t, secondClient, "k")
 	require.Equal(t, 1, countKeys(t, client))
