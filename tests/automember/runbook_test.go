@@ -109,8 +109,8 @@ func TestARemovedLearnerRejoinsByItselfOnlyIfItWasPromoted(t *testing.T) {
 	id := a.addMember(b, true)
 	b.start(all, stateExisting).await("ready to serve client requests")
 	a.removeMember(id)
-	b.exits(3, "was removed")
-	b.start(all, stateExisting).exits(3, "was removed", "member add --learner")
+	b.exits(3, "was removed", `"member add --learner" before`)
+	b.start(all, stateExisting).exits(3, "was removed", `"member add --learner" before`)
 	require.NotContains(t, a.output(), "member list changed automatically")
 
 	all[1:].wipe()

@@ -151,8 +151,12 @@ func (d Dir) RemovedError(id uint64) error {
 	if d.WALDir != "" {
 		paths += " and its --wal-dir " + d.WALDir
 	}
+	rejoin := "under a new ID if it should rejoin"
+	if ticket, _ := d.ReadTicket(); ticket.Learner { // the directory is the last record of that role
+		rejoin = `with "member add --learner" before you restart it, or it may rejoin as a voter`
+	}
 	return failure.New(failure.Removed, fmt.Sprintf(
-		"member %x was removed from the cluster: remove its data directory %s, and add it again under a new ID if it should rejoin", id, paths))
+		"member %x was removed from the cluster: remove its data directory %s, and add it again %s", id, paths, rejoin))
 }
 
 func refuse(format string, args ...any) error {

@@ -114,7 +114,7 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 		ticket, _ := d.Dir.ReadTicket() // takeTicket reports an error
 		if !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, stored.members, ticket.Learner) {
 			return Result{}, fmt.Errorf(`%w; this member last ran as a learner that an operator added, which --auto-membership does not `+
-				`replace: use "member add --learner" to keep that role`, e.unusable.Cause)
+				`replace: to keep that role, run "member add --learner" before you start it on an empty directory`, e.unusable.Cause)
 		}
 		e.urls = append(e.urls, e.unusable.Others...)
 		// Its data may be the only real data, so the others must not start empty, nor release it if they have.
