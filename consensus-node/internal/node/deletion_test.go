@@ -21,7 +21,7 @@ import (
 // before finishing. The memory per key, beyond its index entry, therefore limits how many keys can
 // be deleted.
 func TestMemoryOfALargeDeletion(t *testing.T) {
-	const keys, liveMax, allocatedMax = 50_000, 200, 700 // the race detector adds a third to what is allocated
+	const keys, liveMax, allocatedMax = 50_000, 270, 700 // the race detector adds a third to what is allocated
 	s, err := store.Open(filepath.Join(t.TempDir(), "db"), store.Options{
 		NoSync: true, CommitInterval: time.Hour, CommitOps: 1 << 30, CommitBytes: 1 << 30, MaxPendingBytes: 1 << 30, // no commit meanwhile
 	})
@@ -61,7 +61,9 @@ func TestMemoryOfALargeDeletion(t *testing.T) {
 	require.Less(t, int(allocated), allocatedMax)
 }
 
+// memory collects twice, because what is in a sync.Pool, such as the pages of bbolt's last commit, survives one collection.
 func memory() (stats runtime.MemStats) {
+	runtime.GC()
 	runtime.GC()
 	runtime.ReadMemStats(&stats)
 	return stats

@@ -15,6 +15,7 @@ func TestBytes(t *testing.T) {
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()
+		runtime.GC() // what is in a sync.Pool survives one collection
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}

@@ -42,6 +42,7 @@ func TestMemoryOfIdleWatches(t *testing.T) {
 // liveBytes is what is reachable.
 func liveBytes() int {
 	runtime.GC()
+	runtime.GC() // what is in a sync.Pool survives one collection
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return int(stats.HeapAlloc)

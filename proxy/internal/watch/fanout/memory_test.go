@@ -77,6 +77,7 @@ func TestWatchesThatMovedAreLetGo(t *testing.T) {
 		}
 		require.Len(t, owners, moves)
 		runtime.GC()
+		runtime.GC() // what is in a sync.Pool survives one collection
 		for _, owner := range owners {
 			require.Nil(t, owner.Value())
 		}
@@ -99,6 +100,7 @@ func createRequest(t *testing.T, key string) *pb.WatchRequest {
 // liveBytes is what is reachable.
 func liveBytes() int {
 	runtime.GC()
+	runtime.GC() // what is in a sync.Pool survives one collection
 	var stats runtime.MemStats
 	runtime.ReadMemStats(&stats)
 	return int(stats.HeapAlloc)
