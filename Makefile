@@ -18,10 +18,11 @@ export GOFLAGS := $(filter-out -trimpath -buildvcs=false,$(shell go env GOFLAGS)
 
 # The builds of the released commits, oldest first. Their data, flags, protocols and Go API must work with
 # every later commit. tests/framework has the same list.
-RELEASES := bin/released bin/released-8cfe286f bin/released-159de185
+RELEASES := bin/released bin/released-8cfe286f bin/released-159de185 bin/released-d3c38e6b
 bin/released: COMMIT := a59a0669fdb09a10bc0c76ec1c1ba245af45ed63
 bin/released-8cfe286f: COMMIT := 8cfe286f1c59353370840c9411d1756364edf79a
 bin/released-159de185: COMMIT := 159de18512e33a7e8ad5252aeb8d39648a040fe6
+bin/released-d3c38e6b: COMMIT := d3c38e6bdb4346df786477049dded7ee6a4aaa06
 # The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd $(RELEASES)
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More

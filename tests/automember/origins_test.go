@@ -100,7 +100,7 @@ func TestRestoreBesideTheOldHistory(t *testing.T) {
 	all.start(all).whole()
 }
 
-// Snapshots are compressed to and from 159de185. The early releases neither offer nor send compressed ones.
+// Snapshots are compressed to and from 159de185 and later releases. The early ones neither offer nor send them.
 func TestSnapshotsBetweenReleases(t *testing.T) {
 	t.Parallel()
 	for _, release := range framework.Releases() {

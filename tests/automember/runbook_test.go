@@ -128,13 +128,12 @@ func TestARemovedLearnerRejoinsByItselfOnlyIfItWasPromoted(t *testing.T) {
 	require.NotEqual(t, id, all.whole()["b"])
 }
 
-// The leader of a release does not know the rule, and no leader knows the role of a removed member.
+// A leader that runs 159de185 does not know the rule, and no leader knows the role of a removed member.
 func TestAWipedLearnerRemembersItsRole(t *testing.T) {
 	t.Parallel()
 	all := newMembers(t, "a", "b")
 	a, b := all[0], all[1]
-	releases := framework.Releases()
-	a.program = releases[len(releases)-1].Program(t, "holdfast")
+	a.program = framework.Releases()[2].Program(t, "holdfast")
 	all[:1].found()
 	id := a.addMember(b, true)
 	b.start(all, stateExisting).await("ready to serve client requests")

@@ -19,7 +19,9 @@ type Release struct {
 
 // Releases returns the released commits, oldest first.
 func Releases() []Release {
-	return []Release{{"a59a066", "released"}, {"8cfe286f", "released-8cfe286f"}, {"159de185", "released-159de185"}}
+	return []Release{
+		{"a59a066", "released"}, {"8cfe286f", "released-8cfe286f"}, {"159de185", "released-159de185"}, {"d3c38e6b", "released-d3c38e6b"},
+	}
 }
 
 // building admits one build of a release at a time.

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,6 +20,9 @@ import (
 )
 
 const compressFlag = "--compress-values"
+
+// releasesWithoutCompression returns the releases before d3c38e6b, which cannot read compressed data.
+func releasesWithoutCompression() []framework.Release { return framework.Releases()[:3] }
 
 func restartWithFlag(t *testing.T, c *framework.Cluster, name, flag string) {
 	t.Helper()
@@ -60,10 +64,10 @@ func compressed(t *testing.T) (c *framework.Cluster, compacted int64) {
 	return c, fill(t, c.Client(t))
 }
 
-// A cluster of each release is upgraded with the flag, converted, and converted back.
+// A cluster of each release without compression is upgraded with the flag, converted, and converted back.
 func TestCompressionInARunningCluster(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, func(t *testing.T, release framework.Release) {
+	eachOf(t, releasesWithoutCompression(), func(t *testing.T, release framework.Release) {
 		c := framework.StandaloneCluster(t, framework.Options{Build: release.Program})
 		compacted := fill(t, c.Client(t))
 		want, plainSize := read(t, c, compacted), defragment(t, c)
@@ -100,7 +104,7 @@ func TestCompressedDataIsRefusedByOthers(t *testing.T) {
 	c.Kill(t, "s1", syscall.SIGKILL)
 	c.Wait(t, "s1")
 	require.NoError(t, os.RemoveAll(filepath.Join(c.Data, "s1", "member", "wal"))) // as for any rollback to 0.1
-	for _, release := range framework.Releases() {
+	for _, release := range releasesWithoutCompression() {
 		output, err := run(t, release.Program(t, "holdfast"), "snapshot", "restore", snapshot, "--data-dir", t.TempDir())
 		require.Error(t, err, output)
 		old := framework.Standalone(t, framework.Options{Build: release.Program})
@@ -144,27 +148,33 @@ func TestCompressedSnapshotRestoresAndExports(t *testing.T) {
 	require.Contains(t, output, "cannot write to standard output")
 	etcd := framework.Etcd(t, framework.Options{Before: restoreWith(framework.Program(t, "etcdutl"), exported)})
 	require.Equal(t, want, read(t, etcd, compacted), "with etcd's HashKV")
-	for _, release := range framework.Releases() {
+	for _, release := range releasesWithoutCompression() {
 		old := framework.Standalone(t, framework.Options{Build: release.Program, Before: restoreWith(release.Program(t, "holdfast"), exported)})
 		require.Equal(t, want, read(t, old, compacted), release.Commit)
 	}
 }
 
-// The values do not shrink alone, so each depends on the first, which is compacted.
-func TestBackupAndMigrationOfCompressedValues(t *testing.T) {
-	t.Parallel()
-	c, _ := compressed(t)
-	current, client, bucket := framework.Program(t, "holdfast"), c.Client(t), t.TempDir()
+// putSiblings writes similar values that do not shrink alone, so that each is stored as a difference from the first.
+func putSiblings(t *testing.T, client *clientv3.Client) (last *clientv3.PutResponse) {
+	t.Helper()
 	var shared strings.Builder
 	for i := range 200 {
 		fmt.Fprintf(&shared, "%x", uint32(i)*2654435761)
 	}
-	var last *clientv3.PutResponse
 	for i := range 20 {
 		var err error
 		last, err = client.Put(bounded(t), fmt.Sprint("sibling", i%10), fmt.Sprint(shared.String(), "secret", i, "!"))
 		require.NoError(t, err)
 	}
+	return last
+}
+
+// Each value depends on the first, which is compacted.
+func TestBackupAndMigrationOfCompressedValues(t *testing.T) {
+	t.Parallel()
+	c, _ := compressed(t)
+	current, client, bucket := framework.Program(t, "holdfast"), c.Client(t), t.TempDir()
+	last := putSiblings(t, client)
 	siblings := func(c *framework.Cluster) string {
 		stdout, stderr, err := c.Etcdctl(t, "get", "sibling", "--prefix")
 		require.NoError(t, err, stderr)
@@ -200,4 +210,66 @@ func TestBackupAndMigrationOfCompressedValues(t *testing.T) {
 	require.NoError(t, err)
 	must(t, current, "backup", "restore", "--from", bucket, "--prefix", "sibling", "--endpoints", c.Endpoints()[0])
 	require.Equal(t, want, siblings(c))
+}
+
+// requireCompressed checks that the files that match pattern exist, and that none has a long value of fill as it was written.
+func requireCompressed(t *testing.T, pattern ...string) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(pattern...))
+	require.NoError(t, err)
+	require.NotEmpty(t, files, pattern)
+	for _, file := range files {
+		data, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.False(t, bytes.Contains(data, bytes.Repeat([]byte("v"), 3000)), file)
+	}
+}
+
+// The fourth release adds compression. It writes a database, a log, a snapshot and a backup with it, and is killed.
+func TestDataOfTheFourthRelease(t *testing.T) {
+	t.Parallel()
+	release := framework.Releases()[3]
+	old, current, bucket := release.Program(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
+	c := framework.Standalone(t, framework.Options{Build: release.Program, Args: []string{compressFlag}})
+	awaitStatus(t, c, "Compression stores")
+	client, dir := c.Client(t), filepath.Join(c.Data, "s1")
+	backUpTo := func(program string, last *clientv3.PutResponse) {
+		runUntil(t, program, []string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
+			[]string{"backup", "list", "--from", bucket, "--write-out", "json"}, fmt.Sprintf(`"last_revision": ?%d,`, last.Header.Revision))
+	}
+	compacted := fill(t, client)
+	backUpTo(old, putSiblings(t, client)) // in the backup's snapshot
+	backUpTo(old, putSiblings(t, client)) // in a segment
+	snapshot, backedUp := save(t, c), read(t, c, compacted)
+	_, err := client.Put(bounded(t), "last", strings.Repeat("v", 10_000)) // only in the log: the database commits later
+	require.NoError(t, err)
+	want := read(t, c, compacted)
+	c.Kill(t, "s1", syscall.SIGKILL)
+	c.Wait(t, "s1")
+	requireCompressed(t, dir, "member", "snap", "db")
+	requireCompressed(t, dir, "member", "log", "*.log")
+	requireCompressed(t, snapshot)
+	require.Equal(t, must(t, old, "log", "dump", "--data-dir", dir), must(t, current, "log", "dump", "--data-dir", dir))
+
+	c.UseBuild(t, "s1", framework.Program)
+	c.Start(t, "s1")
+	require.Equal(t, want, read(t, c, compacted))
+	restore := func(program string) (file string) {
+		must(t, program, "backup", "verify", "--from", bucket)
+		file = filepath.Join(t.TempDir(), "restored.db")
+		must(t, program, "backup", "restore", "--from", bucket, "--output", file)
+		return file
+	}
+	open := func(file string) contents {
+		return read(t, framework.Standalone(t, framework.Options{Before: restoreWith(current, file)}), compacted)
+	}
+	require.Equal(t, backedUp, open(snapshot))
+	require.Equal(t, backedUp, open(restore(current)))
+
+	// The release reads what the current build has added to its backup and its data directory.
+	backUpTo(current, putSiblings(t, c.Client(t)))
+	want = read(t, c, compacted)
+	require.Equal(t, want, open(restore(old)))
+	restartWith(t, c, "s1", release.Program)
+	require.Equal(t, want, read(t, c, compacted), "after a rollback")
 }

@@ -33,7 +33,12 @@ func run(t *testing.T, path string, args ...string) (string, error) {
 
 func eachRelease(t *testing.T, test func(*testing.T, framework.Release)) {
 	t.Helper()
-	for _, release := range framework.Releases() {
+	eachOf(t, framework.Releases(), test)
+}
+
+func eachOf(t *testing.T, releases []framework.Release, test func(*testing.T, framework.Release)) {
+	t.Helper()
+	for _, release := range releases {
 		t.Run(release.Commit, func(t *testing.T) {
 			t.Parallel()
 			test(t, release)
@@ -54,7 +59,7 @@ func TestReleasedFlagsStillParse(t *testing.T) {
 func flagsStillParse(t *testing.T, release framework.Release) {
 	values := map[string]string{
 		"": "true", "string": "x", "file": "", "urls": "http://127.0.0.1:1", "duration": "1s", "float": "0.5",
-		"int": "1", "uint": "1", "uint8": "1", "uint32": "1", "name,...": "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+		"int": "1", "uint": "1", "uint8": "1", "uint32": "1", "priority": "1", "name,...": "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
 		"name=true|false,...": "InitialCorruptCheck=true",
 	}
 	for _, program := range []string{"holdfast", "consensus-node", "proxy", "watch-hub", "lease-service"} {
@@ -101,6 +106,9 @@ func TestReleasedSubcommandFlagsRemain(t *testing.T) {
 		}
 		if !slices.Contains(framework.Releases()[:2], release) {
 			commands = append(commands, "resize")
+		}
+		if !slices.Contains(releasesWithoutCompression(), release) {
+			commands = append(commands, "snapshot export")
 		}
 		for _, command := range commands {
 			flagsRemain(t, release, "holdfast", command)

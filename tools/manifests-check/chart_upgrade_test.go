@@ -101,7 +101,7 @@ func TestChartRejectsUnsafeChanges(t *testing.T) {
 }
 
 func TestChartWithReusedValues(t *testing.T) {
-	for _, commit := range []string{"8cfe286f", "159de185"} { // the first release has no chart
+	for _, commit := range []string{"8cfe286f", "159de185", "d3c38e6b"} { // the first release has no chart
 		released, err := exec.Command("git", "show", commit+":deploy/helm/holdfast/values.yaml").Output()
 		if err != nil {
 			t.Fatal(err)
