@@ -35,6 +35,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
@@ -172,7 +173,7 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
-		AvoidDegraded: n.cfg.avoidDegraded, CPU: load.CPUTime, DegradedChanged: n.registry.Changed,
+		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, DegradedChanged: n.registry.Changed,
 		Priority: n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
 		Hooks:    raftnode.Hooks{Snapshot: n.cfg.onSnapshot},
 	})
@@ -252,7 +253,7 @@ const busyPressure = 0.5
 func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	const memberShift = 48
 	database, began := n.disk.Store, time.Now()
-	run := uint64(began.UnixNano())
+	run := uint64(host.Now().UnixNano())
 	n.processors = load.NewMeter(load.OfAllowed)
 	n.packer = propose.New(propose.Config{
 		Raft: node.Proposer{Node: n.raft}, FirstID: n.memberID<<memberShift ^ run, Timeout: n.cfg.limits().RequestTimeout,

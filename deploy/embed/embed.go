@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Config describes a member. Only DataDir is required.
@@ -128,7 +129,7 @@ func (cfg Config) flags(ctx context.Context) ([]string, error) {
 		if *url != "" {
 			continue
 		}
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+		l, err := host.Current().Listen(&net.ListenConfig{}, ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
 			return nil, fmt.Errorf("find a free port: %w", err)
 		}

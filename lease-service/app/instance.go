@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
@@ -24,6 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -79,7 +79,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	if deps.Tracers == nil {
 		deps.Tracers = noop.NewTracerProvider()
 	}
-	deps.Incarnation = cmp.Or(deps.Incarnation, uint64(time.Now().UnixNano()))
+	deps.Incarnation = cmp.Or(deps.Incarnation, uint64(host.Now().UnixNano()))
 	if deps.Address == nil {
 		deps.Address = config.address
 	}

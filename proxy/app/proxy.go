@@ -50,6 +50,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/slowlog"
@@ -130,7 +131,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if err != nil {
 		return nil, err
 	}
-	deps.Run = cmp.Or(deps.Run, uint64(time.Now().UnixNano()))
+	deps.Run = cmp.Or(deps.Run, uint64(host.Now().UnixNano()))
 	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
 	p.wire(deps, listeners)
 	sent, received := p.metrics.Bytes()

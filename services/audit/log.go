@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 const (
@@ -67,7 +68,7 @@ func (c *Config) Open(stdout io.Writer, logger *slog.Logger, metrics prometheus.
 
 // add queues a line.
 func (l *Log) add(entry *line) {
-	entry.Time = time.Now().UTC()
+	entry.Time = host.Now().UTC()
 	text, err := json.Marshal(entry)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +92,7 @@ func (l *Log) drain() {
 	l.mu.Unlock()
 
 	if missing > 0 {
-		gap, _ := json.Marshal(line{Time: time.Now().UTC(), Method: "AuditLogGap", Dropped: missing}) // these fields cannot fail
+		gap, _ := json.Marshal(line{Time: host.Now().UTC(), Method: "AuditLogGap", Dropped: missing}) // these fields cannot fail
 		if l.write(append(gap, '\n')) == 0 {
 			missing = 0
 		}

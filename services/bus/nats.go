@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
@@ -216,6 +217,8 @@ func (b *natsBus) options(name string) []nats.Option {
 		nats.MaxReconnects(-1),
 		nats.IgnoreAuthErrorAbort(),
 		nats.Timeout(connectWithin),
+		nats.SkipHostLookup(),
+		nats.SetCustomDialer(dialer{host.Current()}),
 		nats.FlusherTimeout(writeWithin),
 		nats.PingInterval(pingEvery),
 		nats.MaxPingsOutstanding(pingsMissedMax),

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 const pemBegin = "-----BEGIN "
@@ -66,7 +68,7 @@ func parseKeyPair(contents [][]byte) (keyPair, error) {
 	if err != nil {
 		return keyPair{}, err
 	}
-	if end := chain[0].NotAfter; time.Now().After(end) {
+	if end := chain[0].NotAfter; host.Now().After(end) {
 		return keyPair{}, fmt.Errorf("the certificate expired at %s", end.UTC().Format(time.RFC3339))
 	}
 	return keyPair{certificate: &certificate, chain: chain}, nil

@@ -10,7 +10,11 @@
 // suspend. Use them only to decide when to call Now, never to measure time.
 package clock
 
-import "time"
+import (
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/host"
+)
 
 // Clock is a source of time. It is safe for concurrent use.
 type Clock interface {
@@ -49,7 +53,7 @@ type Boottime struct{}
 var _ Clock = Boottime{}
 
 // Now returns the time since boot.
-func (Boottime) Now() time.Duration { return boottime() }
+func (Boottime) Now() time.Duration { return host.Current().Uptime() }
 
 // NewTimer returns a timer backed by time.Timer.
 func (Boottime) NewTimer(d time.Duration) Timer { return timer{time.NewTimer(d)} }

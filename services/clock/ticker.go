@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/internal/phase"
 )
 
@@ -20,6 +21,7 @@ func Next(every time.Duration) time.Duration {
 
 // ticker ticks at the instants defined by Next.
 type ticker struct {
+	host  *host.Host
 	every time.Duration
 	c     chan time.Time // capacity 1
 
@@ -32,7 +34,7 @@ func newTicker(every time.Duration) *ticker {
 	if every <= 0 {
 		panic("clock: a ticker needs a positive period")
 	}
-	t := &ticker{every: every, c: make(chan time.Time, 1)}
+	t := &ticker{host: host.Current(), every: every, c: make(chan time.Time, 1)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.timer = time.AfterFunc(Next(every), t.tick)
@@ -40,13 +42,14 @@ func newTicker(every time.Duration) *ticker {
 }
 
 func (t *ticker) tick() {
+	now := t.host.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped {
 		return
 	}
 	select {
-	case t.c <- time.Now():
+	case t.c <- now:
 	default:
 	}
 	t.timer.Reset(Next(t.every))

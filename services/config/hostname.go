@@ -2,20 +2,20 @@ package config
 
 import (
 	"net"
-	"os"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // HostName returns the host name, as the default for the named flag. The error names the flag and
 // is of kind failure.Config.
 func HostName(flag string) (string, error) {
-	host, err := os.Hostname()
+	name, err := host.Current().Name()
 	if err != nil {
 		return "", failure.Wrap(failure.Config, flag+" is required because the host name is unavailable", err)
 	}
-	return strings.ToValidUTF8(host, "?"), nil
+	return strings.ToValidUTF8(name, "?"), nil
 }
 
 // DefaultPeerAddress returns the DialAddress to advertise when --advertise-peer-urls is not set: the

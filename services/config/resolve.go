@@ -3,13 +3,14 @@ package config
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // resolveTimeout limits the DNS lookups of one comparison.
@@ -58,8 +59,9 @@ func sameURL(ctx context.Context, a, b string) (bool, error) {
 	if strings.EqualFold(x.Hostname(), y.Hostname()) {
 		return true, nil
 	}
-	ipsX, errX := net.DefaultResolver.LookupNetIP(ctx, "ip", x.Hostname())
-	ipsY, errY := net.DefaultResolver.LookupNetIP(ctx, "ip", y.Hostname())
+	resolver := host.Current().Resolver
+	ipsX, errX := resolver.LookupNetIP(ctx, "ip", x.Hostname())
+	ipsY, errY := resolver.LookupNetIP(ctx, "ip", y.Hostname())
 	return slices.ContainsFunc(ipsX, func(ip netip.Addr) bool {
 		return slices.ContainsFunc(ipsY, func(other netip.Addr) bool { return ip.Unmap() == other.Unmap() })
 	}), errors.Join(errX, errY)

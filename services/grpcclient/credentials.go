@@ -8,12 +8,14 @@ import (
 	"net"
 	"strings"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/resolver"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // socketKey is the attribute of a resolver.Address that holds its config.Socket.
@@ -46,12 +48,15 @@ func socketOf(ctx context.Context) (config.Socket, error) {
 	return socket, nil
 }
 
-func (c Config) dialSocket(ctx context.Context, _ string) (net.Conn, error) {
-	socket, err := socketOf(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return (&net.Dialer{Timeout: c.Timing.Of(dialTimeout)}).DialContext(ctx, socket.Network, socket.Address)
+func (c Config) dialer() grpc.DialOption {
+	from := host.Current()
+	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		socket, err := socketOf(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return from.DialWithin(ctx, c.Timing.Of(dialTimeout), socket.Network, socket.Address)
+	})
 }
 
 // perAddress is a credentials.TransportCredentials that follows the scheme of each address, and

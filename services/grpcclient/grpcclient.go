@@ -102,7 +102,7 @@ func options(c Config) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithStaticStreamWindowSize(streamWindow),
 		grpc.WithStaticConnWindowSize(connWindow),
-		grpc.WithContextDialer(c.dialSocket),
+		c.dialer(),
 		grpc.WithTransportCredentials(newCredentials(c)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: pingEvery, Timeout: c.Timing.Of(pingTimeout), PermitWithoutStream: true,

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // listen binds each address and wraps its listener with bound. On error it closes all of them.
@@ -40,10 +41,10 @@ func (f *Files) bind(ctx context.Context, address string) (net.Listener, error) 
 		if f.ReusePort {
 			config.Control = reusePort
 		}
-		return config.Listen(ctx, "tcp", address)
+		return host.Current().Listen(&config, ctx, "tcp", address)
 	}
 	removeStaleSocket(ctx, path)
-	return new(net.ListenConfig).Listen(ctx, "unix", path)
+	return host.Current().Listen(&net.ListenConfig{}, ctx, "unix", path)
 }
 
 func reusePort(_, _ string, conn syscall.RawConn) error {
@@ -58,7 +59,7 @@ func removeStaleSocket(ctx context.Context, path string) {
 	if info, err := os.Lstat(path); err != nil || info.Mode().Type() != fs.ModeSocket {
 		return
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", path)
+	conn, err := host.Current().Dial(ctx, "unix", path)
 	if err == nil {
 		_ = conn.Close()
 	} else if errors.Is(err, syscall.ECONNREFUSED) {

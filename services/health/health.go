@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Command is the first argument that runs a health check instead of the service.
@@ -65,7 +66,7 @@ func OwnTLS(ctx context.Context, out io.Writer, flag string, addresses []string,
 	if err != nil {
 		return failure.Wrap(failure.Config, "--"+flag+" is malformed", err)
 	}
-	target, transport := url.URL{Scheme: "http", Host: localAddress(socket), Path: "/health"}, &http.Transport{DisableKeepAlives: true}
+	target, transport := url.URL{Scheme: "http", Host: localAddress(socket), Path: "/health"}, newTransport()
 	if socket.TLS {
 		target.Scheme = "https"
 		if transport.TLSClientConfig, err = load(); err != nil {
@@ -74,7 +75,7 @@ func OwnTLS(ctx context.Context, out io.Writer, flag string, addresses []string,
 	}
 	if socket.Network == "unix" {
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket.Address)
+			return host.Current().Dial(ctx, "unix", socket.Address)
 		}
 	}
 	return fetch(ctx, out, target.String(), transport)
@@ -100,7 +101,11 @@ func Ask(ctx context.Context, out io.Writer, address string) error {
 	if err != nil || parsed.Scheme != "http" || parsed.Host == "" {
 		return failure.New(failure.Config, fmt.Sprintf("invalid health check URL %q: use http://host:port/path", address))
 	}
-	return fetch(ctx, out, address, &http.Transport{DisableKeepAlives: true})
+	return fetch(ctx, out, address, newTransport())
+}
+
+func newTransport() *http.Transport {
+	return &http.Transport{DisableKeepAlives: true, DialContext: host.Current().Dial}
 }
 
 func fetch(ctx context.Context, out io.Writer, address string, transport *http.Transport) error {

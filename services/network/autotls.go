@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // selfSignedYearsMax keeps a validity within the range of time.Duration.
@@ -22,7 +23,7 @@ const selfSignedYearsMax = 250
 func selfSign(cfg *certs.Config, dir string, urls *config.URLs, years uint, logger *slog.Logger) error {
 	if dir != "" {
 		cfg.CertFile, cfg.KeyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-		if old, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile); err == nil && time.Now().Before(old.Leaf.NotAfter) {
+		if old, err := tls.LoadX509KeyPair(cfg.CertFile, cfg.KeyFile); err == nil && host.Now().Before(old.Leaf.NotAfter) {
 			return makePrivate(dir)
 		}
 	}

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // openHops tracks the inner hops of a process (its peer URLs and its connections to NATS) that let callers
@@ -80,7 +80,7 @@ func (n *Network) Warnings() (warnings []string) {
 	if n == nil {
 		return nil
 	}
-	warnings = n.stores.expiryWarnings(time.Now())
+	warnings = n.stores.expiryWarnings(host.Now())
 	n.open.mu.Lock()
 	defer n.open.mu.Unlock()
 	for _, g := range n.gaps() {

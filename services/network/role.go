@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // role is the client or the peer side of a process's TLS settings.
@@ -128,7 +129,7 @@ func (r *role) secure(l net.Listener, url string, urls *config.URLs, checkAddres
 		secure.revocation = &revocation{verify: secure.verify, logger: r.logger}
 	}
 	if checkAddress && !r.settings.SkipSANVerification && l.Addr().Network() == "tcp" {
-		secure.addressCheck = &addressCheck{resolver: net.DefaultResolver, skipFlag: "--peer-skip-client-san-verification"}
+		secure.addressCheck = &addressCheck{resolver: host.Current().Resolver, skipFlag: "--peer-skip-client-san-verification"}
 		if r.name == "client" { // exempt our own certificate: the health command may call from any local address
 			secure.addressCheck.skipFlag = "--metrics-skip-client-san-verification"
 			secure.addressCheck.exempt = ownCertificate(r.store, cmp.Or(r.settings.ClientCertFile, r.settings.CertFile))

@@ -52,8 +52,8 @@ func (*Client) m() { time.After(5 * time.Second); const local = time.Hour }
 func units(ms int64) { _ = (time.Duration(ms) * time.Millisecond).Round(time.Second) / time.Minute }`))
 }
 
-// programDurations returns the directory and name of each declaration that holds a fixed duration.
-func programDurations(t *testing.T) (names []string) {
+// programFiles returns the paths of the programs' source files, from the root.
+func programFiles(t *testing.T) (paths []string) {
 	t.Helper()
 	testSupport := []string{"sim", "simtime", "bustest", "leaks", "testdata"}
 	for _, dir := range []string{"services", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy/internal"} {
@@ -63,12 +63,21 @@ func programDurations(t *testing.T) (names []string) {
 			case entry.IsDir() && slices.Contains(testSupport, entry.Name()):
 				return fs.SkipDir
 			case strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go"):
-				for _, name := range fixedDurations(t, filepath.Join(root(t), path), nil) {
-					names = append(names, strings.Replace(filepath.Dir(path), "/internal/", "/", 1)+" "+name)
-				}
+				paths = append(paths, path)
 			}
 			return err
 		}))
+	}
+	return paths
+}
+
+// programDurations returns the directory and name of each declaration that holds a fixed duration.
+func programDurations(t *testing.T) (names []string) {
+	t.Helper()
+	for _, path := range programFiles(t) {
+		for _, name := range fixedDurations(t, filepath.Join(root(t), path), nil) {
+			names = append(names, strings.Replace(filepath.Dir(path), "/internal/", "/", 1)+" "+name)
+		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

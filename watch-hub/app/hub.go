@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -72,7 +73,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	if err := config.Finish(); err != nil {
 		return nil, err
 	}
-	deps.Run = cmp.Or(deps.Run, uint64(time.Now().UnixNano()))
+	deps.Run = cmp.Or(deps.Run, uint64(host.Now().UnixNano()))
 	h := &Hub{config: config, deps: deps}
 	nodes := cluster.Config{
 		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Network: deps.Network, Health: h.status, Log: deps.Logger,

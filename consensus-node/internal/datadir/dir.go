@@ -13,13 +13,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Dir is the location of a data directory, which need not exist.
@@ -107,7 +107,7 @@ func (d Dir) Create(m Member) error {
 		return failure.Wrap(failure.Config, "data directory "+d.Path+" cannot be created: choose another --data-dir", err)
 	}
 	log, err := wal.Create(d.logFS(), d.LogDir(), wal.Metadata{
-		ClusterID: clusterID, NodeID: memberID, Incarnation: uint64(time.Now().UnixNano()),
+		ClusterID: clusterID, NodeID: memberID, Incarnation: uint64(host.Now().UnixNano()),
 	}, wal.Options{SegmentBytes: d.SegmentBytes})
 	if err != nil {
 		return d.openError("raft log", err)

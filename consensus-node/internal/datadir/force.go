@@ -9,7 +9,6 @@ import (
 	"log"
 	"os"
 	"path/filepath"
-	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -23,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // forceNewCluster turns the directory into a cluster of this member alone, for use after the majority
@@ -155,7 +155,7 @@ func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry
 		// Derive the cluster generation from the wall clock, so that forcing a second member's data gives a
 		// different one. If clock skew makes that generation the lower one, services refuse the second member
 		// and log it instead of exiting.
-		generation = max(generation+1, uint64(time.Now().UnixNano()))
+		generation = max(generation+1, uint64(host.Now().UnixNano()))
 	}
 	entry := &journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{
 		{Command: &journalv1.Command_ViewChange{ViewChange: &journalv1.ViewChange{FromEpoch: before.GetEpoch(), Lineage: generation}}},

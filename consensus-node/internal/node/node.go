@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
 
@@ -125,7 +126,7 @@ func New(cfg Config) (*Node, error) {
 	n.cfg.setDefaults()
 	n.attach(n.machine)
 	n.logAlarms()
-	n.Changelog.Reset(n.machine.View(), time.Now())
+	n.Changelog.Reset(n.machine.View(), host.Now())
 	if err := n.History.load(cfg.Store, n.machine.View()); err != nil {
 		return nil, err
 	}
@@ -204,7 +205,7 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 		}
 	}
 	if len(round.revisions) > 0 {
-		n.Changelog.RecordTime(n.machine.View().KV.Revision(), time.Now())
+		n.Changelog.RecordTime(n.machine.View().KV.Revision(), host.Now())
 	}
 	if err := n.publish(); err != nil {
 		return err
@@ -258,10 +259,10 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	r.jumped, r.changed = r.jumped || result.Jumped, r.changed || result.AuthImported
 	r.outcomes = append(r.outcomes, result.Outcomes)
 	if len(result.LeaseChanges) > 0 {
-		n.Changelog.RecordLeases(&result, time.Now())
+		n.Changelog.RecordLeases(&result, host.Now())
 	}
 	if r.changed {
-		n.Changelog.RecordAuth(n.machine.View(), time.Now())
+		n.Changelog.RecordAuth(n.machine.View(), host.Now())
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"slices"
 	"sync"
 	"syscall"
@@ -17,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/logging"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -88,7 +88,7 @@ func refuses(ctx context.Context, url string) bool {
 	if err != nil {
 		return false
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, socket.Network, socket.Address)
+	conn, err := host.Current().Dial(ctx, socket.Network, socket.Address)
 	if err == nil {
 		_ = conn.Close()
 	}

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/version"
 )
@@ -35,11 +35,11 @@ func (r *runFlags) announcer(process context.Context, lag func() time.Duration) 
 		if err != nil {
 			return err
 		}
-		host, _ := os.Hostname() // the name is only a label
+		machine, _ := host.Current().Name() // the name is only a label
 		run := rand.Uint64()
 		var timeout connect.AdaptiveTimeout
 		send := func(ctx context.Context, stopping bool) error {
-			report := &statusv1.ReportRequest{Name: host, Run: run, Destination: publicURL(r.to.url), Version: version.Holdfast, Stopping: stopping}
+			report := &statusv1.ReportRequest{Name: machine, Run: run, Destination: publicURL(r.to.url), Version: version.Holdfast, Stopping: stopping}
 			if problem := r.healthy(lag()); problem != nil {
 				report.Problem = problem.Error()
 			}

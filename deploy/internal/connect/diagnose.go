@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // handshakeSymptoms are parts of gRPC's errors for a connection that was accepted and never became ready.
@@ -88,7 +89,7 @@ func (d diagnosis) cause(ctx context.Context) string {
 func probe(ctx context.Context, socket config.Socket, settings *tls.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	plain, err := dialResponsive(ctx, socket)
+	plain, err := dialResponsive(ctx, host.Current(), socket)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Flags holds the connection settings for one cluster.
@@ -93,7 +94,7 @@ var pings = keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time
 
 // Dial returns a connection to one endpoint. It connects in the background and does not log in.
 func (d *Dialer) Dial(endpoint string) (*grpc.ClientConn, error) {
-	explained := diagnosis{d, d.address(endpoint)}
+	explained, from := diagnosis{d, d.address(endpoint)}, host.Current()
 	return grpcclient.Dial(grpcclient.Config{TLS: d.secure, Options: []grpc.DialOption{
 		grpc.WithKeepaliveParams(pings),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -101,7 +102,7 @@ func (d *Dialer) Dial(endpoint string) (*grpc.ClientConn, error) {
 			if err != nil { // grpcclient leaves an address without a port to the dialer
 				socket = config.Socket{Network: "tcp", Address: address}
 			}
-			return dialResponsive(ctx, socket)
+			return dialResponsive(ctx, from, socket)
 		}),
 		grpc.WithUnaryInterceptor(explained.unary), grpc.WithStreamInterceptor(explained.stream),
 	}}, explained.target)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Get sends an HTTP/1.1 request for path to an endpoint, which need not be one of the client's. It
@@ -16,19 +17,19 @@ func (c *Client) Get(ctx context.Context, endpoint, path string) (*http.Response
 	if err != nil {
 		return nil, err
 	}
-	scheme, host := "http", socket.Address
+	scheme, authority := "http", socket.Address
 	if socket.TLS {
 		scheme = "https"
 	}
 	if socket.Network == "unix" {
-		host = "localhost"
+		authority = "localhost"
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+host+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+authority+path, nil)
 	if err != nil {
 		return nil, err
 	}
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, socket.Network, socket.Address)
+		return host.Current().Dial(ctx, socket.Network, socket.Address)
 	}}
 	if socket.TLS {
 		transport.TLSClientConfig = c.dialer.store.ClientConfig()

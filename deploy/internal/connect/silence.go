@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // silenceMax is how long an endpoint has to accept a connection, and then to send its first byte. It is short, which
@@ -13,8 +14,8 @@ import (
 const silenceMax = 2 * time.Second
 
 // dialResponsive returns a connection that closes itself if the endpoint stays silent, as a paused process does.
-func dialResponsive(ctx context.Context, socket config.Socket) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: silenceMax}).DialContext(ctx, socket.Network, socket.Address)
+func dialResponsive(ctx context.Context, from *host.Host, socket config.Socket) (net.Conn, error) {
+	conn, err := from.DialWithin(ctx, silenceMax, socket.Network, socket.Address)
 	if err != nil {
 		return nil, err
 	}

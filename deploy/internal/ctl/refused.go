@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"syscall"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // noteAfter is how long etcdctl runs before its endpoints are checked. Most commands have ended by then.
@@ -31,7 +31,7 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 		if err != nil {
 			return
 		}
-		conn, err := new(net.Dialer).DialContext(ctx, socket.Network, socket.Address)
+		conn, err := host.Current().Dial(ctx, socket.Network, socket.Address)
 		if err == nil {
 			_ = conn.Close() // nothing was written
 		}

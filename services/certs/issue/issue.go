@@ -15,6 +15,8 @@ import (
 	"math/big"
 	"net"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 const (
@@ -72,7 +74,7 @@ func (a *Authority) Issue(request Request) (Pair, error) { return create(request
 
 // CRL returns a revocation list in DER that revokes exactly the given certificates.
 func (a *Authority) CRL(revoked ...Pair) ([]byte, error) {
-	now := time.Now()
+	now := host.Now()
 	list := &x509.RevocationList{Number: big.NewInt(now.UnixNano()), ThisUpdate: now, NextUpdate: now.Add(defaultValidity)}
 	for _, pair := range revoked {
 		parsed, err := pair.TLS()
@@ -95,7 +97,7 @@ func SelfSigned(request Request) (Pair, error) {
 
 // template returns the certificate to sign. crypto/x509 adds a random serial number.
 func (r Request) template() *x509.Certificate {
-	now, validity := time.Now(), cmp.Or(r.Validity, defaultValidity)
+	now, validity := host.Now(), cmp.Or(r.Validity, defaultValidity)
 	template := &x509.Certificate{
 		Subject:   pkix.Name{Organization: []string{"Holdfast"}, CommonName: r.CommonName},
 		NotBefore: now.Add(min(validity, 0) - backdate), NotAfter: now.Add(validity),

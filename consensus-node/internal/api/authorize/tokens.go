@@ -15,6 +15,7 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Tokens is the kind of token that a member issues and accepts. At most one field is set; with neither,
@@ -78,7 +79,7 @@ func (s *SimpleTokens) expiryMs(now time.Time) int64 { return now.Add(s.ttl + s.
 
 // create returns a new token and the command that records it.
 func (s *SimpleTokens) create() (string, *journalv1.Command) {
-	token, now := rand.Text(), time.Now()
+	token, now := rand.Text(), host.Now()
 	return token, &journalv1.Command{Command: &journalv1.Command_Login{Login: &journalv1.Login{
 		TokenHash: []byte(auth.HashToken([]byte(token))), NowMs: now.UnixMilli(), ExpiresMs: s.expiryMs(now),
 	}}}
@@ -87,7 +88,7 @@ func (s *SimpleTokens) create() (string, *journalv1.Command) {
 func (s *SimpleTokens) verify(state *auth.View, token []byte) (auth.Caller, error) {
 	hash := auth.HashToken(token)
 	user, expiresMs, ok := state.Token(hash)
-	leftMs := expiresMs - time.Now().UnixMilli()
+	leftMs := expiresMs - host.Now().UnixMilli()
 	if !ok || leftMs <= 0 {
 		return auth.Caller{}, rpctypes.ErrGRPCInvalidAuthToken
 	}
@@ -133,7 +134,7 @@ func (s *SimpleTokens) Extend(
 		case <-ctx.Done():
 			return nil
 		}
-		current, now := state(), time.Now()
+		current, now := state(), host.Now()
 		if current == nil {
 			break
 		}

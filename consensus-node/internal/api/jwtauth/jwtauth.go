@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // errVerifyOnly has etcd's code and text.
@@ -59,7 +60,8 @@ func New(o Options, logger *slog.Logger) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Provider{options: o, parser: jwt.NewParser(jwt.WithValidMethods([]string{o.method.Alg()})), keys: watched}, nil
+	parser := jwt.NewParser(jwt.WithValidMethods([]string{o.method.Alg()}), jwt.WithTimeFunc(host.Now))
+	return &Provider{options: o, parser: parser, keys: watched}, nil
 }
 
 // Issue returns a token for a user. It fails if only a public key is configured.
@@ -68,7 +70,7 @@ func (p *Provider) Issue(user string, revision, generation uint64) (string, erro
 	if key == nil {
 		return "", errVerifyOnly
 	}
-	claims := jwt.MapClaims{"username": user, "revision": revision, "exp": time.Now().Add(p.options.ttl).Unix()}
+	claims := jwt.MapClaims{"username": user, "revision": revision, "exp": host.Now().Add(p.options.ttl).Unix()}
 	claims[generationClaim] = strconv.FormatUint(generation, 10)
 	token, err := jwt.NewWithClaims(p.options.method, claims).SignedString(key)
 	if err != nil {
@@ -86,7 +88,7 @@ func (p *Provider) Verify(token []byte) (Claims, error) {
 			k.remember(string(token), claims)
 		}
 	}
-	if !ok || !claims.expires.IsZero() && !time.Now().Before(claims.expires) {
+	if !ok || !claims.expires.IsZero() && !host.Now().Before(claims.expires) {
 		return Claims{}, rpctypes.ErrGRPCInvalidAuthToken
 	}
 	return claims, nil

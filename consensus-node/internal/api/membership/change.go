@@ -4,7 +4,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -12,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Change is a requested change of the member list.
@@ -25,7 +25,7 @@ func Add(request *pb.MemberAddRequest) (*Change, error) {
 	urls, err := checkPeerURLs(request.GetPeerURLs())
 	slices.Sort(urls)
 	return &Change{member.Add, &journalv1.MemberContext{
-		MemberId: member.NewID(urls, time.Now().Unix()), PeerUrls: urls, Learner: request.GetIsLearner(),
+		MemberId: member.NewID(urls, host.Now().Unix()), PeerUrls: urls, Learner: request.GetIsLearner(),
 	}}, err
 }
 

@@ -19,6 +19,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Manager changes the member list, and implements the SetMember call of the Consensus service.
@@ -128,7 +129,7 @@ func (m *Manager) beginGeneration(ctx context.Context) error {
 		if err != nil {
 			return b.MapError(ctx, "SetMember", err)
 		}
-		pending, command := view.GenerationPending(), view.BeginGeneration(uint64(time.Now().UnixNano()))
+		pending, command := view.GenerationPending(), view.BeginGeneration(uint64(host.Now().UnixNano()))
 		view.Release()
 		if !pending {
 			break

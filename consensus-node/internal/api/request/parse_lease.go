@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -13,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (work, error) {
@@ -85,7 +85,7 @@ func newIDSource(member uint64) *idSource {
 		timeShift   = 8
 		timeMask    = 1<<40 - 1
 	)
-	started := uint64(time.Now().UnixMilli()) & timeMask
+	started := uint64(host.Now().UnixMilli()) & timeMask
 	return &idSource{base: member<<memberShift | started<<timeShift}
 }
 

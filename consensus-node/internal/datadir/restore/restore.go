@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Plan describes a restore.
@@ -256,7 +256,7 @@ func load(ctx context.Context, p Plan, database string) (view *apply.View, tail 
 // createLog creates a log that starts at the database's consistent index and continues with tail.
 func createLog(p Plan, dir string, c *conversion, tail Tail) error {
 	log, err := wal.Create(vfs.OS{}, dir, wal.Metadata{
-		ClusterID: c.clusterID(), NodeID: p.Self, Incarnation: uint64(time.Now().UnixNano()),
+		ClusterID: c.clusterID(), NodeID: p.Self, Incarnation: uint64(host.Now().UnixNano()),
 	}, p.Log)
 	if err != nil {
 		return err

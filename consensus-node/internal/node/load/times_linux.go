@@ -3,6 +3,8 @@ package load
 import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // OfAllowed returns the times of the CPUs in this process's affinity mask from /proc/stat, or zero
@@ -13,7 +15,7 @@ func OfAllowed() (sum Times) {
 	if unix.SchedGetaffinity(unix.Getpid(), &allowed) != nil {
 		return sum
 	}
-	proc, err := procfs.NewDefaultFS()
+	proc, err := procfs.NewFS(host.Current().ProcDir)
 	if err != nil {
 		return sum
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
@@ -17,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Auto holds the settings of --auto-membership.
@@ -249,7 +249,7 @@ func (e *entrant) setAside() error {
 	if err := e.ticket.checkDir(); err != nil {
 		return err
 	}
-	path, err := e.Dir.SetAside(time.Now())
+	path, err := e.Dir.SetAside(host.Now())
 	e.Auto.Audit.Automatic("SetDataAside", "", "", map[string]string{"name": e.Name, "path": path, "reason": e.unusable.Error()}, err)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // FromDNS returns the members in the SRV records, in the syntax of --initial-cluster. Records that match
@@ -39,7 +40,7 @@ func (c *Config) FromDNS(ctx context.Context, name string, peerURLs []string, lo
 func (c *Config) lookup(ctx context.Context, log *slog.Logger) ([]string, error) {
 	lookupSRV := c.LookupSRV
 	if lookupSRV == nil {
-		lookupSRV = net.DefaultResolver.LookupSRV
+		lookupSRV = host.Current().Resolver.LookupSRV
 	}
 	var urls, failures []string
 	for _, kind := range []struct{ scheme, service string }{{"https", "etcd-server-ssl"}, {"http", "etcd-server"}} {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -61,8 +62,9 @@ const keepaliveTime, keepaliveTimeout = 10 * time.Second, 5 * timing.T
 // dialer returns a dial option for to that records in refused whether the connection was refused,
 // meaning that nothing listens at the address.
 func (c *Config) dialer(to target, refused *atomic.Bool) grpc.DialOption {
+	from := host.Current()
 	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: c.Timing.Of(dialTimeout)}).DialContext(ctx, to.socket.Network, to.socket.Address)
+		conn, err := from.DialWithin(ctx, c.Timing.Of(dialTimeout), to.socket.Network, to.socket.Address)
 		refused.Store(errors.Is(err, syscall.ECONNREFUSED))
 		return conn, err
 	})

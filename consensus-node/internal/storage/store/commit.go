@@ -13,6 +13,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // fillPercent packs the revision bucket tightly, because new keys are only appended.
@@ -238,7 +239,7 @@ func (f *file) write(g *generation, lastTx int, sums *checksums, compress bool) 
 	if err := writeProgress(tx, g, &sums.seal); err != nil {
 		return times, err
 	}
-	err = tx.Commit()
+	err = host.Current().Sync(tx.Commit)
 	if errors.Is(err, berrors.ErrMaxSizeReached) {
 		err = fmt.Errorf("%w: the file has outgrown its memory map; restart the member to enlarge it", err)
 	}

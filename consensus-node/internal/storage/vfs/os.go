@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 const (
@@ -132,7 +134,9 @@ func (f osFile) Preallocate(size int64) error {
 }
 
 // Datasync implements [File].
-func (f osFile) Datasync() error { return pathError("datasync", f.Name(), datasync(f.File)) }
+func (f osFile) Datasync() error {
+	return pathError("datasync", f.Name(), host.Current().Sync(func() error { return datasync(f.File) }))
+}
 
 // writeZeros reserves blocks by writing zeros, for file systems that cannot preallocate.
 func writeZeros(f *os.File, from, to int64) error {

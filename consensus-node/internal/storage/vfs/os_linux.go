@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // preallocate reserves blocks with fallocate. It falls back to writing zeros where that is not
@@ -28,7 +30,7 @@ func datasync(f *os.File) error {
 // Usage implements Measured.
 func (OS) Usage(dir string) (Usage, error) {
 	var st unix.Statfs_t
-	if err := retryInterrupted(func() error { return unix.Statfs(dir, &st) }); err != nil {
+	if err := retryInterrupted(func() error { return host.Current().Statfs(dir, &st) }); err != nil {
 		return Usage{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
 	if st.Blocks == 0 { // some FUSE and network file systems report no size

@@ -1,4 +1,4 @@
-package clock
+package host
 
 import (
 	"time"
@@ -12,7 +12,7 @@ import (
 func boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("clock: cannot read CLOCK_BOOTTIME: " + err.Error())
+		panic("host: cannot read CLOCK_BOOTTIME: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package clock
+package host
 
 import (
 	"time"
@@ -13,7 +13,7 @@ import (
 func boottime() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		panic("clock: cannot read CLOCK_MONOTONIC: " + err.Error())
+		panic("host: cannot read CLOCK_MONOTONIC: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }
