@@ -30,11 +30,11 @@ func (r *Runner) ExitCode(name string) (int, bool) {
 		return 0, false
 	}
 	life := r.latest(p)
-	if life == nil || life.running() || life.cmd.ProcessState == nil {
+	if life == nil || life.running() {
 		return 0, false
 	}
-	code := life.cmd.ProcessState.ExitCode()
-	return code, code >= 0
+	status, ok := waitStatus(life.err)
+	return status.ExitStatus(), ok && status.Exited()
 }
 
 // find returns the named process, or nil.

@@ -8,6 +8,8 @@ import (
 	"net"
 	"strconv"
 	"sync"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Ports are the TCP ports of one process. Unused ports are 0.
@@ -64,14 +66,14 @@ func (p PortPlan) Shifted(by int) (PortPlan, error) {
 	return out, errors.Join(errs...)
 }
 
-// FreePorts returns a plan of ports that are currently free on host. No other call to FreePorts, in
+// FreePorts returns a plan of ports that are currently free on the address ip. No other call to FreePorts, in
 // any process, returns them until this process exits, because the cluster's processes bind them
 // later and may restart. The ports lie below the kernel's ephemeral range.
-func FreePorts(ctx context.Context, host string) (PortPlan, error) {
+func FreePorts(ctx context.Context, ip string) (PortPlan, error) {
 	const lowest, highest, attempts = 10000, 32000, 200
 	for range attempts {
 		first := lowest + portsPerBlock*rand.IntN((highest-lowest)/portsPerBlock)
-		if !takeBlock(ctx, host, first) {
+		if !takeBlock(ctx, ip, first) {
 			continue
 		}
 		next := first
@@ -87,7 +89,7 @@ func FreePorts(ctx context.Context, host string) (PortPlan, error) {
 		}
 		return plan, nil
 	}
-	return nil, fmt.Errorf("no block of %d free ports on %s between %d and %d", portsPerBlock, host, lowest, highest)
+	return nil, fmt.Errorf("no block of %d free ports on %s between %d and %d", portsPerBlock, ip, lowest, highest)
 }
 
 // taken holds a listener on the last port of each block reserved by this process. The listeners are
@@ -100,10 +102,10 @@ var taken struct {
 // takeBlock reports whether all ports of the block that starts at first can be bound at once, and
 // if so reserves the block. It binds the last port first, so that at most one of two concurrent
 // callers proceeds.
-func takeBlock(ctx context.Context, host string, first int) bool {
+func takeBlock(ctx context.Context, ip string, first int) bool {
 	var lc net.ListenConfig
 	listen := func(port int) (net.Listener, error) {
-		return lc.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
+		return host.Current().Listen(&lc, ctx, "tcp", net.JoinHostPort(ip, strconv.Itoa(port)))
 	}
 	last := first + portsPerBlock - 1
 	mark, err := listen(last)

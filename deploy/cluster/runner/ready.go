@@ -6,9 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"syscall"
 	"time"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // pollEvery is the interval between readiness checks.
@@ -47,7 +48,8 @@ func askReady(ctx context.Context, url string, config *tls.Config) error {
 	if err != nil {
 		return err
 	}
-	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	transport := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true, DialContext: host.Current().Dial}
+	client := &http.Client{Timeout: 5 * time.Second, Transport: transport}
 	resp, err := client.Do(req)
 	if err != nil {
 		return err
@@ -61,10 +63,6 @@ func askReady(ctx context.Context, url string, config *tls.Config) error {
 
 // killed reports whether err describes a process that was ended by SIGKILL.
 func killed(err error) bool {
-	var exit *exec.ExitError
-	if !errors.As(err, &exit) {
-		return false
-	}
-	status, ok := exit.Sys().(syscall.WaitStatus)
+	status, ok := waitStatus(err)
 	return ok && status.Signaled() && status.Signal() == syscall.SIGKILL
 }

@@ -14,11 +14,11 @@ import (
 
 // run is one execution of a process, from start to exit.
 type run struct {
-	cmd  *exec.Cmd
-	pid  int
-	over atomic.Bool   // set when the process has exited
-	done chan struct{} // closed once the output is flushed and the exit is reported
-	err  error         // result of cmd.Wait; valid once over is set or done is closed
+	child Child
+	pid   int
+	over  atomic.Bool   // set when the process has exited
+	done  chan struct{} // closed once the output is flushed and the exit is reported
+	err   error         // result of child.Wait; valid once over is set or done is closed
 }
 
 // pipeWait is how long to wait for output after a process exits, in case one of its children keeps
@@ -26,7 +26,7 @@ type run struct {
 const pipeWait = 2 * time.Second
 
 // begin starts the process and calls ended when it exits. Canceling life kills it.
-func begin(life context.Context, p Process, out *output, ended func(*run)) (*run, error) {
+func begin(life context.Context, launcher Launcher, p Process, out *output, ended func(*run)) (*run, error) {
 	if err := prepare(p); err != nil {
 		return nil, err
 	}
@@ -36,12 +36,13 @@ func begin(life context.Context, p Process, out *output, ended func(*run)) (*run
 	cmd.Env = append(os.Environ(), p.Env...)
 	cmd.SysProcAttr = ChildAttributes()
 	cmd.WaitDelay = pipeWait
-	if err := cmd.Start(); err != nil {
+	child, err := launcher.Launch(cmd)
+	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", p.Name, err)
 	}
-	r := &run{cmd: cmd, pid: cmd.Process.Pid, done: make(chan struct{})}
+	r := &run{child: child, pid: child.PID(), done: make(chan struct{})}
 	go func() {
-		r.err = cmd.Wait()
+		r.err = child.Wait()
 		w.flush()
 		r.over.Store(true) // before ended reports that the process can be restarted
 		ended(r)
@@ -73,7 +74,7 @@ func (r *run) running() bool { return r != nil && !r.over.Load() }
 
 // signal sends s to the process. It is not an error if the process has already exited.
 func (r *run) signal(s os.Signal) error {
-	if err := r.cmd.Process.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
+	if err := r.child.Signal(s); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
 	return nil

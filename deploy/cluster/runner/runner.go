@@ -29,6 +29,8 @@ type Options struct {
 	// Hint, if set, is appended to the report of an unexpected exit. It is a format string with one
 	// %s for the process name.
 	Hint string
+	// Launcher starts the programs. If nil, it is System.
+	Launcher Launcher
 }
 
 // Runner runs the processes of one Layout. It is safe for concurrent use.
@@ -68,6 +70,9 @@ type Status struct {
 func New(layout Layout, options Options) *Runner {
 	if options.Output == nil {
 		options.Output = io.Discard
+	}
+	if options.Launcher == nil {
+		options.Launcher = System{}
 	}
 	if options.Grace == 0 {
 		options.Grace = 5 * time.Second
@@ -144,7 +149,7 @@ func (r *Runner) startOne(name string) (*run, error) {
 			answer <- result{err: ErrStopped}
 			return
 		}
-		life, err := begin(r.life, p.Process, r.out, func(l *run) { r.ended(p, l) })
+		life, err := begin(r.life, r.options.Launcher, p.Process, r.out, func(l *run) { r.ended(p, l) })
 		if err == nil {
 			p.run = life
 		}

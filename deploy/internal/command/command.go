@@ -30,10 +30,10 @@ const examples = `  holdfast                                 Run one member for 
 `
 
 // Main runs the holdfast command and exits.
-func Main() { process.Exec("holdfast", heapHeadroom, run) }
+func Main() { process.Exec("holdfast", heapHeadroom, Run) }
 
-// run runs the subcommand that the arguments name, or else the server.
-func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+// Run runs the subcommand that the arguments name, or else the server.
+func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	return standalone.Serve(func(prog process.Program) error {
 		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
 		prog.Examples = examples
