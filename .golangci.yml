@@ -5,7 +5,7 @@ run:
   allow-parallel-runners: true
   # Lint test files too.
   tests: true
-  build-tags: [browser, dockerfile]
+  build-tags: [browser, dockerfile, simulation]
 
 linters:
   default: none

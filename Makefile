@@ -25,9 +25,11 @@ bin/released-159de185: COMMIT := 159de18512e33a7e8ad5252aeb8d39648a040fe6
 bin/released-d3c38e6b: COMMIT := d3c38e6bdb4346df786477049dded7ee6a4aaa06
 # The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd $(RELEASES)
+# tests/internal/sim needs these. Without them it builds each test binary a second time.
+SIMULATION_FLAGS := -tags=simulation -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
 # would starve the servers, whose timeouts are real.
-GO_TEST_FLAGS := -shuffle=on -p 3 -timeout 30m -vet=off
+GO_TEST_FLAGS := -shuffle=on -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
 
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
 skip = { echo 'cannot run $@: $(1)' >&2; [ -z "$${CI:-}" ] || exit 1; echo 'SKIPPED: $@' >&2; exit 0; }

@@ -112,7 +112,7 @@ func TestLibraries(t *testing.T) {
 			only([]string{"services/bus", "deploy"}, deptest.Rule{
 				Import: "github.com/nats-io/nats.go", Because: "the bus hides which message system is behind it",
 			})
-			only([]string{"deploy"}, deptest.Rule{
+			only([]string{"deploy", "tests/internal/sim"}, deptest.Rule{
 				Import: "github.com/nats-io/nats-server", Because: "a service is a client of the bus; only what deploys Holdfast starts servers",
 			})
 			only([]string{"services/telemetry"}, deptest.Rule{

@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 )
 
 const (
@@ -53,7 +55,7 @@ func reconnectSoon() grpc.DialOption {
 func newClient(tb testing.TB, config clientv3.Config) *clientv3.Client {
 	tb.Helper()
 	config.DialTimeout, config.Logger = dialTimeout, zap.NewNop()
-	config.DialOptions = append([]grpc.DialOption{reconnectSoon()}, config.DialOptions...)
+	config.DialOptions = append([]grpc.DialOption{reconnectSoon(), dial.Option()}, config.DialOptions...)
 	client, err := clientv3.New(config)
 	if err != nil {
 		tb.Fatal(err)
@@ -72,13 +74,13 @@ func (c *Cluster) Conn(tb testing.TB, endpoint string) *grpc.ClientConn {
 // Dial returns a plain gRPC connection to host:port. It is closed when the test ends.
 func Dial(tb testing.TB, hostPort string) *grpc.ClientConn {
 	tb.Helper()
-	return dial(tb, hostPort, insecure.NewCredentials())
+	return connect(tb, hostPort, insecure.NewCredentials())
 }
 
-func dial(tb testing.TB, hostPort string, transport credentials.TransportCredentials) *grpc.ClientConn {
+func connect(tb testing.TB, hostPort string, transport credentials.TransportCredentials) *grpc.ClientConn {
 	tb.Helper()
 	const responseBytesMax = 64 << 20
-	conn, err := grpc.NewClient(hostPort, grpc.WithTransportCredentials(transport), reconnectSoon(),
+	conn, err := grpc.NewClient(dial.Target(hostPort), grpc.WithTransportCredentials(transport), reconnectSoon(), dial.Option(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))
 	if err != nil {
 		tb.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // The timeouts are generous because a two-core machine runs several packages at once under the race
@@ -134,7 +135,7 @@ type Cluster struct {
 func start(tb testing.TB, c *Cluster) *Cluster {
 	tb.Helper()
 	c.out, c.lives = newOutput(tb, c.Name), map[string]int{}
-	c.run = runner.New(c.layout, runner.Options{Output: c.out, Grace: stopGrace})
+	c.run = runner.New(c.layout, runner.Options{Output: c.out, Grace: stopGrace, Launcher: launch.Launcher()})
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
 	defer cancel()
 	if err := c.run.Start(ctx); err != nil {
@@ -211,6 +212,13 @@ func (c *Cluster) Kill(tb testing.TB, name string, signal os.Signal) {
 	if err := c.run.Kill(ctx, name, signal); err != nil {
 		tb.Fatalf("kill %s: %v", name, err)
 	}
+}
+
+// Signal is like Kill, but it does not wait, and does nothing if the process has exited.
+func (c *Cluster) Signal(name string, signal os.Signal) {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = c.run.Kill(ended, name, signal)
 }
 
 // Wait waits for the process to exit.
@@ -339,14 +347,13 @@ func exits(tb testing.TB, p runner.Process, extra []string) (code int, stderr st
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), startTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, p.Path, append(slices.Clone(p.Args), extra...)...)
+	cmd := exec.Command(p.Path, append(slices.Clone(p.Args), extra...)...)
 	cmd.Env = append(os.Environ(), p.Env...)
 	var errs strings.Builder
 	cmd.Stderr = &errs
-	if err := cmd.Run(); err != nil {
-		if _, ok := errors.AsType[*exec.ExitError](err); !ok || ctx.Err() != nil {
-			tb.Fatalf("%s does not end by itself: %v\n%s", p.Name, err, errs.String())
-		}
+	err := launch.Run(ctx, cmd)
+	if _, notStarted := errors.AsType[*os.PathError](err); notStarted || err != nil && ctx.Err() != nil {
+		tb.Fatalf("%s does not end by itself: %v\n%s", p.Name, err, errs.String())
 	}
-	return cmd.ProcessState.ExitCode(), errs.String()
+	return launch.ExitCode(err), errs.String()
 }

@@ -14,12 +14,14 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 // NewCredentials returns CAs and certificates in a temporary directory.
 func NewCredentials(tb testing.TB) *runner.Credentials {
 	tb.Helper()
-	credentials, err := runner.NewCredentials(tb.TempDir())
+	credentials, err := runner.NewCredentials(tb.TempDir(), "*"+world.Domain)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -92,11 +94,13 @@ func (c *Cluster) ConnAs(tb testing.TB, commonName, endpoint string) *grpc.Clien
 	if !usesTLS(endpoint) {
 		return Dial(tb, HostPort(tb, endpoint))
 	}
-	return dial(tb, HostPort(tb, endpoint), credentials.NewTLS(c.TLSConfig(tb, commonName)))
+	return connect(tb, HostPort(tb, endpoint), credentials.NewTLS(c.TLSConfig(tb, commonName)))
 }
 
 // Get is like the function Get, and presents a client certificate if the cluster has TLS.
 func (c *Cluster) Get(tb testing.TB, url string) (code int, body string) {
 	tb.Helper()
-	return get(tb, &http.Client{Transport: &http.Transport{TLSClientConfig: c.TLSConfig(tb, ""), DisableKeepAlives: true}}, url)
+	transport := dial.Transport(c.TLSConfig(tb, ""))
+	transport.DisableKeepAlives = true
+	return get(tb, &http.Client{Transport: transport}, url)
 }

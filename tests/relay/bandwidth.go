@@ -36,21 +36,18 @@ type limited struct {
 
 func (l limited) Read(buffer []byte) (int, error) {
 	count, err := l.source.Read(buffer)
-	time.Sleep(time.Until(l.reserve(count)))
+	time.Sleep(time.Until(l.network.reserve(l.pair, l.back, count)))
 	return count, err
 }
 
 // reserve queues count bytes behind those of all connections that share a limit, and returns when they have passed.
-func (l limited) reserve(count int) (passed time.Time) {
-	l.network.mu.Lock()
-	defer l.network.mu.Unlock()
-	receiver := l.pair.to
-	if l.back {
-		receiver = l.pair.from
-	}
-	l.network.received[receiver] += int64(count)
-	for _, f := range l.network.faults {
-		if f.BytesPerSecond <= 0 || !f.affects(l.pair) {
+func (n *Network) reserve(p *pair, back bool, count int) (passed time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	receiver := p.direction(back).To
+	n.received[receiver] += int64(count)
+	for _, f := range n.faults {
+		if f.BytesPerSecond <= 0 || !f.affects(p) {
 			continue
 		}
 		busy := &f.busyOut

@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 // Mode determines how a link treats traffic.
@@ -52,8 +54,11 @@ func newNetwork(name func(net.Addr) string) *Network {
 }
 
 // Listen starts a relay to the named process, which listens on target, and returns the relay's port
-// on 127.0.0.1.
+// on 127.0.0.1. In a simulated world, that port works at every address.
 func (n *Network) Listen(ctx context.Context, name, target string) (port int, err error) {
+	if w := world.Current(); w != nil {
+		return w.Forward(target, n.opener(name)), nil
+	}
 	var config net.ListenConfig
 	l, err := config.Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -129,16 +134,28 @@ func (n *Network) accept(l net.Listener, name, target string) {
 	}
 }
 
-// pair is an incoming connection and the relay's matching connection to the target.
+// pair is a connection between two processes.
 type pair struct {
-	from, to         string
-	number           int // in the order of arrival, from 1
-	incoming, onward net.Conn
+	from, to string
+	number   int // in the order of arrival, from 1
+	// close breaks the connection at both ends. It may be called with n.mu held.
+	close func()
 }
 
-func (p *pair) close() {
-	_ = p.incoming.Close()
-	_ = p.onward.Close()
+func (n *Network) newPair(from, to string) *pair {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.accepted++
+	n.dialled[Link{from, to}] = true
+	return &pair{from: from, to: to, number: n.accepted}
+}
+
+// direction returns the link away from the dialler, or back to it.
+func (p *pair) direction(back bool) Link {
+	if back {
+		return Link{p.to, p.from}
+	}
+	return Link{p.from, p.to}
 }
 
 // caller is the remote address of a connection. Connections to different relays may share it.
@@ -149,22 +166,20 @@ type caller struct {
 
 func (n *Network) serve(incoming net.Conn, to, target string) {
 	defer incoming.Close()
-	from := n.name(caller{incoming.RemoteAddr(), incoming.LocalAddr()})
-	out, back := Link{from, to}, Link{to, from}
-	n.mu.Lock()
-	n.accepted++
-	n.dialled[out] = true
-	p := &pair{from: from, to: to, number: n.accepted, incoming: incoming}
-	n.mu.Unlock()
+	p := n.newPair(n.name(caller{incoming.RemoteAddr(), incoming.LocalAddr()}), to)
 	// A held link also delays connection setup.
-	n.wait(p, out)
-	effect := n.wait(p, back)
+	n.wait(p, p.direction(false))
+	effect := n.wait(p, p.direction(true))
 	if effect.Mode == Refused {
 		return
 	}
-	var err error
-	if p.onward, err = net.Dial("tcp", cmp.Or(effect.Target, target)); err != nil {
+	onward, err := net.Dial("tcp", cmp.Or(effect.Target, target))
+	if err != nil {
 		return
+	}
+	p.close = func() {
+		_ = incoming.Close()
+		_ = onward.Close()
 	}
 	defer p.close()
 	n.mu.Lock()
@@ -182,8 +197,8 @@ func (n *Network) serve(incoming net.Conn, to, target string) {
 		delete(n.conns, p)
 	}()
 	var both sync.WaitGroup
-	both.Go(func() { n.carry(p, incoming, p.onward, out, effect.Distance) })
-	both.Go(func() { n.carry(p, p.onward, incoming, back, effect.Distance) })
+	both.Go(func() { n.carry(p, incoming, onward, false, effect.Distance) })
+	both.Go(func() { n.carry(p, onward, incoming, true, effect.Distance) })
 	both.Wait()
 }
 
@@ -212,8 +227,8 @@ const chunkBytes = 64 << 10
 
 // carry copies from source to sink until either closes or the link breaks. A held link also delays
 // EOF.
-func (n *Network) carry(p *pair, source, sink net.Conn, direction Link, distance time.Duration) {
-	var arriving io.Reader = limited{source, n, p, source == p.onward}
+func (n *Network) carry(p *pair, source, sink net.Conn, back bool, distance time.Duration) {
+	var arriving io.Reader = limited{source, n, p, back}
 	if distance > 0 {
 		far := n.distant(arriving, distance)
 		defer far.Close()
@@ -222,7 +237,7 @@ func (n *Network) carry(p *pair, source, sink net.Conn, direction Link, distance
 	buffer := make([]byte, chunkBytes)
 	for {
 		count, err := arriving.Read(buffer)
-		if n.wait(p, direction).Mode == Refused {
+		if n.wait(p, p.direction(back)).Mode == Refused {
 			_ = source.Close()
 			_ = sink.Close()
 			return

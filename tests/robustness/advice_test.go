@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -124,10 +124,10 @@ func (x *trial) awaitStart(t *testing.T, names ...string) {
 }
 
 // holdfast runs a client command as root.
-func (x *trial) holdfast(t *testing.T, args ...string) ([]byte, error) {
+func (x *trial) holdfast(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	args = slices.Concat(args, x.rootFlags(t), []string{"--endpoints", strings.Join(x.front(), ","), "--command-timeout=30s"})
-	return exec.CommandContext(t.Context(), x.build(t, "holdfast"), args...).Output()
+	return launch.Output(t.Context(), x.build(t, "holdfast"), args...)
 }
 
 // advisedCommands returns the commands in the next steps of what `holdfast status` lists as failed.
@@ -140,7 +140,7 @@ func (x *trial) advisedCommands(t *testing.T) (commands [][]string) {
 		}
 	}
 	output, _ := x.holdfast(t, "status", "--write-out=json") // it exits with 1 if something has failed
-	_ = json.Unmarshal(output, &status)                      // without an answer there is no advice
+	_ = json.Unmarshal([]byte(output), &status)              // without an answer there is no advice
 	for _, finding := range status.Findings {
 		for _, match := range regexp.MustCompile("`holdfast ([^`]+)`").FindAllStringSubmatch(finding.NextStep, -1) {
 			if finding.Severity == "failed" {

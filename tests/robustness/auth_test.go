@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -74,7 +75,7 @@ func (s *system) refusesStrangers(t *testing.T) {
 // with the token or with a certificate.
 func (s *system) workerClient(t *testing.T, name string, options []grpc.DialOption, endpoints ...string) *clientv3.Client {
 	t.Helper()
-	commonName, options := worker().Name, append(options, grpc.WithPerRPCCredentials(latestToken{s, worker().Name}))
+	commonName, options := worker().Name, append(options, dial.Option(), grpc.WithPerRPCCredentials(latestToken{s, worker().Name}))
 	if s.token != nil && crc32.ChecksumIEEE([]byte(name))%2 == 0 {
 		commonName, options = "", append(options, s.token)
 	}

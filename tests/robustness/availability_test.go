@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/internal/pairwise"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -26,7 +27,7 @@ import (
 type plan struct{ choices, scenarios string }
 
 // shortPass returns the clusters that run without -duration and -only.
-func shortPass(kind string) []plan {
+func shortPass(kind string, simulated bool) []plan {
 	const usual = "plain,auth=on,tls=on,backup=on,compaction=on"
 	switch kind {
 	case "split":
@@ -42,20 +43,33 @@ func shortPass(kind string) []plan {
 	}
 }
 
-// TestAvailability plays generated faults and operator actions on generated clusters, several at once. A monitor
-// checks what clients can still do meanwhile, and the recorded history is checked at the end.
+// TestAvailability plays generated faults and operator actions on generated clusters of real processes, several at
+// once. A monitor checks what clients can still do meanwhile, and the recorded history is checked at the end.
 func TestAvailability(t *testing.T) {
 	t.Parallel()
 	need.That(t, relay.Identifies(), "links can be cut only on Linux")
+	generate(t, false)
+}
+
+// TestSimulation is TestAvailability in simulated time.
+func TestSimulation(t *testing.T) {
+	t.Parallel()
+	require.Empty(t, *releaseFlag, "a released build cannot run in simulated time")
+	require.NotContains(t, *systemFlag, "etcd", "etcd cannot run in simulated time")
+	generate(t, true)
+}
+
+func generate(t *testing.T, simulated bool) {
+	t.Helper()
 	first, begun, kinds := seed(t), time.Now(), strings.Split(*systemFlag, ",")
 	if timed() && *seedFlag == 0 && os.Getenv("HOLDFAST_SEED") == "" {
 		first -= first % coverSeeds
 	}
 	var clusters sync.WaitGroup // they mostly wait, so -parallel does not limit them
-	var played trials
+	played := trials{simulated: simulated}
 	for _, kind := range kinds {
 		require.Contains(t, []string{"standalone", "split", "etcd"}, kind, "-system")
-		plans := shortPass(kind)
+		plans := shortPass(kind, simulated)
 		if timed() || *onlyFlag != "" {
 			plans = make([]plan, *clustersFlag)
 		}
@@ -72,11 +86,15 @@ func TestAvailability(t *testing.T) {
 	}
 	clusters.Wait()
 	require.NotEmpty(t, played.rows, "no cluster has run; -config can make the scenarios of -only possible")
-	t.Log(coverage(kinds, played.rows))
+	if !sim.Active() {
+		t.Log(coverage(kinds, played.rows))
+	}
 }
 
 // trials are the clusters of one run.
 type trials struct {
+	simulated bool
+
 	mu   sync.Mutex
 	rows []pairwise.Row
 }
@@ -91,7 +109,7 @@ func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 		}
 		path := build(t, map[string]string{"standalone": "holdfast", "split": "consensus-node", "etcd": "etcd"}[kind])
 		configOf := func(seed uint64) config {
-			return draw(kind, seed).with(t, p.choices).with(t, *configFlag).supported(t, kind, path)
+			return draw(kind, seed).with(t, p.choices).with(t, *configFlag).supported(t, kind, path).in(all.simulated)
 		}
 		c, scenarios := configOf(seed), schedule(t, kind, configOf, seed, cmp.Or(*onlyFlag, p.scenarios))
 		if len(scenarios) == 0 {
@@ -107,13 +125,23 @@ func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 		for _, s := range scenarios {
 			names = append(names, s.name)
 		}
-		t.Logf("%s -config=%s -only=%s", timestamp(), c, strings.Join(names, ","))
-		defer logReplay(t, kind, seed)
-		x := startTrial(t, kind, c, seed)
-		for _, s := range scenarios {
-			x.play(t, s)
+		play := func(t *testing.T) {
+			t.Logf("%s -config=%s -only=%s", timestamp(), c, strings.Join(names, ","))
+			defer logReplay(t, kind, seed)
+			x := startTrial(t, kind, c, seed)
+			for _, s := range scenarios {
+				x.play(t, s)
+			}
+			x.checkHistory(t)
 		}
-		x.checkHistory(t)
+		switch {
+		case !all.simulated:
+			play(t)
+		case timed(): // the world's process plays only this seed
+			sim.Test(t, play, "-system="+kind, fmt.Sprint("-seed=", seed), "-clusters=1", "-duration=1ns")
+		default:
+			sim.Test(t, play)
+		}
 	})
 }
 
@@ -153,7 +181,8 @@ func logReplay(t *testing.T, kind string, seed uint64) {
 	if !t.Failed() || !timed() && *onlyFlag == "" {
 		return
 	}
-	flags := fmt.Sprintf("-run TestAvailability -system=%s -seed=%d", kind, seed)
+	test, _, _ := strings.Cut(t.Name(), "/")
+	flags := fmt.Sprintf("-run %s -system=%s -seed=%d", test, kind, seed)
 	if timed() {
 		flags += " -duration=1s"
 	}

@@ -117,6 +117,15 @@ func (c config) supported(t *testing.T, kind, program string) config {
 	return c
 }
 
+// in returns the configuration without what the runtime cannot do.
+func (c config) in(simulated bool) config {
+	c = maps.Clone(c)
+	if simulated {
+		c["simulated"], c["mixed"] = "on", "off"
+	}
+	return c
+}
+
 func (c config) on(name string) bool { return c[name] == "on" }
 
 func (c config) voters() int {
@@ -204,7 +213,7 @@ func (c config) allows(kind, scenario string) bool {
 	case "enable-auth": // it ends all tokens
 		return c.on("auth") && c.on("tls") && (c.voters() != 2 || words[1] == "healthy")
 	case "rolling-upgrade": // the latest release refuses compressed data, loses far leases, and promotes an operator's learner by itself
-		return *releaseFlag != "" || !c.on("compression") && c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
+		return *releaseFlag != "" || !c.on("simulated") && !c.on("compression") && c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
 	case "rotate":
 		return c.on("tls")
 	case "fill-quota":

@@ -275,15 +275,10 @@ func mountLate(t *testing.T, d *disaster, args []string) {
 	}
 	d.launch(t, d.members()...)
 	d.checkOneHistory(t)
-	signal := func(name string, signal syscall.Signal) {
-		if slices.Contains(d.Running(), name) {
-			_ = syscall.Kill(d.PID(t, name), signal) // it may exit at any time
-		}
-	}
 	for _, name := range chosen { // a mount takes effect at once
-		signal(name, syscall.SIGSTOP)
+		d.Signal(name, syscall.SIGSTOP)
 		err := errors.Join(os.Rename(d.dataDir(name), filepath.Join(hidden, name)), os.Rename(filepath.Join(volumes, name), d.dataDir(name)))
-		signal(name, syscall.SIGCONT)
+		d.Signal(name, syscall.SIGCONT)
 		require.NoError(t, err)
 	}
 }

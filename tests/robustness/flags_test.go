@@ -2,7 +2,6 @@ package robustness
 
 import (
 	"maps"
-	"os/exec"
 	"path"
 	"regexp"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // knownFlags has the result of flagsOf for each path.
@@ -26,11 +26,11 @@ func flagsOf(t *testing.T, program string) map[string]bool {
 	if names, ok := known.(map[string]bool); ok {
 		return names
 	}
-	help, err := exec.CommandContext(t.Context(), program, "--help").CombinedOutput()
+	help, err := launch.CombinedOutput(t.Context(), program, "--help")
 	require.NoError(t, err, "%s", help)
 	names := map[string]bool{}
-	for _, match := range regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?--([\w-]+)`).FindAllSubmatch(help, -1) {
-		names[string(match[1])] = true
+	for _, match := range regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?--([\w-]+)`).FindAllStringSubmatch(help, -1) {
+		names[match[1]] = true
 	}
 	knownFlags.Store(program, names)
 	return names

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -139,7 +140,7 @@ func (s *system) healthURL(name string) string {
 
 func (s *system) webClient(t *testing.T) *http.Client {
 	t.Helper()
-	web := &http.Client{Timeout: workload.OpTimeout * s.scale, Transport: &http.Transport{TLSClientConfig: s.TLSConfig(t, "")}}
+	web := &http.Client{Timeout: workload.OpTimeout * s.scale, Transport: dial.Transport(s.TLSConfig(t, ""))}
 	t.Cleanup(web.CloseIdleConnections)
 	return web
 }

@@ -1,6 +1,7 @@
 package robustness
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -53,7 +54,7 @@ func (b *backup) verify(t *testing.T, s *system) {
 }
 
 func execute(t require.TestingT, program string, args ...string) {
-	output, err := exec.Command(program, args...).CombinedOutput()
+	output, err := launch.CombinedOutput(context.Background(), program, args...)
 	require.NoError(t, err, "%s %v: %s", program, args, output)
 }
 

@@ -125,9 +125,7 @@ func (s *system) url(port int) string {
 func (s *system) stop(t *testing.T, signal syscall.Signal, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		if slices.Contains(s.Running(), name) {
-			_ = syscall.Kill(s.PID(t, name), signal) // it may have exited by itself meanwhile
-		}
+		s.Signal(name, signal)
 	}
 	s.eventually(t, serviceBound, func() error {
 		if left := except(names, except(names, s.Running()...)...); len(left) > 0 {

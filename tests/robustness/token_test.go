@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 )
 
 // admin stands in for root without TLS, because root has no password.
@@ -59,7 +60,7 @@ func (s *system) ConnAs(t *testing.T, user, url string) *grpc.ClientConn {
 		return s.Cluster.ConnAs(t, user, url)
 	}
 	conn, err := grpc.NewClient(framework.HostPort(t, url), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		reconnectSoon(), grpc.WithPerRPCCredentials(latestToken{s, user}))
+		reconnectSoon(), dial.Option(), grpc.WithPerRPCCredentials(latestToken{s, user}))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn

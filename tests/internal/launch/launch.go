@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 const (
@@ -22,10 +25,21 @@ const (
 
 // Process is a started program. It is killed when its test ends. Do not call Wait; use ExitCode.
 type Process struct {
+	// Cmd has no Process and no ProcessState in a simulated world.
 	*exec.Cmd
+	child   runner.Child
+	code    int // set before exited is closed
 	log     string
 	timeout time.Duration
 	exited  chan struct{}
+}
+
+// Launcher returns the simulated world if the test runs in one, or else the real machine.
+func Launcher() runner.Launcher {
+	if w := world.Current(); w != nil {
+		return w
+	}
+	return runner.System{}
 }
 
 // Start starts cmd. Output returns what it writes to Stdout and Stderr, unless the caller has set them.
@@ -47,12 +61,13 @@ func StartReading(tb testing.TB, cmd *exec.Cmd, timeout time.Duration, output io
 			*stream = log
 		}
 	}
-	require.NoError(tb, cmd.Start())
-	p := &Process{Cmd: cmd, log: log.Name(), timeout: timeout, exited: make(chan struct{})}
+	child, err := Launcher().Launch(cmd)
+	require.NoError(tb, err)
+	p := &Process{Cmd: cmd, child: child, log: log.Name(), timeout: timeout, exited: make(chan struct{})}
 	go func() {
 		defer close(p.exited)
 		_, _ = io.Copy(log, output) // a terminal ends with an error
-		_ = cmd.Wait()              // see ExitCode
+		p.code = ExitCode(child.Wait())
 	}()
 	tb.Cleanup(func() {
 		p.Kill()
@@ -91,17 +106,17 @@ func (p *Process) ExitCode(tb testing.TB) int {
 	case <-time.After(p.timeout):
 		tb.Fatalf("%s is still running", p.Cmd)
 	}
-	return p.ProcessState.ExitCode()
+	return p.code
 }
 
 // Exited returns a channel that is closed when the process has exited.
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
 // Signal sends a signal to the process.
-func (p *Process) Signal(signal os.Signal) error { return p.Process.Signal(signal) }
+func (p *Process) Signal(signal os.Signal) error { return p.child.Signal(signal) }
 
 // Kill kills the process if it is still running, and waits for its exit.
 func (p *Process) Kill() {
-	_ = p.Process.Kill()
+	_ = p.Signal(os.Kill)
 	<-p.exited
 }

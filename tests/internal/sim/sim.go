@@ -1,0 +1,168 @@
+// Package sim runs a test in a simulated world. Within it, the packages framework, relay and launch
+// start Holdfast's programs and NATS in the test's own process, and time passes only while all of
+// them wait. A scenario is therefore written once, and runs in simulated time if Test wraps it:
+//
+//	func TestSomething(t *testing.T) {
+//		t.Parallel()
+//		sim.Test(t, func(t *testing.T) {
+//			c := framework.Split(t, framework.Options{})
+//			...
+//		})
+//	}
+//
+// Clients must connect through package framework, or else with services/host. ../world/DESIGN.md
+// says what the world does not simulate.
+package sim
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime/debug"
+	"runtime/pprof"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
+)
+
+const (
+	// testVariable holds the name of the test that a child process runs.
+	testVariable = "HOLDFAST_SIMULATED_TEST"
+	// scratchVariable holds the directory of the child's temporary files.
+	scratchVariable = "HOLDFAST_SIMULATED_SCRATCH"
+	// profileVariable names a file for a CPU profile of the child.
+	profileVariable = "HOLDFAST_SIMULATED_PROFILE"
+)
+
+// Active reports whether this process exists to run one simulated test.
+func Active() bool { return os.Getenv(testVariable) != "" }
+
+// Test runs f in a world of its own, and reports its result as that of t. f must not call t.Run or t.Parallel.
+//
+// Each world has its own process, which repeats the test binary's flags and adds the given ones. That process also
+// runs the code that leads to this call, so such code should do nothing but choose tests.
+func Test(t *testing.T, f func(*testing.T), flags ...string) {
+	t.Helper()
+	if !Active() {
+		runChild(t, flags)
+	} else if os.Getenv(testVariable) == t.Name() {
+		runWorld(t, f)
+	}
+}
+
+// Run is t.Run with a parallel subtest that calls Test.
+func Run(t *testing.T, name string, f func(*testing.T)) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		Test(t, f)
+	})
+}
+
+// passed is the line with which a child reports that its test has run, so that a pattern that matches nothing cannot pass.
+const passed = "the simulation has passed\n"
+
+func runChild(t *testing.T, flags []string) {
+	t.Helper()
+	var pattern, args []string
+	for name := range strings.SplitSeq(t.Name(), "/") {
+		pattern = append(pattern, "^"+regexp.QuoteMeta(name)+"$")
+	}
+	flag.Visit(func(f *flag.Flag) {
+		if !strings.HasPrefix(f.Name, "test.") {
+			args = append(args, fmt.Sprintf("-%s=%s", f.Name, f.Value))
+		}
+	})
+	args = append(append(args, flags...), "-test.v", "-test.run="+strings.Join(pattern, "/"))
+	binary, err := executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), binary, args...)
+	// With one thread, the race detector also avoids https://go.dev/issue/78156.
+	// Without the post-quantum key exchange, a TLS handshake takes a third less CPU time. Each member that
+	// starts returns memory to the kernel, which is cheaper with MADV_FREE.
+	cmd.Env = append(os.Environ(), testVariable+"="+t.Name(), scratchVariable+"="+scratch(t), "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0,madvdontneed=0")
+	output, err := cmd.CombinedOutput()
+	before, after, ran := bytes.Cut(output, []byte(passed))
+	if text := strings.TrimSpace(progressLines.ReplaceAllString(string(before)+string(after), "")); err != nil || !ran {
+		t.Errorf("in simulated time (%v):\n%s", err, text)
+	} else {
+		t.Logf("in simulated time, with %v of CPU time:\n%s", (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Round(time.Millisecond), text)
+	}
+}
+
+// progressLines match what package testing prints around the child's log.
+var progressLines = regexp.MustCompile(`(?m)^\s*(=== \w+ .*|--- (PASS|FAIL): .*|PASS|FAIL)\n`)
+
+// scratch returns a directory for a child's files. Simulated syncs take their time from the world, so it is in
+// memory if there is room.
+func scratch(t *testing.T) string {
+	t.Helper()
+	const memory, neededBytes = "/dev/shm", 4 << 30
+	var stat syscall.Statfs_t
+	if syscall.Statfs(memory, &stat) == nil && stat.Bavail*uint64(stat.Bsize) >= neededBytes {
+		if dir, err := os.MkdirTemp(memory, "holdfast-"); err == nil {
+			t.Cleanup(func() { _ = os.RemoveAll(dir) })
+			return dir
+		}
+	}
+	return t.TempDir()
+}
+
+func runWorld(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	dir, began := os.Getenv(scratchVariable), time.Now()
+	_ = os.Setenv("GOTMPDIR", dir) //nolint:usetesting // t.TempDir uses it; t.Setenv fails in a parallel test
+	// A world allocates much and keeps little.
+	const gcPercent = 400
+	debug.SetGCPercent(gcPercent)
+	defer profile(t)()
+	waitForLocksDurably()
+	progress := watchForStalls()
+	defer func() {
+		// The goroutines that a program leaves behind would have ended with its process.
+		if cause := recover(); cause != nil && !strings.Contains(fmt.Sprint(cause), "main bubble goroutine has exited") {
+			panic(cause)
+		}
+		if !t.Failed() {
+			fmt.Print(passed)
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(began.Round(0))) // a bubble begins in the year 2000, long before any file's time
+		world.Enter(programAt, dir)
+		http.DefaultTransport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+			return host.Current().Dial(ctx, network, address)
+		}
+		go progress()
+		f(t)
+	})
+}
+
+func profile(t *testing.T) (stop func()) {
+	t.Helper()
+	path := os.Getenv(profileVariable)
+	if path == "" {
+		return func() {}
+	}
+	file, err := os.Create(path)
+	if err == nil {
+		err = pprof.StartCPUProfile(file)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pprof.StopCPUProfile
+}
