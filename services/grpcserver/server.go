@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/codec"
+	"github.com/holdfastdb/holdfast/services/grpcserver/internal/h2split"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
@@ -35,7 +36,8 @@ type Config struct {
 	// in etcd.
 	StreamsMax uint32
 	// KeepaliveMinTime is the minimum interval between client pings. Clients that ping more often
-	// are disconnected. 0 means etcd's default of 5s.
+	// are disconnected. 0 means etcd's default of 5s. As in etcd, it does not apply to clients that
+	// use TLS, unless Internal is set.
 	KeepaliveMinTime time.Duration
 	// KeepaliveInterval is the idle time after which the server pings. 0 means etcd's default of
 	// 2h, or 10s if Internal is set.
@@ -68,11 +70,8 @@ type Config struct {
 	Options []grpc.ServerOption
 }
 
-// Limits for the header of an HTTP request. The time counts from its first bytes.
-const (
-	httpHeaderWithin   = 30 * time.Second
-	httpHeaderBytesMax = 64 << 10
-)
+// httpHeaderWithin limits the time for the header of an HTTP request, from its first bytes.
+const httpHeaderWithin = 30 * time.Second
 
 // Server serves gRPC and plain HTTP on the same listeners.
 type Server struct {
@@ -119,7 +118,7 @@ func newHTTPServer(config Config) *http.Server {
 		ConnContext:       rememberTLS,
 		Protocols:         new(http.Protocols),
 		ReadHeaderTimeout: httpHeaderWithin,
-		MaxHeaderBytes:    httpHeaderBytesMax,
+		MaxHeaderBytes:    h2split.HeaderBytesMax,
 		ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 	}
 	if also := config.HTTPConnContext; also != nil {

@@ -21,10 +21,11 @@ func newSharedHTTP(config Config) *sharedHTTP {
 	const streamsMax = 1 << 30
 	h := &sharedHTTP{config: config, server: newHTTPServer(config), conns: newBranch(&net.UnixAddr{Net: "h2split"}, nil)}
 	h.server.Protocols.SetUnencryptedHTTP2(true) // net/http cannot see the TLS below
-	// Clients get only gRPC's settings, so these must be the same.
+	h.server.Handler = h2split.Handler(h.server.Handler)
+	// Clients get only gRPC's settings, so these must be the same. h2split keeps the window of the connection.
 	h.server.HTTP2 = &http.HTTP2Config{
 		MaxConcurrentStreams: int(min(or(config.StreamsMax, streamsMax), streamsMax)), MaxReadFrameSize: h2split.FrameBytesMax,
-		MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connWindow,
+		MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: h2split.HTTPWindow,
 	}
 	h.server.ConnState = func(_ net.Conn, state http.ConnState) {
 		if state == http.StateClosed {

@@ -13,6 +13,8 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,6 +43,32 @@ type mirror struct {
 	t        *testing.T
 	listener *bufconn.Listener
 	ended    chan struct{} // receives when a request for /watch has ended
+	conns    atomic.Int32  // accepted and not closed
+}
+
+// countingListener counts its open connections.
+type countingListener struct {
+	net.Listener
+	open *atomic.Int32
+}
+
+type countedConn struct {
+	net.Conn
+	closed func()
+}
+
+func (l countingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	l.open.Add(1)
+	return &countedConn{c, sync.OnceFunc(func() { l.open.Add(-1) })}, nil
+}
+
+func (c *countedConn) Close() error {
+	c.closed()
+	return c.Conn.Close()
 }
 
 func newMirror(t *testing.T, config Config) *mirror {
@@ -49,7 +77,7 @@ func newMirror(t *testing.T, config Config) *mirror {
 	config.Logger, config.HTTP = slog.New(slog.DiscardHandler), m
 	config.Options = []grpc.ServerOption{grpc.UnknownServiceHandler(mirrorGRPC)}
 	config.RecvBytesMax = 4 * connWindow
-	m.Server = New(config, tls.NewListener(newFiles(config.Logger, 6).forClients(m.listener), selfSigned(t, "h2")))
+	m.Server = New(config, tls.NewListener(newFiles(config.Logger, 6).forClients(countingListener{m.listener, &m.conns}), selfSigned(t, "h2")))
 	served := make(chan error, 1)
 	go func() { served <- m.Serve() }()
 	t.Cleanup(func() {
@@ -64,6 +92,23 @@ func (m *mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/close":
 		w.Header().Set("Connection", "close")
+		switch r.Header.Get("Tag") {
+		case "status":
+			w.WriteHeader(http.StatusBadRequest)
+		case "write":
+			_, _ = w.Write([]byte("body"))
+		case "flush":
+			_ = http.NewResponseController(w).Flush()
+		case "panic":
+			panic(http.ErrAbortHandler)
+		}
+		return
+	case "/hang":
+		<-r.Context().Done()
+		return
+	case "/drain/b":
+		_ = http.NewResponseController(w).Flush()
+		_, _ = io.Copy(io.Discard, r.Body)
 		return
 	case "/ignore":
 		return
@@ -272,19 +317,6 @@ func TestConnectionAgeAppliesToBothServers(t *testing.T) {
 		require.NoError(t, echo())
 		time.Sleep(2 * time.Minute)
 		require.Error(t, echo())
-	})
-}
-
-func TestAnHTTPHandlerClosesTheConnectionGracefully(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
-		c := newMirror(t, Config{}).connect(http.HTTP2Config{})
-		echo, _ := c.watch(grpcType)
-		response, err := c.post("/close", jsonType, "", nil)
-		require.NoError(t, err)
-		require.NoError(t, response.Body.Close())
-		time.Sleep(time.Minute)
-		require.Error(t, c.call(grpcType, "", 1))
-		require.NoError(t, echo())
 	})
 }
 

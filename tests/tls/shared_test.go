@@ -2,6 +2,7 @@ package tls
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/binary"
 	"encoding/json"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
@@ -90,6 +92,35 @@ func (b balancer) watch() (next func(value []byte)) {
 	}
 }
 
+// status returns the status of a request with a cookie.
+func (b balancer) status(method, path, body string, cookieBytes int) int {
+	request := must(http.NewRequestWithContext(bounded(b.t), method, b.endpoint+path, strings.NewReader(body)))
+	request.Header.Set("Cookie", "a="+strings.Repeat("c", cookieBytes))
+	response, err := b.conn.RoundTrip(request)
+	require.NoError(b.t, err)
+	require.NoError(b.t, response.Body.Close())
+	return response.StatusCode
+}
+
+// requireUnlimitedPings sends pings far more often than --grpc-keepalive-min-time allows without TLS.
+func requireUnlimitedPings(t *testing.T, c *framework.Cluster) {
+	t.Helper()
+	config := c.TLSConfig(t, "root")
+	config.NextProtos = []string{"h2"}
+	conn := must((&tls.Dialer{Config: config}).DialContext(bounded(t), "tcp", framework.HostPort(t, c.Endpoints()[0])))
+	defer conn.Close()
+	must(io.WriteString(conn, http2.ClientPreface))
+	framer := http2.NewFramer(conn, conn)
+	require.NoError(t, framer.WriteSettings())
+	for range 20 {
+		require.NoError(t, framer.WritePing(false, [8]byte{}))
+		for kind := http2.FrameSettings; kind != http2.FramePing; {
+			kind = must(framer.ReadFrame()).Header().Type
+			require.NotEqual(t, http2.FrameGoAway, kind)
+		}
+	}
+}
+
 func TestGRPCAndJSONShareAConnection(t *testing.T) {
 	t.Parallel()
 	for _, runtime := range framework.Runtimes() {
@@ -101,6 +132,12 @@ func TestGRPCAndJSONShareAConnection(t *testing.T) {
 			next := b.watch()
 			require.Empty(t, b.put(large))
 			next(large)
+			requireUnlimitedPings(t, c)
+			require.Equal(t, http.StatusOK, b.status(http.MethodGet, "/version", "", 70_000))
+			if !runtime.Oracle { // etcd answers neither
+				require.Equal(t, http.StatusRequestHeaderFieldsTooLarge, b.status(http.MethodGet, "/version", "", 2<<20))
+				require.Equal(t, http.StatusBadRequest, b.status(http.MethodPost, "/v3/watch", "{malformed", 0))
+			}
 			must(io.ReadAll(b.json("kv/put", &pb.PutRequest{Key: []byte("k"), Value: large[1:]})))
 			next(large[1:])
 

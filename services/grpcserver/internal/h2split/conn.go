@@ -14,19 +14,28 @@ import (
 	"golang.org/x/net/http2"
 )
 
+// HTTPWindow is the HTTP server's own receive window for the connection. It is large because Conn keeps the real one,
+// and leaves room for the credit that net/http counts twice; see streamBody.
+const HTTPWindow = 1 << 30
+
 // Config configures a connection. All fields but Grace are required.
 type Config struct {
 	// ServeHTTP is called at most once, from Read. It starts an HTTP/2 server on
-	// the connection, with the receive windows of the gRPC server and frames of FrameBytesMax.
+	// the connection. That server needs gRPC's stream window, a connection window of HTTPWindow, frames of
+	// FrameBytesMax, headers of HeaderBytesMax, and a handler that Handler has wrapped.
 	ServeHTTP func(net.Conn)
 	// Idle reports each change of whether the connection has only carried HTTP requests, all of
 	// which have ended. It must not use the connection.
 	Idle func(bool)
-	// ReceiveWindow is the connection's receive window in both servers. It must exceed 64 KiB.
+	// ReceiveWindow is gRPC's receive window for the connection. It must exceed 64 KiB.
 	ReceiveWindow int
 	// Grace is how long HTTP requests may continue after the final GOAWAY. 0 means no limit.
 	Grace time.Duration
 }
+
+// closeDelay is the time between the last response of a graceful shutdown and the close. A socket that is closed
+// while the client still sends is reset, and loses the output that the client has not read.
+const closeDelay = time.Second
 
 // Conn is the gRPC server's side of a client's connection. It supports one reader and one writer at a time.
 type Conn struct {
@@ -34,54 +43,67 @@ type Conn struct {
 	config Config
 	in     reader
 
-	wire   chan struct{} // holds a token while a server writes, and until its frame is complete
-	unsent int           // the rest of a DATA frame that gRPC has begun to write unchanged
-	done   chan struct{} // closed with the client's connection
-
 	// mu guards the fields below. It is never held during I/O.
 	mu         sync.Mutex
-	grpc, http *side // http is nil until the first HTTP request
+	changed    sync.Cond // wakes the servers' writers and dispatch
+	grpc, http *side     // http is nil until the first HTTP request
+	out        output
+	backlog    backlog
 	streams    streams
 	settings   settings
 	window     window
-	grace      *time.Timer
-	closed     bool
+	// grace runs from the final GOAWAY, and finished from the end of the last stream after it. Each closes the connection.
+	grace, finished *time.Timer
+	closed          bool
 }
 
 // New wraps a connection from which the client's preface is still to be read.
 func New(client net.Conn, config Config) *Conn {
 	c := &Conn{
-		Conn: client, config: config, wire: make(chan struct{}, 1), done: make(chan struct{}),
+		Conn: client, config: config,
 		in:       reader{client: client, passing: len(http2.ClientPreface), headers: newHeaderDecoder()},
 		settings: settings{streamWindow: initialWindow, tableBytes: headerTableBytes},
-		window:   window{available: initialWindow},
+		window:   window{send: initialWindow, receive: initialWindow},
 	}
-	c.grpc, c.window.changed.L = newSide(c), &c.mu
+	c.grpc, c.changed.L = newSide(c), &c.mu
 	return c
 }
 
 // NetConn returns the client's connection.
 func (c *Conn) NetConn() net.Conn { return c.Conn }
 
-// Close closes the client's connection. After a graceful GOAWAY, that waits for the HTTP server to close its side.
+// Close closes the client's connection. After a graceful GOAWAY, the remaining responses are sent first.
 func (c *Conn) Close() error { return c.grpc.Close() }
 
 // abort closes the client's connection and both sides.
 func (c *Conn) abort() error {
 	c.mu.Lock()
-	if !c.closed {
-		c.closed = true
-		close(c.done)
-		c.grpc.shut()
-		if c.http != nil {
-			c.http.shut()
-		}
-		if c.grace != nil {
-			c.grace.Stop()
+	c.closed = true
+	c.grpc.shut()
+	if c.http != nil {
+		c.http.shut()
+	}
+	for _, timer := range []*time.Timer{c.grace, c.finished} {
+		if timer != nil {
+			timer.Stop()
 		}
 	}
 	c.mu.Unlock()
 	return c.Conn.Close()
+}
+
+// drain starts the timers that are due in the graceful shutdown of a shared connection. The caller holds c.mu.
+func (c *Conn) drain() {
+	if !c.streams.draining || c.http == nil || c.closed {
+		return
+	}
+	abort := func() { _ = c.abort() }
+	if c.grace == nil && c.config.Grace > 0 {
+		c.grace = time.AfterFunc(c.config.Grace, abort)
+	}
+	if c.finished == nil && c.grpc.closed && len(c.streams.http) == 0 && len(c.backlog.frames) == 0 && !c.out.writing {
+		c.finished = time.AfterFunc(closeDelay, abort)
+	}
 }
 
 // side is one server's view of a shared connection.
@@ -93,15 +115,12 @@ type side struct {
 
 	// conn.mu guards the fields below.
 	inbox    []byte // frames that the server has not read
-	changed  sync.Cond
-	encoder  *headerEncoder
-	dataSent int  // how much of the payload of the server's next frame has been sent
-	writing  bool // the server is in Write, or between the parts of a frame
+	readable sync.Cond
 	closed   bool
 }
 
 func newSide(c *Conn) *side {
-	return &side{Conn: c.Conn, conn: c, changed: sync.Cond{L: &c.mu}}
+	return &side{Conn: c.Conn, conn: c, readable: sync.Cond{L: &c.mu}}
 }
 
 // NetConn returns the client's connection.
@@ -111,7 +130,7 @@ func (s *side) NetConn() net.Conn { return s.Conn }
 func (s *side) deliver(frames []byte) {
 	if !s.closed {
 		s.inbox = append(s.inbox, frames...)
-		s.changed.Broadcast()
+		s.readable.Broadcast()
 	}
 }
 
@@ -123,11 +142,11 @@ func (s *side) Read(p []byte) (int, error) {
 		if s.closed {
 			return 0, io.EOF
 		}
-		s.changed.Wait()
+		s.readable.Wait()
 	}
 	n := copy(p, s.inbox)
 	s.inbox = after(s.inbox, n)
-	s.changed.Broadcast()
+	s.conn.advance()
 	return n, nil
 }
 
@@ -139,12 +158,15 @@ func after(data []byte, n int) []byte {
 	return data[n:]
 }
 
-// Close closes the whole connection, unless the other server may finish its streams.
+// Close closes the whole connection, unless gRPC has finished its part of a graceful shutdown.
 func (s *side) Close() error {
 	c := s.conn
 	c.mu.Lock()
-	s.shut()
-	linger := c.streams.draining && !s.writing && c.http != nil && (!c.grpc.closed || !c.http.closed)
+	linger := s == c.grpc && c.http != nil && c.streams.draining && c.out.unsent == 0
+	if linger {
+		s.shut()
+		c.advance()
+	}
 	c.mu.Unlock()
 	if linger {
 		return nil
@@ -152,11 +174,11 @@ func (s *side) Close() error {
 	return c.abort()
 }
 
-// shut ends the server's input after the frames in its inbox. The caller holds conn.mu.
+// shut ends the server's output, and its input after the frames in its inbox. The caller holds conn.mu.
 func (s *side) shut() {
 	s.closed = true
-	s.conn.window.changed.Broadcast()
-	s.changed.Broadcast()
+	s.conn.changed.Broadcast()
+	s.readable.Broadcast()
 }
 
 // Deadlines would also affect the other server. HTTP/2 implements those of a request with timers.

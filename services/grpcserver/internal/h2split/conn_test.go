@@ -6,6 +6,10 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/iotest"
@@ -59,19 +63,19 @@ func requests(contentTypes ...string) []byte {
 			_ = framer.WriteContinuation(id, true, block.Next(99))
 		}
 		_ = framer.WriteData(id, true, []byte("body"))
-		_ = framer.WritePing(false, [8]byte{})
+		_ = framer.WritePing(true, [8]byte{})
 	}
 	return frames.Bytes()
 }
 
 // split returns what each server reads if the client sends these frames, at most size bytes at a time.
 func split(frames []byte, size int) (toGRPC, toHTTP []byte) {
-	input, http := bytes.NewReader(append([]byte(http2.ClientPreface), frames...)), io.Reader(nil)
+	input, httpSide := bytes.NewReader(append([]byte(http2.ClientPreface), frames...)), io.Reader(nil)
 	c := New(&scripted{input: readerFunc(func(p []byte) (int, error) { return input.Read(p[:min(len(p), size)]) })}, Config{
-		ReceiveWindow: 1 << 30, Idle: func(bool) {}, ServeHTTP: func(side net.Conn) { http = side },
+		ReceiveWindow: 1 << 30, Idle: func(bool) {}, ServeHTTP: func(side net.Conn) { httpSide = side },
 	})
-	if toGRPC, _ = io.ReadAll(c); http != nil {
-		toHTTP, _ = io.ReadAll(http)
+	if toGRPC, _ = io.ReadAll(c); httpSide != nil {
+		toHTTP, _ = io.ReadAll(httpSide)
 	}
 	return toGRPC, toHTTP
 }
@@ -114,7 +118,10 @@ func FuzzRead(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frames []byte, size uint8) {
 		toGRPC, toHTTP := split(frames, int(size)+1)
 		if toHTTP == nil {
-			require.True(t, bytes.HasPrefix(append([]byte(http2.ClientPreface), frames...), toGRPC))
+			sent := append([]byte(http2.ClientPreface), frames...)
+			for i, b := range toGRPC {
+				require.True(t, b == sent[i] || b == hiddenType && sent[i] == byte(http2.FramePing), "only pings are changed")
+			}
 		}
 		require.NotContains(t, opened(t, toHTTP), true)
 		require.NotContains(t, opened(t, toGRPC), false)
@@ -123,17 +130,26 @@ func FuzzRead(f *testing.F) {
 
 func TestHeaderBlocksAreBounded(t *testing.T) {
 	first := putFrame(nil, http2.FrameHeaders, 0, 1, nil)
-	var repeated bytes.Buffer
-	for encoder := hpack.NewEncoder(&repeated); repeated.Len() < FrameBytesMax/2; {
+	endless := bytes.Repeat(putFrame(nil, http2.FrameContinuation, 0, 1, nil), blockBytesMax/frameHeaderBytes)
+	_, err := io.ReadAll(New(&scripted{input: bytes.NewReader(slices.Concat([]byte(http2.ClientPreface), first, endless))}, Config{}))
+	require.ErrorIs(t, err, errMalformed)
+
+	var expanding bytes.Buffer
+	for encoder := hpack.NewEncoder(&expanding); expanding.Len() < FrameBytesMax/2; {
 		require.NoError(t, encoder.WriteField(hpack.HeaderField{Name: "a", Value: string(make([]byte, 4000))}))
 	}
-	for name, frames := range map[string][]byte{
-		"endless":   append(first, bytes.Repeat(putFrame(nil, http2.FrameContinuation, 0, 1, nil), headerBytesMax)...),
-		"expanding": putHeaders(nil, first, repeated.Bytes()),
-	} {
-		_, err := io.ReadAll(New(&scripted{input: bytes.NewReader(append([]byte(http2.ClientPreface), frames...))}, Config{}))
-		require.ErrorIs(t, err, errMalformed, name)
-	}
+	d := newHeaderDecoder()
+	require.NoError(t, d.decode(putHeaders(nil, first, expanding.Bytes())))
+	require.Equal(t, tooLargeRequest(), d.fields)
+}
+
+func TestABodyEndsWithItsStream(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	var err error
+	Handler(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })).
+		ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/", strings.NewReader("buffered")))
+	require.ErrorIs(t, err, context.Canceled)
 }
 
 // gRPC flushes its buffer when that is full, wherever in a frame that is.
@@ -143,7 +159,7 @@ func TestOutputInPartsIsUnchanged(t *testing.T) {
 	_, err := io.Copy(c, iotest.OneByteReader(bytes.NewReader(frames)))
 	require.NoError(t, err)
 	require.Equal(t, frames, client.output.Bytes())
-	require.EqualValues(t, initialWindow-3*len("body"), c.window.available)
+	require.EqualValues(t, initialWindow-3*len("body"), c.window.send)
 }
 
 // nghttp2 applies its own settings, such as a larger window, only when they are acknowledged.
@@ -153,7 +169,7 @@ func TestAResponseWaitsForTheSettingsAcknowledgement(t *testing.T) {
 		defer open.Close()
 		client := &scripted{input: io.MultiReader(bytes.NewReader(append([]byte(http2.ClientPreface), requests("a")...)), input)}
 		response, ack := putFrame(nil, http2.FrameData, 0, 1, []byte("x")), putFrame(nil, http2.FrameSettings, http2.FlagSettingsAck, 0, nil)
-		c := New(client, Config{ReceiveWindow: 1 << 20, Idle: func(bool) {}, ServeHTTP: func(side net.Conn) {
+		c := New(client, Config{ReceiveWindow: initialWindow + 1, Idle: func(bool) {}, ServeHTTP: func(side net.Conn) {
 			go func() { _, _ = side.Write(response) }()
 		}})
 		_, err := c.Read(make([]byte, 1000))

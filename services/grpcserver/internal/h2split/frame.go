@@ -14,6 +14,7 @@ const (
 	frameHeaderBytes = 9
 	settingBytes     = 6
 	priorityBytes    = 5
+	pingBytes        = 8
 	initialWindow    = 1<<16 - 1
 	streamIDMax      = 1<<31 - 1
 	headerTableBytes = 4 << 10
@@ -21,7 +22,11 @@ const (
 	FrameBytesMax = 16 << 10
 )
 
-var errMalformed = errors.New("h2split: malformed or oversized HTTP/2 frame")
+var (
+	errMalformed = errors.New("h2split: malformed or oversized HTTP/2 frame")
+	errPingFlood = errors.New("h2split: the client sends pings and does not read the replies")
+	errStuck     = errors.New("h2split: the client sends frames and gives no credit for the responses")
+)
 
 // frame is an HTTP/2 frame that begins with its whole header (RFC 9113, section 4.1).
 type frame []byte
@@ -34,6 +39,17 @@ func (f frame) stream() uint32            { return uint31(f[5:]) }
 func (f frame) payload() []byte           { return f[frameHeaderBytes:] }
 
 func uint31(b []byte) uint32 { return binary.BigEndian.Uint32(b) & streamIDMax }
+
+// hiddenType is an undefined type of frame, which a server ignores.
+const hiddenType = 0xff
+
+func (f frame) hide() { f[3] = hiddenType }
+
+// ends reports whether f is the last frame that its sender may send on the stream.
+func (f frame) ends() bool {
+	kind := f.kind()
+	return kind == http2.FrameRSTStream || (kind == http2.FrameData || kind == http2.FrameHeaders) && f.has(http2.FlagDataEndStream)
+}
 
 // continued reports whether a CONTINUATION frame must follow f.
 func (f frame) continued() bool {

@@ -36,7 +36,7 @@ func (r *reader) next(buffer []byte) (frame, error) {
 		if unit, err = AppendFrame(unit, r); err != nil {
 			break
 		}
-		if f := frame(unit[last:]); f.kind() != http2.FrameContinuation || f.stream() != frame(unit).stream() || len(unit) > headerBytesMax {
+		if f := frame(unit[last:]); f.kind() != http2.FrameContinuation || f.stream() != frame(unit).stream() || len(unit) > blockBytesMax {
 			return nil, errMalformed
 		}
 	}
@@ -86,6 +86,7 @@ func (c *Conn) inspect(data []byte) int {
 		r.passing, rest = r.passing-n, rest[n:]
 		if len(rest) >= frameHeaderBytes && frame(rest).kind() == http2.FrameData {
 			r.passing = frameHeaderBytes + frame(rest).length()
+			c.window.receive -= int64(frame(rest).length())
 			continue
 		}
 		f, following := cutFrame(rest)
@@ -101,20 +102,20 @@ func (c *Conn) inspect(data []byte) int {
 	}
 }
 
-// passes reports whether a connection without an HTTP server gives unit to gRPC unchanged. Otherwise
+// passes reports whether a connection without an HTTP server gives unit to gRPC. Otherwise
 // it has set c.in.err, or created the HTTP server's side. The caller holds c.mu.
 func (c *Conn) passes(unit frame) bool {
 	if unit.kind() != http2.FrameHeaders {
 		c.observe(unit)
-		return true
+		return c.in.err == nil
 	}
-	if err := c.in.headers.decode(unit); err != nil {
-		c.in.err = err
+	h := c.in.headers
+	if c.in.err = h.decode(unit); c.in.err != nil {
 		return false
 	}
 	switch id := unit.stream(); {
-	case !c.streams.isNew(id): // gRPC reports the error
-	case c.in.headers.grpc:
+	case id%2 == 0: // gRPC reports the error
+	case c.streams.isNew(id) && h.grpc && (!unit.continued() || h.valid()): // gRPC rejects one invalid frame without harm
 		c.streams.open(id)
 		c.streams.anyGRPC = true
 	default:
@@ -125,15 +126,20 @@ func (c *Conn) passes(unit frame) bool {
 	return true
 }
 
-// observe records what a frame of the client changes for the whole connection. It returns the frame as gRPC must see
-// it, which differs only once the HTTP server has sent data. gRPC rejects frames that are invalid.
+// observe handles what a frame of the client means for the whole connection, and returns the frame as gRPC must see
+// it. Until the HTTP server has sent data, that is f itself. gRPC rejects frames that are invalid.
 func (c *Conn) observe(f frame) frame {
 	switch kind := f.kind(); {
+	case kind == http2.FrameData:
+		c.window.receive -= int64(f.length())
 	case f.stream() != 0:
 	case kind == http2.FrameSettings && !f.has(http2.FlagSettingsAck):
 		c.settings.update(f.payload())
-	case kind == http2.FramePing && f.has(http2.FlagPingAck) && c.streams.warned:
-		c.streams.refusing = true // gRPC accepts the streams before this frame, and perhaps no others
+	case kind == http2.FramePing && f.has(http2.FlagPingAck):
+		// gRPC accepts the streams before the answer to its warning, and perhaps no others.
+		c.streams.refusing = c.streams.refusing || c.streams.warned
+	case kind == http2.FramePing && f.length() == pingBytes:
+		c.answerPing(f)
 	case kind == http2.FrameWindowUpdate && f.length() == 4:
 		credit := uint31(f.payload())
 		switch left := c.window.grant(credit); left {
@@ -147,36 +153,52 @@ func (c *Conn) observe(f frame) frame {
 	return f
 }
 
+// answerPing answers a ping and hides it from gRPC, which disconnects a client for frequent pings. gRPC does not count
+// the first one after its own DATA. Its clients send those all the time, so it is left to answer them among its output.
+func (c *Conn) answerPing(f frame) {
+	if c.http == nil && c.out.dataSincePing {
+		c.out.dataSincePing = false
+		return
+	}
+	if c.out.replies++; c.out.replies > repliesMax {
+		c.in.err = errPingFlood
+		return
+	}
+	c.out.ready = putFrame(c.out.ready, http2.FramePing, http2.FlagPingAck, 0, f.payload())
+	c.startWriter()
+	f.hide()
+}
+
 // split creates the HTTP server's side, and opens its connection as a client would.
 func (c *Conn) split() {
-	c.http, c.streams.http = newSide(c), map[uint32]bool{}
-	c.http.encoder, c.grpc.encoder, c.http.closed = newHeaderEncoder(), newHeaderEncoder(), c.closed
+	c.http, c.streams.http, c.backlog.streams = newSide(c), map[uint32]bool{}, map[uint32]int{}
+	c.http.closed = c.closed
 	opening := putSetting([]byte(http2.ClientPreface), http2.SettingHeaderTableSize, 0)
 	opening = putSetting(opening, http2.SettingEnablePush, 0)
-	opening = putSetting(opening, http2.SettingInitialWindowSize, c.settings.streamWindow)
-	c.http.deliver(putWords(opening, http2.FrameWindowUpdate, 0, httpCredit))
-	if c.streams.draining {
-		c.drainHTTP()
-	}
+	c.http.deliver(putSetting(opening, http2.SettingInitialWindowSize, c.settings.streamWindow))
+	c.drain()
 }
 
 // dispatch reads the frames of a connection that has both servers, until it ends.
 func (c *Conn) dispatch() {
 	defer c.abort() //nolint:errcheck // the servers see EOF
-	c.in.client = bufio.NewReader(c.in.client)
-	var unit frame
-	for err := c.in.err; err == nil; {
-		if unit, err = c.in.next(unit); err == nil && unit.kind() == http2.FrameHeaders {
-			err = c.in.headers.decode(unit)
+	r := &c.in
+	r.client = bufio.NewReader(r.client)
+	for unit := frame(nil); r.err == nil; {
+		if cap(unit) > 2*FrameBytesMax {
+			unit = nil
 		}
-		if err == nil {
+		if unit, r.err = r.next(unit); r.err == nil && unit.kind() == http2.FrameHeaders {
+			r.err = r.headers.decode(unit)
+		}
+		if r.err == nil {
 			c.route(unit)
 		}
 	}
 }
 
-// route delivers unit, and then waits while a server has too much to read. The limit exceeds the
-// receive window, so that request bodies cannot delay the credit for which a server waits.
+// route delivers unit, and then waits while a server has too much to read. DATA alone cannot cause that, because
+// the limit exceeds the receive window.
 func (c *Conn) route(unit frame) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -184,48 +206,66 @@ func (c *Conn) route(unit frame) {
 	case kind == http2.FrameHeaders:
 		c.routeHeaders(unit)
 	case c.streams.http[id]:
-		if c.http.deliver(unit); kind == http2.FrameRSTStream {
+		if c.http.deliver(c.observe(unit)); kind == http2.FrameRSTStream {
 			c.endHTTP(id)
 		}
-	case kind == http2.FramePing && !unit.has(http2.FlagPingAck) && !c.http.closed:
-		c.http.deliver(unit) // gRPC disconnects a client that pings and has no call
 	default:
 		before := c.settings.streamWindow
 		if c.grpc.deliver(c.observe(unit)); c.settings.streamWindow != before {
 			c.http.deliver(putSetting(nil, http2.SettingInitialWindowSize, c.settings.streamWindow))
 		}
 	}
-	for _, s := range []*side{c.grpc, c.http} {
-		for !s.closed && len(s.inbox) > c.config.ReceiveWindow+headerBytesMax {
-			s.changed.Wait()
+	c.advance()
+	for !c.closed && c.unread() > c.config.ReceiveWindow+2*HeaderBytesMax {
+		if c.backlog.full() { // the servers wait for credit, which could only follow what cannot be read
+			c.in.err = errStuck
+			return
 		}
+		c.changed.Wait()
 	}
 }
 
-// routeHeaders delivers the header block that was decoded last, encoded for the table of its server.
+// unread returns the bytes that the servers have yet to read.
+func (c *Conn) unread() (n int) {
+	for _, s := range []*side{c.grpc, c.http} {
+		if !s.closed {
+			n += len(s.inbox)
+		}
+	}
+	return n
+}
+
+// routeHeaders delivers the header block that was decoded last, in an encoding that needs no table.
 func (c *Conn) routeHeaders(unit frame) {
-	to := c.http
-	switch id := unit.stream(); {
-	case c.streams.http[id]: // trailers
-	case id%2 == 0:
-		to = c.grpc // which reports the error
-	case !c.streams.isNew(id) || !c.streams.open(id): // the stream has ended, or is refused
+	to, id, h := c.grpc, unit.stream(), c.in.headers
+	switch {
+	case id%2 == 0: // gRPC reports the error
+	case !c.streams.isNew(id):
+		// No handler reads trailers, and both servers close the connection for some. Only the end of the request is kept.
+		if c.streams.http[id] {
+			to = c.http
+		}
+		to.deliver(putFrame(nil, http2.FrameData, unit.flags()&http2.FlagHeadersEndStream, id, nil))
+		return
+	case !c.streams.open(id):
 		return
 	default:
 		if c.streams.idle() {
 			c.config.Idle(false)
 		}
-		if c.in.headers.grpc {
-			to, c.streams.anyGRPC = c.grpc, true
+		if !h.valid() {
+			h.fields, h.grpc = incompleteRequest(), false
+		}
+		if h.grpc {
+			c.streams.anyGRPC = true
 		} else {
-			c.streams.http[id] = true
+			to, c.streams.http[id] = c.http, true
 		}
 	}
-	to.deliver(putHeaders(nil, unit, to.encoder.encode(c.in.headers.fields)))
+	to.deliver(putHeaders(nil, unit, encodeFields(h.fields)))
 }
 
-// endHTTP forgets a stream of the HTTP server. Later frames of that stream go to gRPC, which
-// discards them and returns their flow-control credit.
+// endHTTP forgets a stream if it is the HTTP server's. Later frames of that stream go to gRPC, which discards them.
 func (c *Conn) endHTTP(id uint32) {
 	if delete(c.streams.http, id); c.streams.idle() {
 		c.config.Idle(true)

@@ -2,8 +2,6 @@ package h2split
 
 import (
 	"encoding/binary"
-	"slices"
-	"sync"
 
 	"golang.org/x/net/http2"
 )
@@ -37,7 +35,7 @@ func (s *streams) idle() bool { return !s.anyGRPC && len(s.http) == 0 }
 type settings struct {
 	streamWindow uint32
 	tableBytes   uint32 // the smallest size of the header table so far, which gRPC keeps using
-	unacked      int    // SETTINGS frames that gRPC has not acknowledged
+	unacked      int    // SETTINGS frames for which gRPC has not written its acknowledgement
 }
 
 func (s *settings) update(payload []byte) {
@@ -53,52 +51,17 @@ func (s *settings) update(payload []byte) {
 	}
 }
 
-// window is the connection's flow-control window for sending. gRPC believes that it is available+debt.
+// window has the flow-control windows of the connection, as the client sees them.
 type window struct {
-	available int64
-	debt      int64   // what the HTTP server has sent, less the credit that was withheld from gRPC for it
-	waiting   []*side // the servers that wait for credit, in order
-	changed   sync.Cond
-	announced bool // the HTTP server has opened its receive window, which gRPC had done for both
+	send, receive int64
+	// debt is what the HTTP server has sent, less the credit that was withheld from gRPC for it. gRPC believes that
+	// the send window is larger by this amount.
+	debt int64
 }
 
 // grant adds credit from the client, and returns the part that gRPC may learn of.
 func (w *window) grant(credit uint32) uint32 {
 	withheld := min(int64(credit), w.debt)
-	w.available, w.debt = w.available+int64(credit), w.debt-withheld
-	w.changed.Broadcast()
+	w.send, w.debt = w.send+int64(credit), w.debt-withheld
 	return credit - uint32(withheld)
-}
-
-// ready reports whether s may send now. The servers take turns while credit is short.
-func (w *window) ready(s *side) bool {
-	return w.available > 0 && (len(w.waiting) == 0 || w.waiting[0] == s)
-}
-
-// blocks reports whether s waits for credit and must continue to.
-func (w *window) blocks(s *side) bool { return slices.Contains(w.waiting, s) && !w.ready(s) }
-
-// leave gives up the turn of s, if it has one.
-func (w *window) leave(s *side) {
-	if i := slices.Index(w.waiting, s); i >= 0 {
-		w.waiting = slices.Delete(w.waiting, i, i+1)
-		w.changed.Broadcast()
-	}
-}
-
-// take returns how many of want bytes s may send. If that is none, s must wait until it is ready.
-func (w *window) take(s *side, want int) int {
-	if want == 0 {
-		return 0
-	}
-	if !w.ready(s) {
-		if !slices.Contains(w.waiting, s) {
-			w.waiting = append(w.waiting, s)
-		}
-		return 0
-	}
-	w.leave(s)
-	n := min(int64(want), w.available)
-	w.available -= n
-	return int(n)
 }

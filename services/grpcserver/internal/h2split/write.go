@@ -5,207 +5,187 @@ import (
 	"encoding/binary"
 	"net"
 	"slices"
-	"time"
 
 	"golang.org/x/net/http2"
 )
 
-// httpCredit is the send window that the HTTP server is given and that is refilled as it sends. The
-// real window is enforced here.
-const httpCredit = 1 << 20
+const (
+	// readyBytesMax is the size of output.ready above which the servers' writes block.
+	readyBytesMax = 32 << 10
+	// repliesMax limits the replies to pings in output.ready, as in etcd. One more closes the connection.
+	repliesMax = 10_000
+)
+
+// output is the state of writing to the client.
+type output struct {
+	ready   []byte // whole frames that wait only for the socket
+	replies int    // how many of them answer pings
+	writing bool   // a goroutine is writing to the socket
+	unsent  int    // the rest of a DATA frame that gRPC has begun to write unchanged
+	// dataSincePing is set if gRPC has written DATA since it last got a ping.
+	dataSincePing bool
+}
 
 // Write sends gRPC's frames.
 func (c *Conn) Write(p []byte) (int, error) { return c.grpc.Write(p) }
 
-// Write sends the server's frames between those of the other. It blocks while DATA exceeds the client's window.
+// Write sends the server's frames between those of the other. It blocks while the socket or the backlog is full.
 func (s *side) Write(p []byte) (int, error) {
 	c, rest := s.conn, p
 	if len(s.partial) > 0 {
 		rest = append(s.partial, p...) //nolint:gocritic // s.partial is replaced below
 	}
-	for starved := true; starved; {
-		if s != c.grpc || c.unsent == 0 {
-			select {
-			case c.wire <- struct{}{}:
-			case <-c.done:
-				return 0, net.ErrClosed
-			}
-		}
-		var out []byte
-		out, rest, starved = s.prepare(rest)
-		if len(out) > 0 {
-			if _, err := c.Conn.Write(out); err != nil {
-				_ = c.abort()
-				return 0, err
-			}
-		}
-		if err := s.release(starved); err != nil {
-			return 0, err
-		}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s == c.grpc {
+		rest = c.writeUnchanged(rest)
 	}
-	s.partial = nil
-	if len(rest) > 0 {
+	if c.http != nil {
+		for unit, following := cutUnit(rest); unit != nil && s.awaitRoom(); unit, following = cutUnit(rest) {
+			c.send(s, unit)
+			rest = following
+		}
+		c.advance()
+	}
+	if s.closed {
+		return 0, net.ErrClosed
+	}
+	if s.partial = nil; len(rest) > 0 {
 		s.partial = slices.Clone(rest)
 	}
 	return len(p), nil
 }
 
-// prepare returns the bytes to send for the start of data. The rest is an incomplete frame, or else
-// starved is true and it must wait for credit or for an acknowledgement.
-func (s *side) prepare(data []byte) (out, rest []byte, starved bool) {
+// awaitRoom waits until the server may send another frame. It returns false if its side was closed.
+func (s *side) awaitRoom() bool {
 	c := s.conn
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s.writing, rest = true, data
-	if s == c.grpc {
+	blocked := func() bool {
+		// The HTTP server already uses the client's new settings, and some clients apply them only at the acknowledgement.
+		unacknowledged := c.settings.unacked > 0 || c.backlog.streams[0] > 0
+		return !s.closed && (len(c.out.ready) > readyBytesMax || c.backlog.full() || s == c.http && unacknowledged)
+	}
+	if blocked() {
+		c.advance()
+	}
+	for blocked() {
+		c.changed.Wait()
+	}
+	return !s.closed
+}
+
+// writeUnchanged writes the start of gRPC's output without copying it, as far as follow allows, and returns the rest.
+func (c *Conn) writeUnchanged(data []byte) []byte {
+	for len(data) > 0 {
+		for c.http == nil && c.out.writing && !c.closed {
+			c.changed.Wait()
+		}
 		n := c.follow(data)
-		if out, rest = data[:n:n], data[n:]; c.http == nil {
-			return out, rest, false
+		if n == 0 || c.closed {
+			break
 		}
+		c.out.writing = true
+		c.write(data[:n])
+		data = data[n:]
 	}
-	if s.held() {
-		c.window.leave(s) // the acknowledgement may be behind DATA of gRPC
-		return nil, rest, true
-	}
-	out = slices.Grow(out, len(rest))
-	for unit, following := cutUnit(rest); unit != nil; unit, following = cutUnit(rest) {
-		switch {
-		case unit.kind() == http2.FrameData:
-			if out, starved = s.putData(out, unit); starved {
-				return out, rest, true
-			}
-		case s == c.grpc:
-			out = c.putGRPC(out, unit)
-		default:
-			out = c.putHTTP(out, unit)
-		}
-		rest = following
-	}
-	return out, rest, false
+	return data
 }
 
-// held reports whether s is the HTTP server and must wait until gRPC has acknowledged the client's
-// settings. It may already use them, and some clients apply them only then.
-func (s *side) held() bool {
-	return s == s.conn.http && s.conn.settings.unacked > 0 && !s.conn.grpc.closed
-}
-
-// release lets the other server write if the last frame is complete. If starved is true, it waits until s can continue.
-func (s *side) release(starved bool) error {
-	c := s.conn
-	if s == c.grpc && c.unsent > 0 {
-		return nil
-	}
-	<-c.wire
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for starved && (c.window.blocks(s) || s.held() && !slices.Contains(c.window.waiting, s)) {
-		if c.closed {
-			return net.ErrClosed
-		}
-		c.window.changed.Wait()
-	}
-	s.writing = starved
-	return nil
-}
-
-// follow returns how many bytes at the start of gRPC's output are sent unchanged: all but an
-// incomplete frame, or, once there is an HTTP server, only the rest of a DATA frame.
+// follow returns how many bytes at the start of gRPC's output are sent unchanged: all but an incomplete frame, or only
+// the rest of a DATA frame if there is an HTTP server or other output waits.
 func (c *Conn) follow(data []byte) int {
 	for rest := data; ; {
-		n := min(c.unsent, len(rest))
-		c.unsent, rest = c.unsent-n, rest[n:]
-		if c.http != nil || len(rest) < frameHeaderBytes {
+		n := min(c.out.unsent, len(rest))
+		c.out.unsent, rest = c.out.unsent-n, rest[n:]
+		if c.http != nil || len(c.out.ready) > 0 || len(rest) < frameHeaderBytes {
 			return len(data) - len(rest)
 		}
 		if f := frame(rest); f.kind() == http2.FrameData {
-			c.unsent = frameHeaderBytes + f.length()
-			c.window.available -= int64(f.length())
+			c.out.unsent, c.out.dataSincePing = frameHeaderBytes+f.length(), true
+			c.window.send -= int64(f.length())
 			continue
 		}
 		unit, following := cutUnit(rest)
 		if unit == nil {
 			return len(data) - len(rest)
 		}
-		if rest = following; unit.kind() == http2.FrameSettings || unit.kind() == http2.FrameGoAway {
-			c.putGRPC(nil, unit)
+		switch rest = following; {
+		case unit.kind() == http2.FrameSettings && unit.has(http2.FlagSettingsAck):
+			c.settings.unacked--
+		case unit.kind() == http2.FrameWindowUpdate && unit.stream() == 0:
+			c.window.receive += int64(uint31(unit.payload()))
+		case unit.kind() == http2.FrameGoAway:
+			c.goAway(unit)
 		}
 	}
 }
 
-// putData appends as much of a DATA frame as the window allows. Neither server pads its frames.
-func (s *side) putData(out []byte, f frame) (_ []byte, starved bool) {
-	c := s.conn
-	for {
-		payload := f.payload()[s.dataSent:]
-		n := c.window.take(s, len(payload))
-		if s == c.http && n > 0 {
-			c.window.debt += int64(n)
-			s.deliver(putWords(nil, http2.FrameWindowUpdate, 0, uint32(n)))
-		}
-		switch n {
-		case len(payload):
-			if s.dataSent = 0; s == c.http && f.has(http2.FlagDataEndStream) {
-				c.endHTTP(f.stream())
-			}
-			return putFrame(out, http2.FrameData, f.flags(), f.stream(), payload), false
-		case 0:
-			return out, true
-		}
-		out, s.dataSent = putFrame(out, http2.FrameData, 0, f.stream(), payload[:n]), s.dataSent+n
+// write writes to the socket, and releases c.mu meanwhile. The caller has set c.out.writing. A failure closes the connection.
+func (c *Conn) write(data []byte) {
+	c.mu.Unlock()
+	if _, err := c.Conn.Write(data); err != nil {
+		_ = c.abort()
 	}
+	c.mu.Lock()
+	c.out.writing = false
+	c.startWriter()
+	c.drain()
+	c.changed.Broadcast()
 }
 
-// putGRPC appends a frame of gRPC other than DATA.
-func (c *Conn) putGRPC(out []byte, unit frame) []byte {
+// startWriter writes c.out.ready in a new goroutine, unless the socket is in use or in the middle of a frame.
+func (c *Conn) startWriter() {
+	if len(c.out.ready) == 0 || c.out.writing || c.out.unsent > 0 || c.closed {
+		return
+	}
+	c.out.writing = true
+	go func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		data := c.out.ready
+		c.out.ready, c.out.replies = nil, 0
+		c.changed.Broadcast()
+		c.write(data)
+	}()
+}
+
+// advance does what a change of a shared connection has made possible. The caller holds c.mu.
+func (c *Conn) advance() {
+	for ; c.grpc.closed && c.settings.unacked > 0; c.settings.unacked-- {
+		c.sendInOrder(c.grpc, putFrame(nil, http2.FrameSettings, http2.FlagSettingsAck, 0, nil))
+	}
+	c.sendBacklog()
+	// Credit returns when a server has taken the data, not when a handler has, so that one stream cannot hold up the others.
+	if credit := int64(c.config.ReceiveWindow-c.unread()) - c.window.receive; credit >= int64(c.config.ReceiveWindow/4) {
+		c.window.receive += credit
+		c.out.ready = putWords(c.out.ready, http2.FrameWindowUpdate, 0, uint32(credit))
+	}
+	c.startWriter()
+	c.drain()
+	c.changed.Broadcast()
+}
+
+// send sends a frame or a header block of a server on a shared connection.
+func (c *Conn) send(from *side, unit frame) {
 	switch kind := unit.kind(); {
-	case kind == http2.FrameSettings && unit.has(http2.FlagSettingsAck):
-		c.settings.unacked--
-		c.window.changed.Broadcast()
-	case kind != http2.FrameGoAway:
-	case uint31(unit.payload()) != streamIDMax:
-		return c.putGoAway(out, unit)
-	case c.streams.refusing: // a GOAWAY must not raise the ID of an earlier one
-		return out
-	default:
-		c.streams.warned = true
-	}
-	return append(out, unit...)
-}
-
-// putHTTP appends a frame of the HTTP server other than DATA.
-func (c *Conn) putHTTP(out []byte, unit frame) []byte {
-	switch kind, id := unit.kind(), unit.stream(); {
-	case kind == http2.FrameSettings: // gRPC has sent its own, and acknowledges the client's
-		return out
-	case kind == http2.FrameWindowUpdate && id == 0 && !c.window.announced:
-		c.window.announced = true
-		return out
-	case kind == http2.FrameRSTStream:
-		c.endHTTP(id)
-	case kind == http2.FrameHeaders:
-		if unit.has(http2.FlagHeadersEndStream) {
-			c.endHTTP(id)
-		}
-		return putHeaders(out, unit, c.responseBlock(unit))
+	case kind == http2.FrameSettings && from == c.http: // gRPC has sent its own, and acknowledges the client's
+	case kind == http2.FrameWindowUpdate && unit.stream() == 0: // advance returns the credit for both servers
+	case kind == http2.FrameWindowUpdate, kind == http2.FramePing:
+		c.out.ready = append(c.out.ready, unit...)
 	case kind == http2.FrameGoAway:
-		for ignored := range c.streams.http {
-			if ignored > uint31(unit.payload()) {
-				out = putWords(out, http2.FrameRSTStream, ignored, uint32(http2.ErrCodeRefusedStream))
-				c.endHTTP(ignored)
-			}
+		c.out.ready = append(c.out.ready, c.goAway(unit)...)
+	case kind == http2.FrameHeaders && from == c.http:
+		c.sendInOrder(from, putHeaders(nil, unit, c.responseBlock(unit)))
+	default:
+		if kind == http2.FrameSettings && unit.has(http2.FlagSettingsAck) {
+			c.settings.unacked--
 		}
-		return c.putGoAway(out, unit)
+		c.sendInOrder(from, unit)
 	}
-	return append(out, unit...)
 }
 
 // responseBlock returns a header block of the HTTP server in a form that leaves gRPC's table in the client as it is.
 func (c *Conn) responseBlock(unit frame) []byte {
-	var block []byte
-	for f, rest := cutFrame(unit); f != nil; f, rest = cutFrame(rest) {
-		block = append(block, f.payload()...)
-	}
+	block, _ := headerBlock(unit) // it has no padding that could be invalid
 	block = bytes.TrimPrefix(block, resizeTable(nil, 0))
 	if c.settings.tableBytes < headerTableBytes {
 		return resizeTable(block, c.settings.tableBytes) // required in the first block after the acknowledgement
@@ -213,25 +193,17 @@ func (c *Conn) responseBlock(unit frame) []byte {
 	return block
 }
 
-// putGoAway appends a server's final GOAWAY, changed to cover the streams of both servers.
-func (c *Conn) putGoAway(out []byte, f frame) []byte {
-	graceful := http2.ErrCode(uint31(f.payload()[4:])) == http2.ErrCodeNo
-	if graceful && c.streams.draining {
-		return out
+// goAway records a server's GOAWAY, and returns the frame to send for it, if any. A final one covers the streams of both servers.
+func (c *Conn) goAway(f frame) frame {
+	last, graceful := uint31(f.payload()), http2.ErrCode(uint31(f.payload()[4:])) == http2.ErrCodeNo
+	switch {
+	case graceful && c.streams.draining, last == streamIDMax && c.streams.refusing: // it must not raise the ID of an earlier one
+		return nil
+	case last == streamIDMax:
+		c.streams.warned = true
+		return f
 	}
 	c.streams.refusing, c.streams.draining = true, graceful
-	c.streams.accepted = max(c.streams.accepted, uint31(f.payload()))
-	if graceful && c.http != nil {
-		c.drainHTTP()
-	}
-	payload := append(binary.BigEndian.AppendUint32(nil, c.streams.accepted), f.payload()[4:]...)
-	return putFrame(out, http2.FrameGoAway, 0, 0, payload)
-}
-
-// drainHTTP makes the HTTP server close its side when its streams have ended.
-func (c *Conn) drainHTTP() {
-	c.http.deliver(putWords(nil, http2.FrameGoAway, 0, 0, uint32(http2.ErrCodeNo)))
-	if c.config.Grace > 0 && !c.closed && c.grace == nil {
-		c.grace = time.AfterFunc(c.config.Grace, func() { _ = c.abort() })
-	}
+	c.streams.accepted = max(c.streams.accepted, last)
+	return putFrame(nil, http2.FrameGoAway, 0, 0, append(binary.BigEndian.AppendUint32(nil, c.streams.accepted), f.payload()[4:]...))
 }
