@@ -3,8 +3,7 @@
 // them wait. A scenario is therefore written once, and runs in simulated time if Test wraps it:
 //
 //	func TestSomething(t *testing.T) {
-//		t.Parallel()
-//		sim.Test(t, func(t *testing.T) {
+//		sim.Parallel(t, func(t *testing.T) {
 //			c := framework.Split(t, framework.Options{})
 //			...
 //		})
@@ -61,12 +60,29 @@ func Test(t *testing.T, f func(*testing.T), flags ...string) {
 	}
 }
 
+// Parallel calls t.Parallel and then Test.
+func Parallel(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	t.Parallel()
+	Test(t, f)
+}
+
 // Run is t.Run with a parallel subtest that calls Test.
 func Run(t *testing.T, name string, f func(*testing.T)) {
 	t.Helper()
+	RunIf(t, true, name, f)
+}
+
+// RunIf is Run if simulated is set. Otherwise the parallel subtest starts real processes. It is for tables
+// in which some rows need etcd or a released build.
+func RunIf(t *testing.T, simulated bool, name string, f func(*testing.T)) {
+	t.Helper()
 	t.Run(name, func(t *testing.T) {
-		t.Parallel()
-		Test(t, f)
+		if t.Parallel(); simulated {
+			Test(t, f)
+		} else {
+			f(t)
+		}
 	})
 }
 
