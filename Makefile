@@ -214,8 +214,6 @@ test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
 SUITES := $(addprefix tests/,e2e robustness reachability backup auth snapshot migrate upgrade tls operator automember \
 	observe catchup overload replica differential trace status gateway docs badinput locks flags console deps) \
 	consensus-node/internal/sim lease-service/internal/decider
-# This one runs alone. It renews leases of 2 s, which are lost if other suites keep its processes from a CPU for a second.
-QUIET_SUITE := tests/reachability
 # These have their own targets.
 SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
 
@@ -259,9 +257,8 @@ test-race: test-programs
 ## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
-	@failed=0; go test $(GO_TEST_FLAGS) -parallel 4 ./$(QUIET_SUITE) || failed=1; \
-	go test $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
-	$(addprefix ./,$(filter-out $(QUIET_SUITE) $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES))) || failed=1; exit $$failed
+	@go test $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
+	$(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES)))
 
 # Packages that test-short leaves out: the suites in tests/, and those that start or simulate clusters.
 LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -20,17 +21,18 @@ func (r *rig) misdirect(name, to string) {
 
 // No lease is lost while other processes answer for the services, and the proxies find them again afterwards.
 func TestServicesAtOldAddresses(t *testing.T) {
-	t.Parallel()
-	r := startRig(t, framework.Split)
-	check := leasesLeaveInstance(r)
-	for _, name := range []string{"lease1", "hub1", "hub2"} {
-		r.misdirect(name, "lease2")
-	}
-	check()
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, framework.Split)
+		check := leasesLeaveInstance(r)
+		for _, name := range []string{"lease1", "hub1", "hub2"} {
+			r.misdirect(name, "lease2")
+		}
+		check()
 
-	r.network.Heal()
-	r.keep(short, r.writer)
-	require.Eventually(t, func() bool { return r.owned("lease1") > 0 }, leaseTimeout, poll, "lease1 stays on standby")
-	events := r.outcomes(t.Context(), t, r.put(t, r.Client(t), "after"))
-	require.Equal(t, "after", nextBy(time.Now().Add(timeout), events))
+		r.network.Heal()
+		r.keep(short, r.writer)
+		require.Eventually(t, func() bool { return r.owned("lease1") > 0 }, leaseTimeout, poll, "lease1 stays on standby")
+		events := r.outcomes(t.Context(), t, r.put(t, r.Client(t), "after"))
+		require.Equal(t, "after", nextBy(time.Now().Add(timeout), events))
+	})
 }

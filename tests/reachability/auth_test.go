@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
@@ -17,8 +18,7 @@ import (
 func TestEnablingAuthEndsWatchesBehindACutLink(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string][]string{"proxy": {"proxy1"}, "proxy and hubs": {"proxy1", "hub1", "hub2"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			r := startRig(t, framework.Split)
 			writer := r.ClientAt(t, r.ClientURL(r.writer))
 			anonymous := r.outcomes(t.Context(), t, r.put(t, writer, "public"))
@@ -40,26 +40,27 @@ func TestEnablingAuthEndsWatchesBehindACutLink(t *testing.T) {
 
 // Such a proxy also still reaches the owners of leases.
 func TestEnablingAuthEndsKeepAlivesBehindACutLink(t *testing.T) {
-	t.Parallel()
-	r := startRig(t, framework.Split)
-	writer := r.ClientAt(t, r.ClientURL(r.writer))
-	lease, err := writer.Grant(bounded(t), 600)
-	require.NoError(t, err)
-	renew := func() error {
-		ctx, cancel := context.WithTimeout(t.Context(), 3*timeout)
-		defer cancel()
-		stream, err := pb.NewLeaseClient(r.Conn(t, r.ClientURL(r.watched))).LeaseKeepAlive(ctx)
-		if err == nil {
-			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease.ID)}) // Recv reports a failure
-			_, err = stream.Recv()
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, framework.Split)
+		writer := r.ClientAt(t, r.ClientURL(r.writer))
+		lease, err := writer.Grant(bounded(t), 600)
+		require.NoError(t, err)
+		renew := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*timeout)
+			defer cancel()
+			stream, err := pb.NewLeaseClient(r.Conn(t, r.ClientURL(r.watched))).LeaseKeepAlive(ctx)
+			if err == nil {
+				_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease.ID)}) // Recv reports a failure
+				_, err = stream.Recv()
+			}
+			return err
 		}
-		return err
-	}
-	require.Eventually(t, func() bool { return renew() == nil }, timeout, poll)
-	r.cut(relay.Refused, r.watched, r.leader, r.follower, r.other, "hub1", "hub2")
-	require.Eventually(t, func() bool { return renew() == nil }, timeout, poll, "while auth is off, the owner is enough")
+		require.Eventually(t, func() bool { return renew() == nil }, timeout, poll)
+		r.cut(relay.Refused, r.watched, r.leader, r.follower, r.other, "hub1", "hub2")
+		require.Eventually(t, func() bool { return renew() == nil }, timeout, poll, "while auth is off, the owner is enough")
 
-	require.NoError(t, workload.EnableAuth(bounded(t), writer.ActiveConnection(), workload.User{Name: "writer", Password: "secret", Key: "k"}))
-	require.Eventually(t, func() bool { return renew() != nil }, 4*timeout, poll)
-	require.Error(t, renew())
+		require.NoError(t, workload.EnableAuth(bounded(t), writer.ActiveConnection(), workload.User{Name: "writer", Password: "secret", Key: "k"}))
+		require.Eventually(t, func() bool { return renew() != nil }, 4*timeout, poll)
+		require.Error(t, renew())
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -16,6 +15,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
@@ -54,17 +55,16 @@ func (r *rig) frontends() (serving, owners []string) {
 
 func (r *rig) status(through string, flags ...string) string {
 	args := append([]string{"status", "--endpoints", r.ClientURL(through)}, flags...)
-	out, _ := exec.CommandContext(r.t.Context(), framework.Program(r.t, "holdfast"), args...).CombinedOutput()
-	return strings.Join(strings.Fields(string(out)), " ")
+	out, _ := harness.Holdfast(r.t, args...)
+	return strings.Join(strings.Fields(out), " ")
 }
 
-// awaitHealthy waits until each process passes its health check. A lease-service that was kept from a CPU
-// for 200 ms fails it until its next heartbeat is confirmed.
+// awaitHealthy waits until each process passes its health check.
 func (r *rig) awaitHealthy(names ...string) {
 	r.t.Helper()
 	for _, name := range names {
 		require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
-			code, body := framework.Get(r.t, r.httpURL(name)+"/health")
+			code, body := framework.Get(r.t, harness.HTTPURL(r.Cluster, name)+"/health")
 			require.Equal(ct, 200, code, "%s: %s", name, body)
 		}, leaseTimeout, poll)
 	}
@@ -104,9 +104,7 @@ func (r *rig) watchWithAuth(name string) {
 	user := workload.User{Name: "writer", Password: "secret", Key: "k"}
 	client := r.ClientAt(r.t, r.ClientURL(name))
 	require.NoError(r.t, workload.EnableAuth(ctx, client.ActiveConnection(), user))
-	client, err := clientv3.New(clientv3.Config{Endpoints: client.Endpoints(), Username: user.Name, Password: user.Password, Context: ctx})
-	require.NoError(r.t, err)
-	defer client.Close()
+	client = harness.Login(r.t, user.Name, user.Password, r.ClientURL(name))
 	events := client.Watch(clientv3.WithRequireLeader(ctx), "k", clientv3.WithCreatedNotify())
 	require.True(r.t, (<-events).Created)
 	for i := range 3 {
@@ -127,8 +125,7 @@ func TestFarMembers(t *testing.T) {
 	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
 		"standalone": framework.StandaloneCluster, "split": framework.Split,
 	} {
-		t.Run(name+"/leases", func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name+"/leases", func(t *testing.T) {
 			r := startFar(t, start, *farTrip, *farTrip)
 			serving, owners := r.frontends()
 			kept := r.keepSteady(int64(20**farTrip/time.Second), serving[:2]...)
@@ -151,8 +148,7 @@ func TestFarMembers(t *testing.T) {
 			}, leaseTimeout, poll)
 			kept.survive(2)
 		})
-		t.Run(name+"/auth", func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name+"/auth", func(t *testing.T) {
 			r := startFar(t, start, *farTrip, *farTrip)
 			r.watchWithAuth(r.watched)
 		})
@@ -165,8 +161,7 @@ func TestOwnersFollowTheLeader(t *testing.T) {
 	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
 		"standalone": framework.StandaloneCluster, "split": framework.Split,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			r := startRigWith(t, func(tb testing.TB, network *relay.Network, options framework.Options) *framework.Cluster {
 				tb.Helper()
 				names := []string{"s1", "s2", "s3", "n1", "n2", "n3", "proxy1", "proxy2", "lease1", "lease2"}
@@ -184,7 +179,8 @@ func TestOwnersFollowTheLeader(t *testing.T) {
 			kept := r.keep([]int64{10}, serving[0])
 			for _, site := range []string{"1", "2"} {
 				at := func(name string) bool { return strings.HasSuffix(name, site) }
-				r.moveLeader(at)
+				members := harness.Members(r.Cluster)
+				harness.MoveLeader(t, r.Cluster, members[slices.IndexFunc(members, at)])
 				r.awaitSoleOwner(kept, owners[slices.IndexFunc(owners, at)])
 				kept.survive(1)
 				r.awaitHealthy(owners...)
@@ -197,67 +193,49 @@ func TestOwnersFollowTheLeader(t *testing.T) {
 	}
 }
 
-// moveLeader makes the member lead whose name matches.
-func (r *rig) moveLeader(matches func(name string) bool) {
-	r.t.Helper()
-	if r.assignRoles(); matches(r.leader) {
-		return
-	}
-	through := r.leader
-	if r.Name == "split" {
-		through = "proxy1"
-	}
-	client := r.ClientAt(r.t, r.ClientURL(through))
-	list, err := client.MemberList(bounded(r.t))
-	require.NoError(r.t, err)
-	for _, m := range list.Members {
-		if matches(m.Name) {
-			_, err = client.MoveLeader(bounded(r.t), m.ID)
-			require.NoError(r.t, err)
-		}
-	}
-}
-
 // etcd works at this distance without tuning.
 func TestFarMembersWithDefaultTimeouts(t *testing.T) {
-	t.Parallel()
-	r := startFar(t, framework.StandaloneCluster, 300*time.Millisecond, 100*time.Millisecond)
-	serving, _ := r.frontends()
-	r.keepSteady(5, serving...)
-	require.Regexp(t, `too short for a round trip of 3\d\d ms.* Set --heartbeat-interval 3[05]0 --election-timeout 3[05]00 on every voter`, r.status(r.leader))
-	r.watchWithAuth(r.follower)
+	sim.Parallel(t, func(t *testing.T) {
+		r := startFar(t, framework.StandaloneCluster, 300*time.Millisecond, 100*time.Millisecond)
+		serving, _ := r.frontends()
+		r.keepSteady(5, serving...)
+		require.Regexp(t, `too short for a round trip of 3\d\d ms.* Set --heartbeat-interval 3[05]0 --election-timeout 3[05]00 on every voter`, r.status(r.leader))
+		r.watchWithAuth(r.follower)
+	})
 }
 
 // The leader dials a joining member, which takes longer here than the leader's own timeouts allow.
 func TestFarReplicaJoinsVotersWithDefaultTimeouts(t *testing.T) {
-	t.Parallel()
-	r := startRig(t, func(tb testing.TB, options framework.Options) *framework.Cluster {
-		tb.Helper()
-		options.Args = []string{"--auto-membership"}
-		return framework.Standalone(tb, options)
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, func(tb testing.TB, options framework.Options) *framework.Cluster {
+			tb.Helper()
+			options.Args = []string{"--auto-membership"}
+			return framework.Standalone(tb, options)
+		})
+		r.network.Inject(relay.Fault{To: "s2", Distance: 550 * time.Millisecond})
+		r.Reserve(t, "s2")
+		r.LaunchNew(t, "s2", "--replica=true", "--heartbeat-interval=1100", "--election-timeout=11000")
+		client := r.Client(t)
+		require.Eventually(t, func() bool {
+			list, err := client.MemberList(bounded(t))
+			return err == nil && len(list.Members) == 2
+		}, leaseTimeout, poll)
 	})
-	r.network.Inject(relay.Fault{To: "s2", Distance: 550 * time.Millisecond})
-	r.Reserve(t, "s2")
-	r.LaunchNew(t, "s2", "--replica=true", "--heartbeat-interval=1100", "--election-timeout=11000")
-	client := r.Client(t)
-	require.Eventually(t, func() bool {
-		list, err := client.MemberList(bounded(t))
-		return err == nil && len(list.Members) == 2
-	}, leaseTimeout, poll)
 }
 
 func TestFarReplicaWithDefaultTimeoutsServes(t *testing.T) {
-	t.Parallel()
-	r := startRig(t, func(tb testing.TB, options framework.Options) *framework.Cluster {
-		tb.Helper()
-		options.Args = []string{"--auto-membership"}
-		return framework.Standalone(tb, options)
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, func(tb testing.TB, options framework.Options) *framework.Cluster {
+			tb.Helper()
+			options.Args = []string{"--auto-membership"}
+			return framework.Standalone(tb, options)
+		})
+		r.Reserve(t, "s2")
+		r.StartNew(t, "s2", "--replica=true")
+		r.Kill(t, "s2", syscall.SIGKILL)
+		r.network.Inject(relay.Fault{To: "s2", Mutual: true, Distance: 550 * time.Millisecond})
+		r.Start(t, "s2")
+		_, err := r.ClientAt(t, r.ClientURL("s2")).Get(bounded(t), "k")
+		require.NoError(t, err)
 	})
-	r.Reserve(t, "s2")
-	r.StartNew(t, "s2", "--replica=true")
-	r.Kill(t, "s2", syscall.SIGKILL)
-	r.network.Inject(relay.Fault{To: "s2", Mutual: true, Distance: 550 * time.Millisecond})
-	r.Start(t, "s2")
-	_, err := r.ClientAt(t, r.ClientURL("s2")).Get(bounded(t), "k")
-	require.NoError(t, err)
 }

@@ -3,9 +3,6 @@ package reachability
 import (
 	"context"
 	"fmt"
-	"os/exec"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -15,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 const (
@@ -25,36 +22,20 @@ const (
 	problem = "proxies cannot reach this lease-service"
 )
 
-// httpURL returns where a process serves /metrics and /health.
-func (r *rig) httpURL(name string) string {
-	if port := r.Ports[name].Metrics; port != 0 {
-		return fmt.Sprintf("http://127.0.0.1:%d", port)
-	}
-	return r.ClientURL(name)
+func (r *rig) owned(name string) int {
+	return int(harness.Metric(r.t, r.Cluster, name, "holdfast_lease_owned"))
 }
-
-// gauge returns a metric of a process, or -1 if it has none of that name.
-func (r *rig) gauge(name, metric string) int {
-	_, body := framework.Get(r.t, r.httpURL(name)+"/metrics")
-	match := regexp.MustCompile(`(?m)^` + metric + ` (\d+)$`).FindStringSubmatch(body)
-	if match == nil {
-		return -1
-	}
-	value, _ := strconv.Atoi(match[1])
-	return value
+func (r *rig) epoch(name string) int {
+	return int(harness.Metric(r.t, r.Cluster, name, "holdfast_lease_epoch"))
 }
-
-func (r *rig) owned(name string) int { return r.gauge(name, "holdfast_lease_owned") }
-func (r *rig) epoch(name string) int { return r.gauge(name, "holdfast_lease_epoch") }
 
 // awaitWithdrawn waits until an instance owns no leases and has reported why, once.
 func (r *rig) awaitWithdrawn(name, through string) {
 	r.t.Helper()
-	program := framework.Program(r.t, "holdfast")
 	require.EventuallyWithT(r.t, func(ct *assert.CollectT) {
 		require.Zero(ct, r.owned(name))
-		out, _ := exec.CommandContext(r.t.Context(), program, "status", "--endpoints", r.ClientURL(through)).Output()
-		require.Regexp(ct, `(?m)^`+name+` .*lease-service[ :].*`+problem, string(out))
+		out, _ := harness.Holdfast(r.t, "status", "--endpoints", r.ClientURL(through))
+		require.Regexp(ct, `(?m)^`+name+` .*lease-service[ :].*`+problem, out)
 	}, leaseTimeout, poll)
 	require.Equal(r.t, 1, strings.Count(r.Output(r.t), problem))
 }

@@ -1,22 +1,18 @@
 package reachability
 
 import (
-	"fmt"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/holdfastdb/holdfast/tests/framework"
-	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl")...))
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd")...))
 }
 
 const (
@@ -49,15 +45,8 @@ func startRig(t *testing.T, start func(testing.TB, framework.Options) *framework
 
 func startRigWith(t *testing.T, start func(testing.TB, *relay.Network, framework.Options) *framework.Cluster) *rig {
 	t.Helper()
-	need.That(t, relay.Identifies(), "links can be cut only on Linux")
-	r := &rig{t: t, network: relay.New()}
-	t.Cleanup(r.network.Close)
-	r.Cluster = start(t, r.network, framework.Options{Via: func(tb testing.TB, name string, port int) int {
-		tb.Helper()
-		via, err := r.network.Listen(tb.Context(), name, fmt.Sprint("127.0.0.1:", port))
-		require.NoError(tb, err)
-		return via
-	}})
+	options, network := harness.Relayed(t)
+	r := &rig{Cluster: start(t, network, options), t: t, network: network}
 	t.Cleanup(r.network.Heal) // the processes stop faster without faults
 	if len(r.Processes()) > 1 {
 		r.assignRoles()
@@ -66,25 +55,8 @@ func startRigWith(t *testing.T, start func(testing.TB, *relay.Network, framework
 }
 
 func (r *rig) assignRoles() {
-	client := r.ClientAt(r.t, r.Endpoints()[0])
-	var followers []string
-	require.Eventually(r.t, func() bool {
-		list, listErr := client.MemberList(bounded(r.t))
-		status, err := client.Status(bounded(r.t), r.Endpoints()[0])
-		if listErr != nil || err != nil {
-			return false
-		}
-		r.leader, followers = "", nil
-		for _, m := range list.Members {
-			if m.ID == status.Leader {
-				r.leader = m.Name
-			} else {
-				followers = append(followers, m.Name)
-			}
-		}
-		return r.leader != "" && !slices.Contains(followers, "")
-	}, timeout, poll)
-	r.follower, r.other = followers[0], followers[1]
+	leader, followers := harness.Leader(r.t, r.Cluster)
+	r.leader, r.follower, r.other = leader, followers[0], followers[1]
 	r.watched, r.writer = r.follower, r.other
 	if r.Name == "split" {
 		r.watched, r.writer = "proxy1", "proxy2"

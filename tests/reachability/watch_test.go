@@ -1,8 +1,6 @@
 package reachability
 
 import (
-	"fmt"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -13,6 +11,8 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -23,6 +23,8 @@ const staleMax = 5 * time.Second
 type staleCase struct {
 	name  string
 	start func(testing.TB, framework.Options) *framework.Cluster
+	// processes is set if start needs real processes, for etcd or a released build.
+	processes bool
 	// prepare, if set, runs before the first watch.
 	prepare func(t *testing.T, r *rig)
 	fault   func(t *testing.T, r *rig)
@@ -38,10 +40,10 @@ func staleCases() []staleCase {
 	members, split := framework.StandaloneCluster, framework.Split
 	linkDropped := func(_ *testing.T, r *rig) { r.cut(relay.Held, r.follower, r.leader) }
 	return []staleCase{
-		{name: "etcd", start: framework.EtcdCluster, fault: linkDropped, serving: true},
+		{name: "etcd", start: framework.EtcdCluster, processes: true, fault: linkDropped, serving: true},
 		{name: "link dropped with auth on", start: members, prepare: enableAuth, fault: linkDropped, delivers: true},
-		{name: "link dropped beside released members", start: releasedMembers, prepare: upgradeWatched, fault: linkDropped, delivers: true},
-		{name: "link dropped beside the latest release", start: latestMembers, prepare: upgradeWatched, fault: linkDropped, delivers: true},
+		{name: "link dropped beside released members", start: releasedMembers, processes: true, prepare: upgradeWatched, fault: linkDropped, delivers: true},
+		{name: "link dropped beside the latest release", start: latestMembers, processes: true, prepare: upgradeWatched, fault: linkDropped, delivers: true},
 		{name: "link refused", start: members, delivers: true, fault: func(_ *testing.T, r *rig) { r.cut(relay.Refused, r.follower, r.leader) }},
 		{name: "link dropped from the leader", start: members, leases: leasesSurvive, delivers: true, fault: func(_ *testing.T, r *rig) {
 			r.drop(r.leader, r.follower)
@@ -61,7 +63,7 @@ func staleCases() []staleCase {
 		{name: "one stale hub", start: split, delivers: true, healthy: true, fault: func(t *testing.T, r *rig) {
 			t.Helper()
 			used := "hub1"
-			if _, body := framework.Get(t, fmt.Sprintf("http://127.0.0.1:%d/metrics", r.Ports[used].Metrics)); strings.Contains(body, "\nholdfast_watch_hub_watchers 0\n") {
+			if harness.Metric(t, r.Cluster, used, "holdfast_watch_hub_watchers") == 0 {
 				used = "hub2"
 			}
 			r.staleHub(used)
@@ -97,8 +99,7 @@ func staleCases() []staleCase {
 func TestWatchDoesNotGoStale(t *testing.T) {
 	t.Parallel()
 	for _, c := range staleCases() {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, !c.processes, c.name, func(t *testing.T) {
 			r := startRig(t, c.start)
 			if c.prepare != nil {
 				c.prepare(t, r)
@@ -180,8 +181,7 @@ func TestWatchSurvivesBriefFaults(t *testing.T) {
 	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
 		"standalone-cluster": framework.StandaloneCluster, "split": framework.Split,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			r := startRig(t, start)
 			writer := r.ClientAt(t, r.ClientURL(r.writer))
 			strict := r.outcomes(clientv3.WithRequireLeader(t.Context()), t, r.put(t, writer, "before"))

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 // put writes the key "k" and returns the revision. It retries during an election.
@@ -133,23 +134,14 @@ func upgradeWatched(t *testing.T, r *rig) {
 func addLearner(t *testing.T, r *rig) {
 	t.Helper()
 	r.watched = "s4"
-	client, url := r.Client(t), r.Reserve(t, r.watched)
-	var added *clientv3.MemberAddResponse
-	require.EventuallyWithT(t, func(c *assert.CollectT) { // refused until the members have been connected for a while
-		var err error
-		added, err = client.MemberAddAsLearner(bounded(t), []string{url})
-		assert.NoError(c, err)
-	}, timeout, 100*time.Millisecond)
-	r.Join(t, r.watched, added.Members)
+	r.Join(t, r.watched, harness.AddLearner(t, r.Cluster, r.Client(t), r.watched).Members)
 }
 
 func enableAuth(t *testing.T, r *rig) {
 	t.Helper()
-	for _, command := range []string{"user add root:secret", "user grant-role root root", "auth enable"} {
-		_, stderr, err := r.Etcdctl(t, strings.Fields(command)...)
-		require.NoError(t, err, stderr)
-	}
-	login, err := r.Client(t).Authenticate(bounded(t), "root", "secret")
+	client := r.Client(t)
+	harness.EnableAuth(t, client, "secret")
+	login, err := client.Authenticate(bounded(t), "root", "secret")
 	require.NoError(t, err)
 	r.token = login.Token
 }
