@@ -11,20 +11,22 @@ import (
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-// load writes from several goroutines until it is stopped. Writers leave a little time to the machine.
+// load writes from several goroutines until it is stopped.
 type load struct {
 	writes atomic.Int64
 	stop   context.CancelFunc
 	ended  sync.WaitGroup
 }
 
-func startLoad(t *testing.T, client *clientv3.Client, pause time.Duration) *load {
+func startLoad(t *testing.T, client *clientv3.Client) *load {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	l := &load{stop: cancel}
-	const writers = 8
+	const writers, pause = 8, 20 * time.Millisecond
 	for i := range writers {
 		l.ended.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
@@ -66,7 +68,7 @@ func (l *load) await(t *testing.T, more int64) {
 func TestMemberThatWasAway(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T, ...string) *system{"standalone": standalone, "split": split} {
-		t.Run(name, func(t *testing.T) {
+		sim.Run(t, name, func(t *testing.T) {
 			s := start(t, shortLogs()...)
 			away := s.follower(t)
 			client := s.ClientAt(t, s.others(away)...)
@@ -89,7 +91,7 @@ func TestMemberThatWasAway(t *testing.T) {
 
 			s.Kill(t, away, syscall.SIGKILL)
 			const missed = 3000
-			l := startLoad(t, client, 0)
+			l := startLoad(t, client)
 			l.await(t, missed/2)
 			_, err = client.Delete(ctx, "deleted")
 			require.NoError(t, err)
@@ -107,7 +109,7 @@ func TestMemberThatWasAway(t *testing.T) {
 			l.end()
 
 			require.Zero(t, s.installs(t, away))
-			l = startLoad(t, client, 5*time.Millisecond)
+			l = startLoad(t, client)
 			began := time.Now()
 			s.Start(t, away)
 			l.await(t, 500)
@@ -121,10 +123,8 @@ func TestMemberThatWasAway(t *testing.T) {
 			require.Positive(t, s.installs(t, away), "it did not come by snapshot")
 			require.Empty(t, s.snapshots(t, away))
 			require.Equal(t, reference.upTo(t, revision), through.upTo(t, revision))
-			for _, node := range s.nodes {
-				const bytesMax = 512 << 20 // an index of a few hundred keys, logs and windows of a few MiB, and three times that for the collector
-				require.Less(t, s.peakBytes(t, node), int64(bytesMax), "%s", node)
-			}
+			const bytesMax = 512 << 20 // an index of a few hundred keys, logs and windows of a few MiB, and three times that for the collector
+			require.Less(t, peakBytes(t), int64(bytesMax))
 		})
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Exit(framework.Main(m, append([]string{"holdfast"}, framework.SplitPrograms()...)...))
 }
 
-// waitTimeout limits every wait, allowing for a busy machine.
+// waitTimeout limits every wait.
 const waitTimeout = 90 * time.Second
 
 // system is a cluster whose members keep short logs.
@@ -59,88 +59,22 @@ func split(t *testing.T, flags ...string) *system {
 
 var bounded = testctx.Factory(waitTimeout)
 
-// ask calls one node, on the port where proxies call it.
-func ask[T any, M interface {
-	*T
-	proto.Message
-}](ctx context.Context, t *testing.T, s *system, name string, method consensusv1.Method, request proto.Message,
-) (M, error) {
+// maintenance returns a client of the named member.
+func (s *system) maintenance(t *testing.T, name string) pb.MaintenanceClient {
 	t.Helper()
-	conn := framework.Dial(t, fmt.Sprintf("127.0.0.1:%d", s.Ports[name].Peer))
-	defer func() { _ = conn.Close() }()
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	stream, err := consensusv1.NewConsensusClient(conn).Calls(ctx)
-	if err != nil {
-		return nil, err
-	}
-	data, err := proto.Marshal(request)
-	if err != nil {
-		return nil, err
-	}
-	batch := &consensusv1.CallBatch{
-		Hello: &consensusv1.Hello{Version: 1, Name: t.Name()},
-		Calls: []*consensusv1.Call{{Id: 1, Method: method, Request: data}},
-	}
-	if err := stream.Send(batch); err != nil {
-		return nil, err
-	}
-	for {
-		answers, err := stream.Recv()
-		if err != nil {
-			return nil, err
-		}
-		for _, answer := range answers.GetAnswers() {
-			if answer.GetCode() != 0 {
-				return nil, fmt.Errorf("%s: %s", name, answer.GetMessage())
-			}
-			m := M(new(T))
-			return m, proto.Unmarshal(answer.GetResponse(), m)
-		}
-	}
+	return pb.NewMaintenanceClient(s.Conn(t, harness.MemberURL(s.Cluster, name)))
 }
 
-func (s *system) status(ctx context.Context, t *testing.T, name string) (*pb.StatusResponse, error) {
-	t.Helper()
-	return ask[pb.StatusResponse](ctx, t, s, name, consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{})
-}
-
-// leader waits until one of the nodes that run leads, and the others that run follow it.
 func (s *system) leader(t *testing.T) string {
 	t.Helper()
-	var leader string
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		leads, known := map[uint64]string{}, map[uint64]bool{}
-		for _, name := range s.nodes {
-			if !slices.Contains(s.Running(), name) {
-				continue
-			}
-			st, err := s.status(t.Context(), t, name)
-			if !assert.NoError(c, err) {
-				return
-			}
-			leads[st.GetHeader().GetMemberId()] = name
-			known[st.GetLeader()] = true
-		}
-		if assert.Len(c, known, 1) {
-			for id := range known {
-				leader = leads[id]
-			}
-		}
-		assert.NotEmpty(c, leader)
-	}, waitTimeout, 50*time.Millisecond)
+	leader, _ := harness.Leader(t, s.Cluster)
 	return leader
 }
 
 func (s *system) follower(t *testing.T) string {
 	t.Helper()
-	leader := s.leader(t)
-	for _, name := range slices.Backward(s.nodes) {
-		if name != leader {
-			return name
-		}
-	}
-	return ""
+	_, followers := harness.Leader(t, s.Cluster)
+	return followers[len(followers)-1]
 }
 
 // endpoint is where clients reach the system through a node, as far as that is a thing of its own: standalone.
@@ -163,12 +97,13 @@ func (s *system) others(name string) []string {
 func (s *system) agree(t *testing.T, revision int64) {
 	t.Helper()
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		hashes, leases := map[string]bool{}, map[string]bool{}
+		hashes, leases, answered := map[string]bool{}, map[string]bool{}, map[uint64]bool{}
 		for _, name := range s.nodes {
-			h, err := ask[pb.HashKVResponse](t.Context(), t, s, name, consensusv1.Method_METHOD_HASH_KV, &pb.HashKVRequest{Revision: revision})
+			h, err := s.maintenance(t, name).HashKV(bounded(t), &pb.HashKVRequest{Revision: revision})
 			if !assert.NoError(c, err) {
 				return
 			}
+			answered[h.GetHeader().GetMemberId()] = true
 			hashes[fmt.Sprintf("%08x at %d, compacted %d", h.GetHash(), h.GetHashRevision(), h.GetCompactRevision())] = true
 			conn := framework.Dial(t, fmt.Sprintf("127.0.0.1:%d", s.Ports[name].Peer))
 			table, err := consensusv1.NewConsensusClient(conn).LeaseTable(t.Context(), &consensusv1.LeaseTableRequest{})
@@ -181,6 +116,7 @@ func (s *system) agree(t *testing.T, revision int64) {
 			}
 			leases[fmt.Sprint(table.GetSequence(), table.GetLeases())] = true
 		}
+		assert.Len(c, answered, len(s.nodes), "each member must answer for itself")
 		assert.Len(c, hashes, 1, "%v", hashes)
 		assert.Len(c, leases, 1, "%v", leases)
 	}, waitTimeout, 100*time.Millisecond)
@@ -191,18 +127,13 @@ func (s *system) agree(t *testing.T, revision int64) {
 func (s *system) strand(t *testing.T, name string, write func()) {
 	t.Helper()
 	s.Kill(t, name, syscall.SIGKILL)
-	status, err := s.status(t.Context(), t, s.leader(t))
+	status, err := s.maintenance(t, s.leader(t)).Status(bounded(t), &pb.StatusRequest{})
 	require.NoError(t, err)
 	write()
-	for _, endpoint := range s.others(name) {
-		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			_, metrics := framework.Get(t, endpoint+"/metrics")
-			_, rest, _ := strings.Cut(metrics, "\nholdfast_raft_log_begins_index ")
-			var begins float64
-			_, err := fmt.Sscan(rest, &begins)
-			require.NoError(c, err)
-			require.Greater(c, uint64(begins), status.GetRaftIndex())
-		}, waitTimeout, 20*time.Millisecond, endpoint)
+	for _, other := range harness.Members(s.Cluster) {
+		require.Eventually(t, func() bool {
+			return harness.Metric(t, s.Cluster, other, "holdfast_raft_log_begins_index") > float64(status.GetRaftIndex())
+		}, waitTimeout, 100*time.Millisecond, other)
 	}
 }
 
@@ -228,10 +159,10 @@ func (s *system) installs(t *testing.T, name string) (count int) {
 	return count
 }
 
-// peakBytes is the most memory that a process has held.
-func (s *system) peakBytes(t *testing.T, name string) int64 {
+// peakBytes returns the most memory that the test's process has held. It runs all members, so none has held more.
+func peakBytes(t *testing.T) int64 {
 	t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.PID(t, name)))
+	data, err := os.ReadFile("/proc/self/status")
 	require.NoError(t, err)
 	for line := range strings.Lines(string(data)) {
 		if text, ok := strings.CutPrefix(line, "VmHWM:"); ok {

@@ -2,7 +2,6 @@ package catchup
 
 import (
 	"crypto/rand"
-	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -11,7 +10,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
-	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -21,20 +21,6 @@ const (
 	valueBytes         = 20_000
 	missedBytes        = missedValues * valueBytes
 )
-
-// relayed returns options under which all traffic between the processes passes the returned network.
-func relayed(t *testing.T) (framework.Options, *relay.Network) {
-	t.Helper()
-	need.That(t, relay.Identifies(), "the relay identifies processes only on Linux")
-	network := relay.New()
-	t.Cleanup(network.Close)
-	return framework.Options{Via: func(tb testing.TB, name string, port int) int {
-		tb.Helper()
-		via, err := network.Listen(tb.Context(), name, fmt.Sprint("127.0.0.1:", port))
-		require.NoError(tb, err)
-		return via
-	}}, network
-}
 
 // putRandom writes values that do not compress, at most one per interval.
 func putRandom(t *testing.T, client *clientv3.Client, count int, interval time.Duration) {
@@ -87,8 +73,8 @@ func TestThinLinkCarriesEachChangeOnce(t *testing.T) {
 		"snapshot and an idle watch": {flags: shortLogs(), watched: true},
 		"replica and an idle watch":  {flags: []string{"--auto-membership"}, replica: true, watched: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			options, network := relayed(t)
+		sim.Run(t, name, func(t *testing.T) {
+			options, network := harness.Relayed(t)
 			options.Args = c.flags
 			s := &system{Cluster: framework.StandaloneCluster(t, options), nodes: []string{"s1", "s2", "s3"}}
 			away, writer := s.follower(t), s.ClientAt(t, s.endpoint(s.leader(t)))
@@ -134,38 +120,40 @@ func TestThinLinkCarriesEachChangeOnce(t *testing.T) {
 
 // Socket buffers hold more of the snapshot than this link carries within the timeouts of pings and stalls.
 func TestSnapshotArrivesOverOneMegabit(t *testing.T) {
-	t.Parallel()
-	options, network := relayed(t)
-	options.Args = shortLogs()
-	s := &system{Cluster: framework.StandaloneCluster(t, options), nodes: []string{"s1", "s2", "s3"}}
-	away, writer := s.follower(t), s.ClientAt(t, s.endpoint(s.leader(t)))
-	s.strand(t, away, func() { putRandom(t, writer, missedValues, 0) })
-	network.Inject(relay.Fault{To: away, Mutual: true, BytesPerSecond: 125_000})
-	s.Launch(t, away)
-	require.Eventually(t, func() bool { return s.installs(t, away) > 0 }, 2*time.Minute, time.Second)
+	sim.Parallel(t, func(t *testing.T) {
+		options, network := harness.Relayed(t)
+		options.Args = shortLogs()
+		s := &system{Cluster: framework.StandaloneCluster(t, options), nodes: []string{"s1", "s2", "s3"}}
+		away, writer := s.follower(t), s.ClientAt(t, s.endpoint(s.leader(t)))
+		s.strand(t, away, func() { putRandom(t, writer, missedValues, 0) })
+		network.Inject(relay.Fault{To: away, Mutual: true, BytesPerSecond: 125_000})
+		s.Launch(t, away)
+		require.Eventually(t, func() bool { return s.installs(t, away) > 0 }, 2*time.Minute, time.Second)
+	})
 }
 
 // A hub that was cut off fetches only what its watches need, and a lease-service without NATS gets no key changes.
 func TestServicesFetchOnlyWhatTheyNeed(t *testing.T) {
-	t.Parallel()
-	options, network := relayed(t)
-	options.Without = []string{"hub2", "lease2", "proxy2"}
-	c := framework.Split(t, options)
-	client := c.ClientAt(t, c.Endpoints()[0])
-	change, await := idleWatch(t, client, client)
+	sim.Parallel(t, func(t *testing.T) {
+		options, network := harness.Relayed(t)
+		options.Without = []string{"hub2", "lease2", "proxy2"}
+		c := framework.Split(t, options)
+		client := c.ClientAt(t, c.Endpoints()[0])
+		change, await := idleWatch(t, client, client)
 
-	network.Set(relay.Refused, relay.Link{From: "hub1", To: "nats"}, relay.Link{From: "lease1", To: "nats"})
-	toNodes := []relay.Link{{From: "hub1", To: "n1"}, {From: "hub1", To: "n2"}, {From: "hub1", To: "n3"}}
-	network.Set(relay.Refused, toNodes...)
-	hub, lease := network.Received("hub1"), network.Received("lease1")
-	putRandom(t, client, missedValues/2, 10*time.Millisecond)
-	change()
-	putRandom(t, client, missedValues/2, 10*time.Millisecond)
-	network.Set(relay.Passed, toNodes...)
-	change()
-	await()
+		network.Set(relay.Refused, relay.Link{From: "hub1", To: "nats"}, relay.Link{From: "lease1", To: "nats"})
+		toNodes := []relay.Link{{From: "hub1", To: "n1"}, {From: "hub1", To: "n2"}, {From: "hub1", To: "n3"}}
+		network.Set(relay.Refused, toNodes...)
+		hub, lease := network.Received("hub1"), network.Received("lease1")
+		putRandom(t, client, missedValues/2, 10*time.Millisecond)
+		change()
+		putRandom(t, client, missedValues/2, 10*time.Millisecond)
+		network.Set(relay.Passed, toNodes...)
+		change()
+		await()
 
-	hub, lease = network.Received("hub1")-hub, network.Received("lease1")-lease
-	t.Logf("of %d bytes, the hub received %d and the lease-service %d", missedBytes, hub, lease)
-	require.Less(t, max(hub, lease), int64(missedBytes/10))
+		hub, lease = network.Received("hub1")-hub, network.Received("lease1")-lease
+		t.Logf("of %d bytes, the hub received %d and the lease-service %d", missedBytes, hub, lease)
+		require.Less(t, max(hub, lease), int64(missedBytes/10))
+	})
 }
