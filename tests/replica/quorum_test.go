@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -19,7 +18,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/framework"
-	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -36,18 +36,10 @@ type voted struct {
 // eachShape runs a test once the replica keeps up. No client has read from it.
 func eachShape(t *testing.T, test func(*testing.T, voted)) {
 	t.Helper()
-	need.That(t, relay.Identifies(), "links can be cut only on Linux")
 	for _, shape := range []string{"standalone", "split"} {
-		t.Run(shape, func(t *testing.T) {
-			t.Parallel()
-			c := voted{network: relay.New(), voters: []string{"s1"}, replica: "s2"}
-			t.Cleanup(c.network.Close)
-			options := framework.Options{Via: func(tb testing.TB, name string, port int) int {
-				tb.Helper()
-				via, err := c.network.Listen(tb.Context(), name, fmt.Sprint("127.0.0.1:", port))
-				require.NoError(tb, err)
-				return via
-			}}
+		sim.Run(t, shape, func(t *testing.T) {
+			options, network := harness.Relayed(t)
+			c := voted{network: network, voters: []string{"s1"}, replica: "s2"}
 			if shape == "split" {
 				options.Extra, options.Without = map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, []string{"hub2", "lease2", "proxy2"}
 				c.Cluster, c.voters, c.replica = framework.Split(t, options), []string{"n1", "n2", "n3"}, "n4"
@@ -73,13 +65,6 @@ func (c voted) starve() {
 	}
 }
 
-// metrics returns the replica's metrics.
-func (c voted) metrics(t *testing.T) string {
-	t.Helper()
-	_, page := c.Get(t, fmt.Sprintf("http://127.0.0.1:%d/metrics", cmp.Or(c.Ports[c.replica].Metrics, c.Ports[c.replica].Client)))
-	return page
-}
-
 func snapshot(t *testing.T, client *clientv3.Client) string {
 	t.Helper()
 	stream, err := client.Snapshot(bounded(t))
@@ -97,9 +82,7 @@ func TestReplicaOutlivesTheVoters(t *testing.T) {
 		ahead := c.ClientAt(t, c.url)
 		_, err := ahead.Put(bounded(t), "k", "replicated")
 		require.NoError(t, err)
-		require.EventuallyWithT(t, func(collect *assert.CollectT) {
-			require.Regexp(collect, `\netcd_debugging_mvcc_current_revision 2\n`, c.metrics(t))
-		}, timeout, poll)
+		harness.AwaitMetrics(t, c.Cluster, c.replica, "etcd_debugging_mvcc_current_revision 2")
 		c.starve()
 		_, err = ahead.Put(bounded(t), "k", "later")
 		require.NoError(t, err)
@@ -139,25 +122,24 @@ func TestReplicaOutlivesTheVoters(t *testing.T) {
 
 // The voter that a proxy prefers returns with old data, after the others have died.
 func TestTheNewestCopyAnswersWithoutAQuorum(t *testing.T) {
-	t.Parallel()
-	c := voted{replica: "n4", Cluster: framework.Split(t, framework.Options{
-		Extra: map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, Without: []string{"hub2", "lease2", "proxy2"},
-	})}
-	addReplica(t, c.Cluster, c.replica)
-	c.Kill(t, "n1", syscall.SIGKILL)
-	writer := c.ClientAt(t, c.Endpoints()[0])
-	require.Eventually(t, func() bool { _, err := writer.Put(bounded(t), "k", "the-latest-value"); return err == nil }, timeout, poll)
-	require.EventuallyWithT(t, func(collect *assert.CollectT) {
-		require.Regexp(collect, `\netcd_debugging_mvcc_current_revision [2-9]\n`, c.metrics(t))
-	}, timeout, poll)
-	c.Kill(t, "n2", syscall.SIGKILL)
-	c.Kill(t, "n3", syscall.SIGKILL)
-	c.Launch(t, "n1")
-	require.Eventually(t, func() bool {
-		status, err := writer.Status(bounded(t), c.Endpoints()[0])
-		return err == nil && status.Leader == 0 && !strings.Contains(fmt.Sprint(status.Errors), `"n1"`)
-	}, timeout, poll)
-	require.Positive(t, strings.Count(snapshot(t, c.ClientAt(t, c.Endpoints()[0])), "the-latest-value"))
+	sim.Parallel(t, func(t *testing.T) {
+		c := voted{replica: "n4", Cluster: framework.Split(t, framework.Options{
+			Extra: map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, Without: []string{"hub2", "lease2", "proxy2"},
+		})}
+		addReplica(t, c.Cluster, c.replica)
+		c.Kill(t, "n1", syscall.SIGKILL)
+		writer := c.ClientAt(t, c.Endpoints()[0])
+		require.Eventually(t, func() bool { _, err := writer.Put(bounded(t), "k", "the-latest-value"); return err == nil }, timeout, poll)
+		harness.AwaitMetrics(t, c.Cluster, c.replica, "etcd_debugging_mvcc_current_revision [2-9]")
+		c.Kill(t, "n2", syscall.SIGKILL)
+		c.Kill(t, "n3", syscall.SIGKILL)
+		c.Launch(t, "n1")
+		require.Eventually(t, func() bool {
+			status, err := writer.Status(bounded(t), c.Endpoints()[0])
+			return err == nil && status.Leader == 0 && !strings.Contains(fmt.Sprint(status.Errors), `"n1"`)
+		}, timeout, poll)
+		require.Positive(t, strings.Count(snapshot(t, c.ClientAt(t, c.Endpoints()[0])), "the-latest-value"))
+	})
 }
 
 // A new role does not change the revision, so only a read index shows that the replica lacks it.

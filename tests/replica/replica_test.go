@@ -1,4 +1,5 @@
-// Package replica tests read replicas and zones with real processes.
+// Package replica tests read replicas and zones. The tests run in simulated time, unless they need a
+// released build or the I/O counters of a process.
 package replica
 
 import (
@@ -6,8 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -21,6 +20,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
@@ -108,98 +109,97 @@ func checkHistory(t *testing.T, c *framework.Cluster, faults func()) {
 }
 
 func TestReplicaFails(t *testing.T) {
-	t.Parallel()
-	c := framework.Split(t, framework.Options{Extra: map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, Without: []string{"hub2", "lease2"}})
-	replica, client := addReplica(t, c, "n4"), c.ClientAt(t, c.Endpoints()[0])
-	status := func(pattern string) { awaitStatus(t, c.Endpoints()[0], pattern, "--initial-cluster") }
-	checkHistory(t, c, func() {
-		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{Extra: map[string][]string{"n1": {auto}, "n2": {auto}, "n3": {auto}}, Without: []string{"hub2", "lease2"}})
+		replica, client := addReplica(t, c, "n4"), c.ClientAt(t, c.Endpoints()[0])
+		status := func(pattern string) { awaitStatus(t, c.Endpoints()[0], pattern, "--initial-cluster") }
+		checkHistory(t, c, func() {
+			for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+				awaitReadsAt(t, client, replica)
+				c.Kill(t, "n4", signal)
+				for answered := replica; answered == replica; { // clientv3 does not retry a Txn
+					got, err := client.Txn(bounded(t)).Then(clientv3.OpGet("k")).Commit()
+					require.NoError(t, err)
+					answered = got.Header.MemberId
+				}
+				if signal == syscall.SIGSTOP {
+					c.Kill(t, "n4", syscall.SIGCONT)
+				}
+			}
+			status(`n4 +replica .* down`)
+			c.Start(t, "n4")
+			status(`n4 +replica .* healthy`)
+			c.Kill(t, "n1", syscall.SIGKILL)
+			c.Kill(t, "n2", syscall.SIGKILL)
+			status(`does not keep up with the leader`)
+			c.StartAll(t, "n1", "n2")
 			awaitReadsAt(t, client, replica)
-			c.Kill(t, "n4", signal)
-			for answered := replica; answered == replica; { // clientv3 does not retry a Txn
-				got, err := client.Txn(bounded(t)).Then(clientv3.OpGet("k")).Commit()
-				require.NoError(t, err)
-				answered = got.Header.MemberId
-			}
-			if signal == syscall.SIGSTOP {
-				c.Kill(t, "n4", syscall.SIGCONT)
-			}
-		}
-		status(`n4 +replica .* down`)
-		c.Start(t, "n4")
-		status(`n4 +replica .* healthy`)
-		c.Kill(t, "n1", syscall.SIGKILL)
-		c.Kill(t, "n2", syscall.SIGKILL)
-		status(`does not keep up with the leader`)
-		c.StartAll(t, "n1", "n2")
-		awaitReadsAt(t, client, replica)
+		})
 	})
 }
 
 func TestStandaloneReplicas(t *testing.T) {
-	t.Parallel()
-	c := framework.Standalone(t, framework.Options{Args: []string{auto}})
-	for _, name := range []string{"s2", "s3"} { // more than --max-learners
-		id := addReplica(t, c, name)
-		client := c.ClientAt(t, c.ClientURL(name))
-		_, err := client.Put(bounded(t), "k", name)
-		require.NoError(t, err)
-		awaitReadsAt(t, client, id)
-		code, body := c.Get(t, c.ClientURL(name)+"/readyz")
-		require.Equal(t, http.StatusOK, code, body)
-	}
-	c.Kill(t, "s1", syscall.SIGKILL)
-	require.EventuallyWithT(t, func(collect *assert.CollectT) {
-		assert.Regexp(collect, `s3 +\| .*"keeps_up_with_leader":false`, c.Output(t))
-	}, timeout, poll)
-	stale, err := c.ClientAt(t, c.ClientURL("s3")).Txn(bounded(t)).Then(clientv3.OpGet("k", clientv3.WithSerializable())).Commit()
-	require.NoError(t, err, "a serializable read needs no voter")
-	require.Len(t, stale.Responses[0].GetResponseRange().Kvs, 1)
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{Args: []string{auto}})
+		for _, name := range []string{"s2", "s3"} { // more than --max-learners
+			id := addReplica(t, c, name)
+			client := c.ClientAt(t, c.ClientURL(name))
+			_, err := client.Put(bounded(t), "k", name)
+			require.NoError(t, err)
+			awaitReadsAt(t, client, id)
+			code, body := c.Get(t, c.ClientURL(name)+"/readyz")
+			require.Equal(t, http.StatusOK, code, body)
+		}
+		c.Kill(t, "s1", syscall.SIGKILL)
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			assert.Regexp(collect, `s3 +\| .*"keeps_up_with_leader":false`, c.Output(t))
+		}, timeout, poll)
+		stale, err := c.ClientAt(t, c.ClientURL("s3")).Txn(bounded(t)).Then(clientv3.OpGet("k", clientv3.WithSerializable())).Commit()
+		require.NoError(t, err, "a serializable read needs no voter")
+		require.Len(t, stale.Responses[0].GetResponseRange().Kvs, 1)
 
-	c.Kill(t, "s2", syscall.SIGKILL)
-	c.Kill(t, "s3", syscall.SIGKILL)
-	c.Start(t, "s1")
-	_, err = c.ClientAt(t, c.ClientURL("s1")).Put(bounded(t), "k", "the only voter is a quorum")
-	require.NoError(t, err)
+		c.Kill(t, "s2", syscall.SIGKILL)
+		c.Kill(t, "s3", syscall.SIGKILL)
+		c.Start(t, "s1")
+		_, err = c.ClientAt(t, c.ClientURL("s1")).Put(bounded(t), "k", "the only voter is a quorum")
+		require.NoError(t, err)
+	})
 }
 
 func TestZones(t *testing.T) {
-	t.Parallel()
-	near, far := []string{"--zone=a"}, []string{"--zone=b"}
-	c := framework.Split(t, framework.Options{Without: []string{"lease2"}, Extra: map[string][]string{
-		"proxy1": near, "n1": near, "hub1": near, "lease1": near, "proxy2": far, "n2": far, "n3": far, "hub2": far,
-	}})
-	reader, writer := c.ClientAt(t, c.ClientURL("proxy1")), c.ClientAt(t, c.ClientURL("proxy2"))
-	value := strings.Repeat("v", 600_000) // a list of two comes in parts
-	put := func(key string) bool {
-		_, err := writer.Put(bounded(t), key, value)
-		return err == nil
-	}
-	require.Eventually(t, func() bool { return put("k1") && put("k2") }, timeout, poll)
-	events := reader.Watch(t.Context(), "k1", clientv3.WithCreatedNotify())
-	require.True(t, (<-events).Created)
-	crossed := func() float64 {
-		_, page := c.Get(t, c.ClientURL("proxy1")+"/metrics")
-		bytes, _ := strconv.ParseFloat(regexp.MustCompile(`\nholdfast_proxy_cross_zone_bytes_total (\S+)`).FindStringSubmatch(page)[1], 64)
-		return bytes
-	}
-	// expect waits until one event and one list make that many values cross zones.
-	expect := func(values int) {
-		t.Helper()
-		require.EventuallyWithT(t, func(collect *assert.CollectT) {
-			before := crossed()
-			require.True(collect, put("k1"))
-			require.NotEmpty(collect, (<-events).Events)
-			_, err := reader.Get(bounded(t), "k", clientv3.WithPrefix())
-			require.NoError(collect, err)
-			require.Equal(collect, values, int(crossed()-before)/len(value))
-		}, timeout, 5*poll)
-	}
-	expect(0)
-	c.Kill(t, "hub1", syscall.SIGKILL)
-	expect(1)
-	c.Kill(t, "n1", syscall.SIGKILL)
-	expect(3)
-	c.StartAll(t, "n1", "hub1")
-	expect(0)
+	sim.Parallel(t, func(t *testing.T) {
+		near, far := []string{"--zone=a"}, []string{"--zone=b"}
+		c := framework.Split(t, framework.Options{Without: []string{"lease2"}, Extra: map[string][]string{
+			"proxy1": near, "n1": near, "hub1": near, "lease1": near, "proxy2": far, "n2": far, "n3": far, "hub2": far,
+		}})
+		reader, writer := c.ClientAt(t, c.ClientURL("proxy1")), c.ClientAt(t, c.ClientURL("proxy2"))
+		value := strings.Repeat("v", 600_000) // a list of two comes in parts
+		put := func(key string) bool {
+			_, err := writer.Put(bounded(t), key, value)
+			return err == nil
+		}
+		require.Eventually(t, func() bool { return put("k1") && put("k2") }, timeout, poll)
+		events := reader.Watch(t.Context(), "k1", clientv3.WithCreatedNotify())
+		require.True(t, (<-events).Created)
+		crossed := func() float64 { return harness.Metric(t, c, "proxy1", "holdfast_proxy_cross_zone_bytes_total") }
+		// expect waits until one event and one list make that many values cross zones.
+		expect := func(values int) {
+			t.Helper()
+			require.EventuallyWithT(t, func(collect *assert.CollectT) {
+				before := crossed()
+				require.True(collect, put("k1"))
+				require.NotEmpty(collect, (<-events).Events)
+				_, err := reader.Get(bounded(t), "k", clientv3.WithPrefix())
+				require.NoError(collect, err)
+				require.Equal(collect, values, int(crossed()-before)/len(value))
+			}, timeout, 5*poll)
+		}
+		expect(0)
+		c.Kill(t, "hub1", syscall.SIGKILL)
+		expect(1)
+		c.Kill(t, "n1", syscall.SIGKILL)
+		expect(3)
+		c.StartAll(t, "n1", "hub1")
+		expect(0)
+	})
 }

@@ -1,29 +1,27 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
-	"os/exec"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // awaitStatus waits until `holdfast status` at the endpoint prints the pattern, and none of absent.
 func awaitStatus(t *testing.T, endpoint, pattern string, absent ...string) {
 	t.Helper()
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
-		output, _ := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), "status", "--endpoints", endpoint).CombinedOutput()
-		assert.Regexp(collect, pattern, string(output))
+		output, _ := harness.Holdfast(t, "status", "--endpoints", endpoint)
+		assert.Regexp(collect, pattern, output)
 		for _, text := range absent {
-			assert.NotContains(collect, string(output), text)
+			assert.NotContains(collect, output, text)
 		}
 	}, timeout, 5*poll)
 }
@@ -43,30 +41,22 @@ func awaitLeaseOwners(t *testing.T, c *framework.Cluster, names ...string) {
 	}, timeout, poll)
 }
 
-func promote(t *testing.T, client *clientv3.Client, id uint64) {
-	t.Helper()
-	require.EventuallyWithT(t, func(collect *assert.CollectT) {
-		if _, err := client.MemberPromote(bounded(t), id); !errors.Is(err, rpctypes.ErrMemberNotLearner) { // an earlier attempt timed out
-			assert.NoError(collect, err)
-		}
-	}, timeout, poll)
-}
-
 func TestReplicaOwnsNoLeasesUntilPromoted(t *testing.T) {
-	t.Parallel()
-	c := framework.Standalone(t, framework.Options{Args: []string{auto}})
-	id := addReplica(t, c, "s2")
-	awaitLeaseOwners(t, c, "s1")
-	awaitStatus(t, c.ClientURL("s2"), `s2 +replica .* healthy`) // the row includes the lease-service
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{Args: []string{auto}})
+		id := addReplica(t, c, "s2")
+		awaitLeaseOwners(t, c, "s1")
+		awaitStatus(t, c.ClientURL("s2"), `s2 +replica .* healthy`) // the row includes the lease-service
 
-	client := c.ClientAt(t, c.ClientURL("s2"))
-	lease, err := client.Grant(bounded(t), 600)
-	require.NoError(t, err)
-	_, err = client.KeepAliveOnce(bounded(t), lease.ID)
-	require.NoError(t, err)
+		client := c.ClientAt(t, c.ClientURL("s2"))
+		lease, err := client.Grant(bounded(t), 600)
+		require.NoError(t, err)
+		_, err = client.KeepAliveOnce(bounded(t), lease.ID)
+		require.NoError(t, err)
 
-	promote(t, c.ClientAt(t, c.ClientURL("s1")), id)
-	awaitLeaseOwners(t, c, "s1", "s2")
+		harness.Promote(t, c.ClientAt(t, c.ClientURL("s1")), id)
+		awaitLeaseOwners(t, c, "s1", "s2")
+	})
 }
 
 func TestUpgradedReplicaLeavesItsLeasesToAReleasedVoter(t *testing.T) {
@@ -88,8 +78,7 @@ func TestUpgradedReplicaLeavesItsLeasesToAReleasedVoter(t *testing.T) {
 
 func TestKilledReplicaIsListedAsOne(t *testing.T) {
 	t.Parallel()
-	t.Run("automatic", func(t *testing.T) {
-		t.Parallel()
+	sim.Run(t, "automatic", func(t *testing.T) {
 		c := framework.Standalone(t, framework.Options{Args: []string{auto}})
 		addReplica(t, c, "s2")
 		c.Kill(t, "s2", syscall.SIGKILL)
@@ -97,21 +86,14 @@ func TestKilledReplicaIsListedAsOne(t *testing.T) {
 		c.Start(t, "s1")
 		awaitStatus(t, c.ClientURL("s1"), `s2 +replica .* down`)
 	})
-	t.Run("added by an operator", func(t *testing.T) {
-		t.Parallel()
+	sim.Run(t, "added by an operator", func(t *testing.T) {
 		c := framework.Standalone(t, framework.Options{})
 		client := c.ClientAt(t, c.ClientURL("s1"))
 		for _, name := range []string{"s2", "s3"} { // a second voter, and the replica
-			url := c.Reserve(t, name)
-			var added *clientv3.MemberAddResponse
-			require.EventuallyWithT(t, func(collect *assert.CollectT) {
-				var err error
-				added, err = client.MemberAddAsLearner(bounded(t), []string{url})
-				assert.NoError(collect, err)
-			}, timeout, poll)
+			added := harness.AddLearner(t, c, client, name)
 			c.Join(t, name, added.Members, fmt.Sprint("--replica=", name == "s3"))
 			if name == "s2" {
-				promote(t, client, added.Member.ID)
+				harness.Promote(t, client, added.Member.ID)
 			}
 		}
 		c.Kill(t, "s3", syscall.SIGKILL)
