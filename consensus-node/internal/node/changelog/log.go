@@ -18,11 +18,12 @@ import (
 )
 
 const (
-	// weightMax limits the total weight of the stored changes. A lease change weighs 1, and an auth change
-	// authWeight, because it keeps parts of an old auth state in memory. At the limit the oldest quarter is
-	// dropped.
-	weightMax  = 1 << 16
-	authWeight = 64
+	// weightMax limits the total weight of the stored changes. At the limit the oldest quarter is dropped. A lease
+	// change weighs 1. An auth change weighs 1 for each weightBytes that it has allocated, but at least authWeight,
+	// because a response has all users and roles for each.
+	weightMax   = 1 << 16
+	weightBytes = 256
+	authWeight  = 64
 	// timesMax limits the stored apply times of revisions. At the limit the older ones are thinned to one a
 	// second, or dropped.
 	timesMax = 1 << 16
@@ -33,16 +34,10 @@ type change struct {
 	index            uint64
 	revision, unixNs int64
 	lease, ttlS      int64
-	auth             *auth.View
+	auth             *auth.Stored
+	weight           int32
 
 	revoked, deletedKeys, late bool
-}
-
-func (c change) weight() int {
-	if c.auth != nil {
-		return authWeight
-	}
-	return 1
 }
 
 type revisionTime struct {
@@ -60,6 +55,7 @@ type Log struct {
 	changes       []change
 	weight        int
 	authVersion   access.Version
+	authBytes     int64 // the AllocatedBytes of that version
 	times         []revisionTime
 	startedNs     int64 // the time of the first Reset
 	// current is unset while the node may apply changes long after their commit.
@@ -78,6 +74,7 @@ func (l *Log) Reset(view *apply.View, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.floorIndex, l.floorRevision, l.authVersion = view.Index, view.KV.Revision(), view.Auth.Version()
+	l.authBytes = view.Auth.AllocatedBytes()
 	l.changes, l.weight, l.startedNs = nil, 0, cmp.Or(l.startedNs, now.UnixNano())
 	l.times = append(l.times, revisionTime{view.KV.Revision(), now.UnixNano(), true})
 }
@@ -87,7 +84,7 @@ func (l *Log) RecordLeases(result *apply.Result, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, leases := range result.LeaseChanges {
-		c := change{index: result.Batch.Index, revision: result.LeaseRevisions[i], unixNs: now.UnixNano()}
+		c := change{index: result.Batch.Index, revision: result.LeaseRevisions[i], unixNs: now.UnixNano(), weight: 1}
 		if granted := leases.GetGranted(); granted != nil {
 			c.lease, c.ttlS = granted.GetId(), granted.GetTtlS()
 			l.add(c)
@@ -105,21 +102,23 @@ func (l *Log) RecordAuth(view *apply.View, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if version := view.Auth.Version(); version != l.authVersion {
-		l.authVersion = version
-		l.add(change{index: view.Index, revision: view.KV.Revision(), unixNs: now.UnixNano(), auth: view.Auth})
+		// The largest weight still leaves room for the change itself, whose memory the current state needs anyway.
+		weight := min(max((view.Auth.AllocatedBytes()-l.authBytes)/weightBytes, authWeight), weightMax/2)
+		l.authVersion, l.authBytes = version, view.Auth.AllocatedBytes()
+		l.add(change{index: view.Index, revision: view.KV.Revision(), unixNs: now.UnixNano(), auth: new(view.Auth.Stored), weight: int32(weight)})
 	}
 }
 
 func (l *Log) add(c change) {
 	c.late = !l.current
-	l.changes, l.weight = append(l.changes, c), l.weight+c.weight()
+	l.changes, l.weight = append(l.changes, c), l.weight+int(c.weight)
 	if l.weight <= weightMax {
 		return
 	}
 	dropped := 0
 	for ; l.weight > weightMax*3/4; dropped++ {
 		old := l.changes[dropped]
-		l.floorIndex, l.floorRevision, l.weight = old.index, old.revision, l.weight-old.weight()
+		l.floorIndex, l.floorRevision, l.weight = old.index, old.revision, l.weight-int(old.weight)
 	}
 	l.changes = slices.Delete(l.changes, 0, dropped)
 }

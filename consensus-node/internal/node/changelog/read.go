@@ -31,7 +31,7 @@ func (l *Log) Read(view *apply.View, request *changelogv1.ChangesRequest) *chang
 		response.Changes = append(response.Changes, c.message())
 	}
 	if !covered {
-		response.State = &changelogv1.State{Auth: authMessage(view.Auth)}
+		response.State = &changelogv1.State{Auth: authMessage(&view.Auth.Stored)}
 		leases, _ := view.Leases.Page(0, view.Leases.Len())
 		for _, lease := range leases {
 			response.State.Leases = append(response.State.Leases, &changelogv1.Lease{Id: lease.ID, TtlS: lease.TTLS})
@@ -61,7 +61,7 @@ func (l *Log) page(request *changelogv1.ChangesRequest, last uint64) (page []cha
 		if weight >= pageWeight && c.index != page[len(page)-1].index {
 			return page, true, true
 		}
-		page, weight = append(page, c), weight+c.weight()
+		page, weight = append(page, c), weight+int(c.weight)
 	}
 	return page, true, false
 }
@@ -92,12 +92,12 @@ func (c change) message() *changelogv1.Change {
 	return m
 }
 
-func authMessage(view *auth.View) *changelogv1.Auth {
+func authMessage(state *auth.Stored) *changelogv1.Auth {
 	rows := func(all iter.Seq2[string, []byte]) (rows []*changelogv1.Row) {
 		for name, value := range all {
 			rows = append(rows, &changelogv1.Row{Name: []byte(name), Value: value})
 		}
 		return rows
 	}
-	return &changelogv1.Auth{Enabled: view.Enabled(), Revision: view.Revision(), Users: rows(view.UserRows), Roles: rows(view.RoleRows)}
+	return &changelogv1.Auth{Enabled: state.Enabled(), Revision: state.Revision(), Users: rows(state.UserRows), Roles: rows(state.RoleRows)}
 }

@@ -101,7 +101,9 @@ func (t *Table) replaceRoles(r *Replacement, b *dbformat.Batch) {
 		}
 	}
 	for _, role := range r.roles.Values() {
-		b.Put(RolesBucket, role.GetName(), messageRow(role))
+		row := messageRow(role)
+		t.state.allocated += int64(len(row) + messageBytes*(1+len(role.GetKeyPermission())))
+		b.Put(RolesBucket, role.GetName(), row)
 	}
 	t.state.roles = r.roles
 }

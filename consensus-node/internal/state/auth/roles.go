@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -60,6 +61,7 @@ func (t *Table) grantPermission(r *pb.AuthRoleGrantPermissionRequest, b *dbforma
 	}
 	permissions = slices.Insert(slices.DeleteFunc(permissions, sameRange(key, end)), at, granted)
 	slices.SortStableFunc(permissions, func(a, b *authpb.Permission) int { return bytes.Compare(a.GetKey(), b.GetKey()) })
+	t.state.allocated += int64(messageBytes + len(key) + len(end))
 	t.putRole(r.GetName(), permissions, b)
 	return nil
 }
@@ -83,13 +85,20 @@ func sameRange(key, end []byte) func(*authpb.Permission) bool {
 	}
 }
 
-// putRole stores a role and recomputes the permissions of its users.
+// putRole stores a role and recomputes the permissions of its users. Users with the same roles share them.
 func (t *Table) putRole(name string, permissions []*authpb.Permission, b *dbformat.Batch) {
 	role := &authpb.Role{Name: []byte(name), KeyPermission: permissions}
 	t.state.roles.Set(name, role)
 	b.Put(RolesBucket, role.GetName(), messageRow(role))
-	for _, u := range t.holders(name) {
-		t.state.users.Set(u.name, t.state.newUser(u.stored, u.since))
+	t.state.allocated += int64(leafBytes + messageBytes + 2*len(name) + pointerBytes*cap(permissions))
+	merged := map[string]*User{} // by list of roles
+	for _, old := range t.holders(name) {
+		roles, u := fmt.Sprintf("%q", old.Roles()), *old
+		if merged[roles] == nil {
+			merged[roles] = t.state.newUser(old.stored, old.since)
+		}
+		u.read, u.write = merged[roles].read, merged[roles].write
+		t.state.users.Set(u.name, &u)
 	}
 	t.advance(b)
 }

@@ -42,16 +42,6 @@ func messageRow(m proto.Message) []byte {
 	return row
 }
 
-// UserRows yields the rows of UsersBucket in order.
-func (v *View) UserRows(yield func(name string, value []byte) bool) {
-	v.users.Scan(func(name string, u *User) bool { return yield(name, messageRow(u.stored)) })
-}
-
-// RoleRows yields the rows of RolesBucket in order.
-func (v *View) RoleRows(yield func(name string, value []byte) bool) {
-	v.roles.Scan(func(name string, role *authpb.Role) bool { return yield(name, messageRow(role)) })
-}
-
 // enabledRows returns the rows that enable auth at a revision.
 func enabledRows(revision uint64) []dbformat.Row {
 	return []dbformat.Row{
@@ -136,8 +126,7 @@ func (t *Table) restoreUser(key, value []byte, since uint64) error {
 	if string(stored.GetName()) != string(key) {
 		return fmt.Errorf("user %q is stored under the name %q", stored.GetName(), key)
 	}
-	u := t.state.newUser(stored, since)
-	t.state.users.Set(u.name, u)
+	t.setUser(stored, since)
 	return nil
 }
 

@@ -38,8 +38,8 @@ type Table struct {
 func New() *Table {
 	return &Table{
 		state: View{
-			revision: 1, users: btree.NewMap[string, *User](0), roles: btree.NewMap[string, *authpb.Role](0),
-			tokens: btree.NewMap[TokenHash, token](0),
+			Stored: Stored{revision: 1, storedUsers: btree.NewMap[string, *authpb.User](0), roles: btree.NewMap[string, *authpb.Role](0)},
+			users:  btree.NewMap[string, *User](0), tokens: btree.NewMap[TokenHash, token](0),
 		},
 		byUser: btree.NewBTreeGOptions(tokenLess, btree.Options{NoLocks: true}), tokenCounts: map[string]int{},
 	}
@@ -49,7 +49,8 @@ func New() *Table {
 func (t *Table) View() *View {
 	if t.view == nil {
 		view := t.state
-		view.users, view.roles, view.tokens = view.users.Copy(), view.roles.Copy(), view.tokens.Copy()
+		view.storedUsers, view.roles = view.storedUsers.Copy(), view.roles.Copy()
+		view.users, view.tokens = view.users.Copy(), view.tokens.Copy()
 		t.view = &view
 	}
 	return t.view

@@ -62,6 +62,8 @@ func (t *Table) deleteUser(name string, b *dbformat.Batch) error {
 
 func (t *Table) dropUser(name string, b *dbformat.Batch) {
 	t.state.users.Delete(name)
+	t.state.storedUsers.Delete(name)
+	t.state.allocated += leafBytes
 	b.Remove(UsersBucket, []byte(name))
 	b.Remove(passwordsBucket, []byte(name))
 	t.dropTokens(name, b)
@@ -107,7 +109,14 @@ func (t *Table) removeRole(u *User, role string, b *dbformat.Batch) {
 }
 
 func (t *Table) putUser(stored *authpb.User, since uint64, b *dbformat.Batch) {
+	row := messageRow(stored)
+	t.setUser(stored, since)
+	t.state.allocated += int64(leafBytes + messageBytes + len(row) + stringBytes*len(stored.GetRoles()))
+	b.Put(UsersBucket, stored.GetName(), row)
+}
+
+func (t *Table) setUser(stored *authpb.User, since uint64) {
 	u := t.state.newUser(stored, since)
 	t.state.users.Set(u.name, u)
-	b.Put(UsersBucket, stored.GetName(), messageRow(stored))
+	t.state.storedUsers.Set(u.name, stored)
 }

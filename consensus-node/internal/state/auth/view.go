@@ -16,13 +16,11 @@ const Root = "root"
 
 // View is the auth state as of one log entry.
 type View struct {
-	enabled  bool
-	revision uint64
+	Stored
 	// since is the auth revision at which auth was last enabled or the cluster was restored from a snapshot.
 	// Credentials verified before it are invalid.
 	since  uint64
 	users  *btree.Map[string, *User]
-	roles  *btree.Map[string, *authpb.Role]
 	tokens *btree.Map[TokenHash, token]
 }
 
@@ -43,21 +41,6 @@ func (u *User) Roles() []string { return u.stored.GetRoles() }
 // PasswordHash returns the bcrypt hash of the password. ok is false for a user who cannot have one.
 func (u *User) PasswordHash() (hash []byte, ok bool) {
 	return u.stored.GetPassword(), !u.stored.GetOptions().GetNoPassword()
-}
-
-// Enabled reports whether auth is enabled.
-func (v *View) Enabled() bool { return v.enabled }
-
-// Revision returns etcd's auth revision.
-func (v *View) Revision() uint64 { return v.revision }
-
-// Version returns the auth version: twice the auth revision, plus 1 while auth is enabled. Unlike the
-// revision, it also grows when auth is enabled.
-func (v *View) Version() access.Version {
-	if v.enabled {
-		return access.Version(2*v.revision + 1)
-	}
-	return access.Version(2 * v.revision)
 }
 
 // User returns a user, or ErrGRPCUserNotFound.
