@@ -29,8 +29,8 @@ type candidates struct {
 
 func shortened(key []byte) string { return string(key[:min(len(key), keyBytesMax)]) }
 
-// add replaces the candidate of key, and forgets the oldest one if there are too many.
-func (s *candidates) add(key []byte, rev compressed.Revision) {
+// add replaces the candidate of key and returns the new one. It forgets the oldest one if there are too many.
+func (s *candidates) add(key []byte, rev compressed.Revision) *candidate {
 	c := &candidate{key: shortened(key), rev: rev}
 	if len(s.ring) < candidatesMax {
 		s.ring = append(s.ring, c)
@@ -39,6 +39,7 @@ func (s *candidates) add(key []byte, rev compressed.Revision) {
 		s.ring[s.next], s.next = c, (s.next+1)%candidatesMax
 	}
 	s.byKey.Set(c.key, c)
+	return c
 }
 
 func (s *candidates) remove(c *candidate) {

@@ -4,6 +4,7 @@ package delta
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/klauspost/compress/s2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -43,27 +44,46 @@ func (e *Encoder) Encode(rev compressed.Revision, plain []byte, find func(compre
 	if len(plain) < valueBytesMin || !e.backoff.Try() {
 		return plain, compressed.Revision{}
 	}
+	row, base, _ = e.encode(rev, plain, hint{rowBytes: len(plain)}, find)
+	return row, base
+}
+
+// hint is what the caller knows about a row besides its content.
+type hint struct {
+	// bases are tried after the neighbors of the key.
+	bases []*candidate
+	// rowBytes is a size that the row is known to reach with a suitable base.
+	rowBytes int
+}
+
+// encode is Encode without the backoff. It also returns the candidate that it has used or added, if any.
+func (e *Encoder) encode(rev compressed.Revision, plain []byte, h hint, find func(compressed.Revision) []byte) (row []byte, base compressed.Revision, chosen *candidate) {
 	defer e.release()
 	if dbformat.DecodeInto(&e.kv, plain) != nil || len(e.kv.GetValue()) < valueBytesMin {
-		return plain, compressed.Revision{}
+		return plain, compressed.Revision{}, nil
 	}
 	e.decoder.Find, e.decoder.Dictionaries = find, dictionaries
-	if base = e.encodeValue(len(plain)); base == (compressed.Revision{}) {
-		e.candidates.add(e.kv.GetKey(), rev)
+	if chosen = e.encodeValue(len(plain), h); chosen != nil {
+		base = chosen.rev
+	} else {
+		chosen = e.candidates.add(e.kv.GetKey(), rev)
 	}
 	e.row = compressed.Append(e.row[:0], plain, base, e.block)
 	if !e.backoff.Useful(len(plain), len(e.row)) || !e.readsBack(plain) {
-		return plain, compressed.Revision{}
+		return plain, compressed.Revision{}, chosen
 	}
-	return bytes.Clone(e.row), base
+	return bytes.Clone(e.row), base, chosen
 }
 
-// encodeValue sets e.block to the encoding of the current value, and returns its base. Without one, the row can become a base.
-func (e *Encoder) encodeValue(rowBytes int) compressed.Revision {
-	value := e.kv.GetValue()
-	good := len(value) / goodShare
-	var best *candidate
-	for _, c := range e.candidates.around(e.kv.GetKey()) {
+// encodeValue sets e.block to the encoding of the current value, and returns its base. If that is nil, the row can
+// become a base.
+func (e *Encoder) encodeValue(rowBytes int, h hint) (best *candidate) {
+	value, neighbors := e.kv.GetValue(), e.candidates.around(e.kv.GetKey())
+	good := min(len(value)/goodShare, h.rowBytes)
+	for i, c := range append(neighbors[:], h.bases...) {
+		if i >= len(neighbors) && slices.Contains(neighbors[:], c) {
+			continue
+		}
 		dictionary := e.dictionary(c, rowBytes)
 		if dictionary == nil {
 			continue
@@ -72,19 +92,19 @@ func (e *Encoder) encodeValue(rowBytes int) compressed.Revision {
 			best, e.block, e.other = c, e.other, e.block
 		}
 		if len(e.block) <= good {
-			return best.rev
+			return best
 		}
 	}
 	// A new base costs extra now and may save on later values. Pay for one when the old base has wasted as much.
 	e.other = s2.Encode(e.other[:cap(e.other)], value)
 	if best != nil {
 		if best.wasted += len(e.block) - good; best.wasted < len(e.other)-len(e.block) {
-			return best.rev
+			return best
 		}
 		best.wasted = 0
 	}
 	e.block, e.other = e.other, e.block
-	return compressed.Revision{}
+	return nil
 }
 
 // dictionary returns that of a candidate, or nil if it cannot be the base of a row of the given size.

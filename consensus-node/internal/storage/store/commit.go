@@ -13,6 +13,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/host"
 )
 
@@ -229,11 +230,12 @@ func (f *file) write(g *generation, lastTx int, sums *checksums, compress bool) 
 	if err := writeRows(tx, g.rows, &sums.seal.Sum); err != nil { // first, because they may raise the feature level
 		return times, err
 	}
-	revisions := newRevisionWriter(tx, &sums.seal.Sum, nil)
+	var encoder *delta.Encoder
 	if compress && allowsCompression(tx) {
-		revisions.encoder = &f.encoder
+		encoder = &f.encoder
 	}
-	if err := writeRevisions(revisions, &g.segment, sums); err != nil {
+	revisions := newRevisionWriter(tx, &sums.seal.Sum)
+	if err := writeRevisions(revisions, encoder, &g.segment, sums); err != nil {
 		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
 	}
 	if err := writeProgress(tx, g, &sums.seal); err != nil {
@@ -263,7 +265,7 @@ const yieldEvery = 128
 
 // writeRevisions writes the new revisions in s and deletes those that compaction has dropped. A revision that
 // was dropped before being committed is never written.
-func writeRevisions(w *revisionWriter, s *segment, sums *checksums) error {
+func writeRevisions(w *revisionWriter, encoder *delta.Encoder, s *segment, sums *checksums) error {
 	var buf [bucketKeyLen + 1]byte
 	drops := !s.drops.empty()
 	for i := range s.recs {
@@ -271,7 +273,7 @@ func writeRevisions(w *revisionWriter, s *segment, sums *checksums) error {
 		if drops && s.drops.has(r.rev) {
 			continue
 		}
-		if err := w.put(mvcc.AppendBucketKey(buf[:0], r.rev, r.tombstone), r.data); err != nil {
+		if err := w.put(mvcc.AppendBucketKey(buf[:0], r.rev, r.tombstone), r.data, encoder); err != nil {
 			return err
 		}
 		sums.seal.Revision = max(sums.seal.Revision, r.rev.Main)

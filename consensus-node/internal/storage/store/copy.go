@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -17,7 +18,7 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 	defer recoverDamage(d.src.db.Path(), &err)()
 	w := &chunkWriter{d: d, throttled: throttled}
 	defer w.abandon()
-	c, decoder := src.Bucket([]byte(BucketKey)).Cursor(), newDecoder(src)
+	c, source := src.Bucket([]byte(BucketKey)).Cursor(), newSourceRows(src)
 	next := mvcc.Revision{Main: d.last.Main, Sub: d.last.Sub + 1}
 	for k, v := c.Seek(mvcc.AppendBucketKey(nil, next, false)); k != nil; k, v = c.Next() {
 		rev, _, err := mvcc.ParseBucketKey(k)
@@ -25,13 +26,14 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 			return 0, fmt.Errorf("%w (%w: %x)", ErrCorrupt, err, k)
 		}
 		d.read.Revisions.add(k, v)
-		if v, err = plainRow(decoder, v); err != nil {
+		plain, origin, err := source.read(k, v)
+		if err != nil {
 			return 0, d.src.markDamaged(fmt.Errorf("%w: revision %d_%d: %w", errChanged, rev.Main, rev.Sub, err))
 		}
-		if err := w.put(BucketKey, k, v); err != nil {
+		if err := w.put(BucketKey, k, plain, origin); err != nil {
 			return 0, err
 		}
-		bytes += len(k) + len(v)
+		bytes += len(k) + len(plain)
 		d.last = rev
 	}
 	return bytes, w.flush()
@@ -61,7 +63,7 @@ func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 				return fmt.Errorf("%w (bucket %q contains a nested bucket)", ErrCorrupt, name)
 			}
 			d.read.add(string(name), k, v)
-			return w.put(string(name), k, v)
+			return w.put(string(name), k, v, delta.Origin{})
 		})
 	})
 	return errors.Join(err, w.flush())
@@ -102,11 +104,12 @@ func (w *chunkWriter) open(name string) (err error) {
 	return nil
 }
 
-func (w *chunkWriter) put(name string, key, value []byte) error {
+// put adds a row to a bucket. origin matters only for a revision.
+func (w *chunkWriter) put(name string, key, value []byte, origin delta.Origin) error {
 	if err := w.open(name); err != nil {
 		return err
 	}
-	if err := w.write(key, value); err != nil {
+	if err := w.write(key, value, origin); err != nil {
 		return fmt.Errorf("bucket %s: %w", name, err)
 	}
 	w.keys++
@@ -118,15 +121,15 @@ func (w *chunkWriter) put(name string, key, value []byte) error {
 }
 
 // write adds a row to the selected bucket.
-func (w *chunkWriter) write(key, value []byte) error {
+func (w *chunkWriter) write(key, value []byte, origin delta.Origin) error {
 	if w.name != BucketKey {
 		w.d.written.add(w.name, key, value)
 		return w.bucket.Put(key, value)
 	}
 	if w.revisions == nil {
-		w.revisions = newRevisionWriter(w.tx, &w.d.written, w.d.encoder)
+		w.revisions = newRevisionWriter(w.tx, &w.d.written)
 	}
-	return w.revisions.put(key, value)
+	return w.revisions.copy(key, value, origin, w.d.rewriter)
 }
 
 // flush commits the transaction and, if throttled, pauses. It returns an error if the copy must

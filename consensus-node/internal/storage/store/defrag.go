@@ -124,7 +124,7 @@ type defragmentation struct {
 	dst   *file
 	last  mvcc.Revision // last revision copied
 
-	encoder *delta.Encoder // nil to store plain rows
+	rewriter *delta.Rewriter // nil to store plain rows
 	// read is the checksum of the copied rows as the source has them, and written as the copy has them.
 	read, written checksum
 	// others is what the source's checksum says of the other buckets at the time of their copy.
@@ -168,7 +168,7 @@ func (d *defragmentation) begin() error {
 	}
 	d.dst.path = s.path
 	if s.Compressing() {
-		d.encoder = &d.dst.encoder
+		d.rewriter = delta.NewRewriter(&d.dst.encoder)
 	}
 	return nil
 }
@@ -339,7 +339,7 @@ func (d *defragmentation) copyPause() (seal, error) {
 // dropRevisions deletes the revisions that were dropped from the source after they were copied.
 func (d *defragmentation) dropRevisions(tx *bbolt.Tx) error {
 	var buf [bucketKeyLen + 1]byte
-	w := newRevisionWriter(tx, &d.written, nil)
+	w := newRevisionWriter(tx, &d.written)
 	for _, drop := range d.store.notes.drops {
 		row, err := w.drop(mvcc.AppendBucketKey(buf[:0], drop.Rev, drop.Tombstone))
 		if err != nil {

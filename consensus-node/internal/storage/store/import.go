@@ -73,7 +73,7 @@ type importer struct {
 	bytes int
 	seal  seal
 
-	encoder   *delta.Encoder  // nil to store plain rows
+	rewriter  *delta.Rewriter // nil to store plain rows
 	revisions *revisionWriter // of tx
 }
 
@@ -82,15 +82,16 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 		return err
 	}
 	if !im.Expand && source.Bucket([]byte(bucketBaseUses)) != nil {
-		w.encoder = &delta.Encoder{}
+		w.rewriter = delta.NewRewriter(&delta.Encoder{})
 	}
-	decoder := newDecoder(source)
+	revisions := newSourceRows(source)
 	err := forEachRow(source, func(string) error { return nil }, func(bucket string, key, value []byte) (err error) {
 		if strings.HasPrefix(bucket, OwnPrefix) {
 			return nil
 		}
+		var origin delta.Origin
 		if bucket == BucketKey {
-			if value, err = plainRow(decoder, value); err != nil {
+			if value, origin, err = revisions.read(key, value); err != nil {
 				return fmt.Errorf("%w (revision %x: %w)", ErrUnreadable, key, err)
 			}
 		}
@@ -98,7 +99,7 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 		if err != nil || !keep {
 			return err
 		}
-		return w.put(bucket, key, stored)
+		return w.put(bucket, key, stored, origin)
 	})
 	if err != nil {
 		return err
@@ -118,11 +119,11 @@ func (w *importer) end(im Import) error {
 			Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: conf},
 			Row{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)})
 	}
-	if w.encoder != nil {
+	if w.rewriter != nil {
 		rows = append(rows, Row{Bucket: markerBucket, Key: []byte(markerFormat), Value: feature.Compression.Row()})
 	}
 	for _, row := range rows {
-		if err := w.put(row.Bucket, row.Key, row.Value); err != nil {
+		if err := w.put(row.Bucket, row.Key, row.Value, delta.Origin{}); err != nil {
 			return err
 		}
 	}
@@ -132,13 +133,14 @@ func (w *importer) end(im Import) error {
 	return w.db.Update(w.seal.write)
 }
 
-func (w *importer) put(bucket string, key, value []byte) error {
+// put adds a row to a bucket. origin matters only for a revision.
+func (w *importer) put(bucket string, key, value []byte, origin delta.Origin) error {
 	if w.tx == nil {
 		tx, err := w.db.Begin(true)
 		if err != nil {
 			return err
 		}
-		w.tx, w.revisions = tx, newRevisionWriter(tx, &w.seal.Sum, w.encoder)
+		w.tx, w.revisions = tx, newRevisionWriter(tx, &w.seal.Sum)
 	}
 	b, err := w.tx.CreateBucketIfNotExists([]byte(bucket))
 	if err != nil {
@@ -146,7 +148,7 @@ func (w *importer) put(bucket string, key, value []byte) error {
 	}
 	b.FillPercent = fillPercent // rows come in order
 	if w.seal.advance(bucket, key, value); bucket == BucketKey {
-		err = w.revisions.put(key, value)
+		err = w.revisions.copy(key, value, origin, w.rewriter)
 	} else {
 		err = w.seal.Sum.write(b.Cursor(), &Row{Bucket: bucket, Key: key, Value: value})
 	}

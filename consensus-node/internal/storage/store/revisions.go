@@ -21,9 +21,8 @@ const savedKey = "saved"
 // compressed row's base for as long as that row exists.
 type revisionWriter struct {
 	finder
-	tx      *bbolt.Tx
-	sum     *checksum
-	encoder *delta.Encoder // nil to store plain rows
+	tx  *bbolt.Tx
+	sum *checksum
 
 	counts *bbolt.Bucket // bucketBaseUses; nil until the database has had a compressed row
 	// uses holds the new number of dependents of each base whose number has changed.
@@ -32,23 +31,43 @@ type revisionWriter struct {
 }
 
 // newRevisionWriter returns a writer for tx, which must have the revision bucket. Call finish before the commit.
-func newRevisionWriter(tx *bbolt.Tx, sum *checksum, encoder *delta.Encoder) *revisionWriter {
-	w := &revisionWriter{finder: newFinder(tx), tx: tx, sum: sum, encoder: encoder, counts: tx.Bucket([]byte(bucketBaseUses))}
+func newRevisionWriter(tx *bbolt.Tx, sum *checksum) *revisionWriter {
+	w := &revisionWriter{finder: newFinder(tx), tx: tx, sum: sum, counts: tx.Bucket([]byte(bucketBaseUses))}
 	w.keys.Bucket().FillPercent = fillPercent
 	return w
 }
 
-// put adds a plain row, which must stay valid until the transaction ends.
-func (w *revisionWriter) put(key, row []byte) error {
-	if w.encoder != nil {
-		rev, _, err := mvcc.ParseBucketKey(key)
-		if err != nil {
-			return err
-		}
-		stored, base := w.encoder.Encode(compressed.Revision(rev), row, w.find)
-		w.use(base, 1)
-		w.saved, row = w.saved+int64(len(row)-len(stored)), stored
+// put adds a new plain row, which must stay valid until the transaction ends. It compresses the row unless encoder is nil.
+func (w *revisionWriter) put(key, row []byte, encoder *delta.Encoder) error {
+	if encoder == nil {
+		return w.add(key, row, compressed.Revision{})
 	}
+	rev, _, err := mvcc.ParseBucketKey(key)
+	if err != nil {
+		return err
+	}
+	stored, base := encoder.Encode(compressed.Revision(rev), row, w.find)
+	w.saved += int64(len(row) - len(stored))
+	return w.add(key, stored, base)
+}
+
+// copy is put for a row of another database.
+func (w *revisionWriter) copy(key, row []byte, origin delta.Origin, rewriter *delta.Rewriter) error {
+	if rewriter == nil {
+		return w.add(key, row, compressed.Revision{})
+	}
+	rev, _, err := mvcc.ParseBucketKey(key)
+	if err != nil {
+		return err
+	}
+	stored, base := rewriter.Encode(compressed.Revision(rev), row, origin, w.find)
+	w.saved += int64(len(row) - len(stored))
+	return w.add(key, stored, base)
+}
+
+// add stores a row as it is, and counts it as a dependent of base unless that is zero.
+func (w *revisionWriter) add(key, row []byte, base compressed.Revision) error {
+	w.use(base, 1)
 	w.sum.Revisions.add(key, row)
 	return w.keys.Bucket().Put(key, row)
 }
