@@ -30,6 +30,9 @@ func (e *estimate) of(database *store.Store) float64 {
 func (s *Service) compression() *statusv1.Compression {
 	database := s.Backend.Store
 	c := &statusv1.Compression{Wanted: s.Backend.Compress, Active: database.Compressing(), SavedBytes: database.Saved()}
+	if !c.GetActive() && c.GetSavedBytes() > 0 { // the operator compares the result of a defragmentation with the quota
+		c.SavedBytes = database.CopySize() - database.SizeInUse()
+	}
 	if s.QuotaBytes > 0 && database.SizeInUse() >= s.QuotaBytes/2 {
 		c.EstimatedShare = s.estimate.of(database)
 	}

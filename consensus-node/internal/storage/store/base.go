@@ -75,6 +75,13 @@ func (b *base) release() {
 	}
 }
 
+// sizeInUse returns the bytes of the pages that are not free. b must be the file's latest transaction. Freed pages that
+// a Reader still pins count as free, because the current content does not need them.
+func (b *base) sizeInUse() int64 {
+	stats := b.file.db.Stats()
+	return b.tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*int64(b.file.db.Info().PageSize)
+}
+
 // lookup holds reusable state for finding a revision. It is pooled because a cursor allocates a
 // stack as deep as the tree, and keys passed to it escape to the heap.
 type lookup struct {

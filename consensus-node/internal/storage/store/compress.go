@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -75,15 +74,6 @@ func (s *Store) Compressing() bool { return s.compressing.Load() }
 // Saved returns by how many bytes compression has shrunk the committed rows. It can be negative.
 func (s *Store) Saved() int64 { return s.saved.Load() }
 
-// CopySize returns the expected size of the database after Defragment, which expands the values unless the Store is
-// Compressing. It does not anticipate a gain.
-func (s *Store) CopySize() int64 {
-	if s.Compressing() {
-		return s.SizeInUse()
-	}
-	return s.SizeInUse() + s.Saved()
-}
-
 // pendingShareMin is the least share of their size that uncommitted changes are expected to take in the database.
 const pendingShareMin = 0.1
 
@@ -97,49 +87,4 @@ func (s *Store) observeShrinkage(g *generation, saved int64) {
 	if len(g.recs) > 0 {
 		s.shrinkage.Store(math.Float64bits(float64(saved) / float64(g.grows)))
 	}
-}
-
-// An estimate reads sampleRuns runs of consecutive rows, each of up to sampleRunBytes.
-const (
-	sampleRuns     = 16
-	sampleRunBytes = 1 << 20
-)
-
-// EstimateCompression returns the share of their plain size that the committed rows would keep if they were compressed.
-// It compresses a sample, which takes up to about 100 ms. It returns ErrClosed or ErrCorrupt on failure.
-func (s *Store) EstimateCompression() (share float64, err error) {
-	r, err := s.Reader()
-	if err != nil {
-		return 0, err
-	}
-	defer r.Close()
-	var encoder delta.Encoder
-	var plainBytes, storedBytes int
-	var scratch []byte
-	b, sample := r.v.base, map[compressed.Revision][]byte{}
-	find := func(rev compressed.Revision) []byte { return sample[rev] }
-	from, left := mvcc.Revision{}, 0
-	add := func(rev mvcc.Revision, _ bool, key, row []byte) (err error) {
-		if from = rev; left <= 0 {
-			return errStop
-		}
-		if scratch, err = b.expand(scratch[:0], row); err != nil {
-			return err
-		}
-		stored, base := encoder.Encode(compressed.Revision(rev), scratch, find)
-		if base == (compressed.Revision{}) {
-			sample[compressed.Revision(rev)] = row
-		}
-		overhead := len(key) + elementOverhead
-		plainBytes, storedBytes, left = plainBytes+len(scratch)+overhead, storedBytes+len(stored)+overhead, left-len(scratch)-recordOverhead
-		return nil
-	}
-	for run := int64(sampleRuns); run > 0; run-- {
-		left = sampleRunBytes
-		if err = b.scan(from, lastRevision(), add); err != errStop { //nolint:errorlint // errStop is never wrapped
-			break
-		}
-		err, from = nil, mvcc.Revision{Main: from.Main + 1 + (b.seal.Revision-from.Main)/run}
-	}
-	return float64(storedBytes+1) / float64(plainBytes+1), err
 }

@@ -47,7 +47,7 @@ var errReplaced = errors.New("the database was replaced while it was being copie
 // calls run one at a time, and an Install restarts the copy.
 //
 // Every value is encoded again: compressed if the Store is Compressing, and otherwise plain. Nothing of a dropped revision
-// remains. It returns ErrExpands if the plain values would be too large.
+// remains. It measures the finished copy, and returns ErrExpands with the size needed if that has outgrown the quota.
 //
 // It needs disk space for a second copy. A crash leaves either the old or the new file intact, and
 // possibly a partial copy that the next Open removes. Revisions dropped meanwhile (Batch.Drop) use
@@ -69,9 +69,6 @@ func (s *Store) Defragment(ctx context.Context) error {
 	if err := s.verifyCurrent(ctx); err != nil {
 		return fmt.Errorf("defragment: %w", err)
 	}
-	if size, limit := s.CopySize(), s.opts.ExpandedBytesMax; size > s.SizeInUse() && limit > 0 && size > limit {
-		return fmt.Errorf("defragment: %w above %d", ErrExpands, size)
-	}
 	for {
 		err := s.defragment(ctx)
 		switch {
@@ -80,6 +77,8 @@ func (s *Store) Defragment(ctx context.Context) error {
 				s.opts.ObserveDefragment(time.Since(began))
 			}
 			return nil
+		case errors.Is(err, ErrExpands): // a client gets this error, and has no use for the path
+			return err
 		case !errors.Is(err, errReplaced):
 			return fmt.Errorf("defragment %s: %w", s.path, err)
 		}
@@ -282,9 +281,9 @@ func (d *defragmentation) finish() error {
 	}
 	b.seal = sealed
 	d.dst.verified.Store(d.src.verified.Load())
-	if b.meta.Index != s.base.meta.Index {
+	if err := d.check(b); err != nil {
 		b.release()
-		return fmt.Errorf("%w: the copy ends at index %d, not %d", ErrCorrupt, b.meta.Index, s.base.meta.Index)
+		return err
 	}
 	if err := s.opts.Pins.Rename(d.temp, s.path); err != nil {
 		b.release()
@@ -301,6 +300,14 @@ func (d *defragmentation) finish() error {
 	s.opts.OnDurable(b.meta.Index)
 	s.opts.Logger.Debug("database defragmented", "bytes", s.size.Load(), "commits_held", time.Since(start).String())
 	return nil
+}
+
+// check returns an error if the finished copy b must not replace the source. The caller holds commitMu.
+func (d *defragmentation) check(b *base) error {
+	if want := d.store.base.meta.Index; b.meta.Index != want {
+		return fmt.Errorf("%w: the copy ends at index %d, not %d", ErrCorrupt, b.meta.Index, want)
+	}
+	return d.store.checkCopy(b.sizeInUse())
 }
 
 // copyPause brings the copy up to the last commit, and returns its seal. The caller holds commitMu. The recorded rows

@@ -20,8 +20,8 @@ var (
 	ErrCorrupt = errors.New("the database is damaged")
 	// ErrDiskFull is returned by Flush while a commit is waiting for disk space.
 	ErrDiskFull = errors.New("the database cannot be written until the disk has free space")
-	// ErrExpands is returned by a Defragment that would exceed Options.ExpandedBytesMax.
-	ErrExpands = errors.New("without compression the values would exceed the quota: set --compress-values, or raise --quota-backend-bytes")
+	// ErrExpands is returned by a Defragment whose result would exceed Options.ExpandedBytesMax.
+	ErrExpands = errors.New("the defragmented database would exceed the quota")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("store is closed")
 	// ErrNoRevision means that the revision was never stored or has been dropped.

@@ -50,7 +50,7 @@ type Options struct {
 	// Compress compresses new values, and all values in a defragmentation, once the feature level allows it.
 	// Without it, a defragmentation expands all values.
 	Compress bool
-	// ExpandedBytesMax, if positive, is the size that a defragmentation must not expand the values beyond.
+	// ExpandedBytesMax, if positive, is the quota: a defragmentation must not enlarge the database beyond it.
 	ExpandedBytesMax int64
 	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool

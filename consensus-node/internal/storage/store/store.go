@@ -151,15 +151,12 @@ func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) 
 	return b, last, nil
 }
 
-// measure updates the size statistics. Freed pages that a Reader still pins count as free, because
-// the current content does not need them.
+// measure updates the size statistics.
 func (s *Store) measure(b *base) {
-	size := b.tx.Size()
-	stats := b.file.db.Stats()
-	s.size.Store(size)
+	s.size.Store(b.tx.Size())
 	s.saved.Store(b.saved)
 	s.compressing.Store(s.opts.Compress && b.compressible)
-	s.sizeInUse.Store(size - int64(stats.FreePageN+stats.PendingPageN)*int64(b.file.db.Info().PageSize))
+	s.sizeInUse.Store(b.sizeInUse())
 }
 
 // publish makes the current state visible to new Readers. The caller holds mu.

@@ -1,0 +1,34 @@
+package store
+
+import "fmt"
+
+// growthShare is the share by which a copy may exceed a source that is above the quota already. It allows for pages
+// that are filled differently.
+const growthShare = 16
+
+// QuotaNeeded returns the lowest quota at which the database accepts writes.
+func (s *Store) QuotaNeeded() int64 { return s.quotaNeeded(s.SizeInUse()) }
+
+// quotaNeeded returns the quota for a database file of which inUse bytes are not free: enough for the uncommitted
+// changes, and for a write of one more page.
+func (s *Store) quotaNeeded(inUse int64) int64 {
+	return inUse + s.PendingStored() + int64(s.currentFile().db.Info().PageSize)
+}
+
+// checkCopy returns ErrExpands if a copy with inUse bytes would take the database over its quota, or much further over
+// it. A copy that is no larger than the database is always accepted, because it may be needed to free disk space.
+func (s *Store) checkCopy(inUse int64) error {
+	quota, allowed := s.opts.ExpandedBytesMax, s.SizeInUse()
+	if allowed >= quota {
+		allowed += allowed / growthShare
+	}
+	needed := s.quotaNeeded(inUse)
+	if quota <= 0 || needed <= quota || inUse <= allowed {
+		return nil
+	}
+	remedy := "delete keys and compact"
+	if !s.opts.Compress && s.Saved() > 0 {
+		remedy = "set --compress-values"
+	}
+	return fmt.Errorf("%w: it needs %d bytes and the quota is %d; raise --quota-backend-bytes, or %s", ErrExpands, needed, quota, remedy)
+}
