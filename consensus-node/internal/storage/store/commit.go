@@ -210,14 +210,14 @@ func (s *Store) write(b *base, g *generation) (times CommitTimes, sums checksums
 	if s.notes != nil {
 		sums.dropped = []dropped{}
 	}
-	if damage := b.file.guard(func() { times, err = b.file.write(g, b.tx.ID(), &sums, s.opts.Compress) }); damage != nil {
+	if damage := b.file.guard(func() { times, err = s.transact(b.file, g, b.tx.ID(), &sums) }); damage != nil {
 		return times, sums, damage
 	}
 	return times, sums, err
 }
 
-// write commits the pending changes g in the bbolt transaction that follows lastTx, and updates sums.
-func (f *file) write(g *generation, lastTx int, sums *checksums, compress bool) (times CommitTimes, err error) {
+// transact commits the pending changes g to f in the bbolt transaction that follows lastTx, and updates sums.
+func (s *Store) transact(f *file, g *generation, lastTx int, sums *checksums) (times CommitTimes, err error) {
 	tx, err := f.db.Begin(true)
 	if err != nil {
 		return times, err
@@ -231,12 +231,15 @@ func (f *file) write(g *generation, lastTx int, sums *checksums, compress bool) 
 		return times, err
 	}
 	var encoder *delta.Encoder
-	if compress && allowsCompression(tx) {
+	if s.opts.Compress && allowsCompression(tx) {
 		encoder = &f.encoder
 	}
 	revisions := newRevisionWriter(tx, &sums.seal.Sum)
 	if err := writeRevisions(revisions, encoder, &g.segment, sums); err != nil {
 		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
+	}
+	if err := s.releaseBases(tx, g, sums); err != nil {
+		return times, fmt.Errorf("bucket %s: %w", bucketBases, err)
 	}
 	if err := writeProgress(tx, g, &sums.seal); err != nil {
 		return times, err

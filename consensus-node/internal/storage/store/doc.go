@@ -55,7 +55,8 @@
 //
 // With Options.Compress, the committer compresses each value against a base, an earlier row (package delta).
 // Uncommitted changes stay plain. Type revisionWriter counts the rows that need each base, and keeps a base
-// that compaction drops for as long as they exist. A defragmentation and an import encode every value again.
+// that compaction drops for as long as they exist. If such bases take more space than they save, a commit stores
+// their dependents plain (releaseBases). A defragmentation and an import encode every value again.
 //
 // # Memory map size
 //
@@ -91,7 +92,7 @@
 // # Online defragmentation
 //
 // The copy proceeds in rounds. Each round reads one transaction of the old file and writes small transactions
-// to the new one. Revisions only increase and never change, so each round simply resumes after the last
+// to the new one. Revisions only increase and do not change meanwhile, so each round simply resumes after the last
 // revision copied. The other buckets are small and are copied last. Commits record their changes to data
 // already copied: revisions deleted by compaction from the start, and rows of the other buckets from when
 // those are copied.

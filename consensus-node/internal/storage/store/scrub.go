@@ -27,9 +27,21 @@ type scrub struct {
 
 // drop records that a commit deletes a revision.
 func (p *scrub) drop(key, value []byte) {
-	if bytes.Compare(p.next, key) <= 0 && bytes.Compare(key, p.end) < 0 {
+	if p.isUnread(key) {
 		p.unread.remove(key, value)
 	}
+}
+
+// replace records that a commit stores a revision in another form.
+func (p *scrub) replace(key, before, after []byte) {
+	if p.isUnread(key) {
+		p.unread.remove(key, before)
+		p.unread.add(key, after)
+	}
+}
+
+func (p *scrub) isUnread(key []byte) bool {
+	return bytes.Compare(p.next, key) <= 0 && bytes.Compare(key, p.end) < 0
 }
 
 // Scrub does one step of a pass that compares the database with its checksum, and holds no transaction between
