@@ -82,6 +82,7 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 	if _, err := SameGeneration(m.generation, response.Lineage); err != nil {
 		return false, err
 	}
+	m.source.compresses.Store(response.GetCompresses())
 	m.marksLate = response.Lineage != nil
 	m.times, m.ttls = response.GetTimes(), map[int64]int64{}
 	for _, lease := range response.GetState().GetLeases() {

@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"path/filepath"
 	"time"
 
@@ -29,7 +30,12 @@ type Source struct {
 	Logger *slog.Logger
 	// TempDir holds downloaded snapshots. Empty means the system's directory for temporary files.
 	TempDir string
+
+	compresses atomic.Bool
 }
+
+// Compresses reports whether the source compressed its values when a follower last read its changelog.
+func (s *Source) Compresses() bool { return s.compresses.Load() }
 
 // Head returns the source's cluster ID and revision, from a linearizable read.
 func (s *Source) Head(ctx context.Context) (*pb.ResponseHeader, error) {

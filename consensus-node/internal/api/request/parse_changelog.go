@@ -18,6 +18,7 @@ func (p *parser) changes(_ *consensusv1.Call, request *changelogv1.ChangesReques
 		}
 		response := p.backend.Node.Changelog.Read(view.View, request)
 		response.ClusterId, response.Lineage = p.backend.ClusterID, new(view.Generation())
+		response.Compresses = p.backend.Store.Compressing()
 		return response, nil
 	}}, nil
 }

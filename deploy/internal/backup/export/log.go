@@ -135,6 +135,7 @@ func (l *segmentLog) readCompaction(ctx context.Context, last int64) {
 
 func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes int) error {
 	s.Generation, s.CompactRevision, s.TakeoverTimeout = l.at.state.Generation, l.at.state.CompactRevision, l.TakeoverTimeout
+	s.Compresses = l.Source.Compresses()
 	data, err := s.Encode(l.Archive.Keys)
 	if err != nil {
 		return err

@@ -34,6 +34,8 @@ type database struct {
 	rows    []follow.Row
 	bytes   int
 	commits int
+	// replayed is set once a revision was added, and compressedSource if a segment says that the source compressed it.
+	replayed, compressedSource bool
 }
 
 func openDatabase(path string) (*database, error) {
@@ -78,6 +80,7 @@ func (d *database) sparse() (sparse bool, err error) {
 
 // add appends the events of the next revision, encoded as etcd stores them.
 func (d *database) add(events []*mvccpb.Event) error {
+	d.replayed = true
 	for sub, event := range events {
 		kv := event.GetKv()
 		if event.GetType() == mvccpb.Event_DELETE {
@@ -170,8 +173,21 @@ func (d *database) finish(state follow.State) error {
 				err = errors.Join(err, dropBucket(tx, name))
 			}
 		}
-		return errors.Join(err, raiseLevel(tx, state.Auth))
+		return errors.Join(err, raiseLevel(tx, state.Auth), d.requestCompression(tx))
 	})
+}
+
+// requestCompression makes "snapshot restore" compress the values if the source did, because the replayed rows are plain and
+// may not fit its quota. That command compresses a snapshot that has the bucket schema.OwnBaseUses, even if it is empty.
+// The segments of release 0.4 do not say whether the source compressed, so the snapshot's feature level counts too.
+func (d *database) requestCompression(tx *bbolt.Tx) error {
+	const compressionLevel = "4"
+	meta := tx.Bucket([]byte(schema.OwnMeta))
+	if !d.replayed || meta == nil || !d.compressedSource && string(meta.Get([]byte(schema.OwnMetaFormat))) != compressionLevel {
+		return nil
+	}
+	_, err := tx.CreateBucketIfNotExists([]byte(schema.OwnBaseUses))
+	return err
 }
 
 func dropBucket(tx *bbolt.Tx, name string) error {

@@ -210,6 +210,7 @@ func (p *pass) run(ctx context.Context, a *archive.Archive, timeline archive.Tim
 			p.result.State = *s.State
 		}
 		p.compacted = max(p.compacted, s.CompactRevision)
+		p.db.compressedSource = p.db.compressedSource || s.Compresses
 		for _, record := range s.Records {
 			p.result.compactionsUnknown = s.TakeoverTimeout == 0
 			if s.TakeoverTimeout == 0 && s.Writer != writer { // an earlier release has restarted, and marked no times

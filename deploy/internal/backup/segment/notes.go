@@ -18,6 +18,7 @@ const (
 	noteTakeoverTimeout
 	noteEarliest
 	noteCompactRevision
+	noteCompresses
 )
 
 func (w *writer) note(kind int64, numbers ...int64) {
@@ -38,6 +39,9 @@ func (s *Segment) encodeNotes() []byte {
 	}
 	if s.CompactRevision != 0 {
 		w.note(noteCompactRevision, s.CompactRevision)
+	}
+	if s.Compresses {
+		w.note(noteCompresses)
 	}
 	for i, r := range s.Records {
 		if !r.Earliest.IsZero() {
@@ -68,6 +72,8 @@ func (s *Segment) parseNotes(payload []byte) error {
 			s.TakeoverTimeout = time.Duration(value.number())
 		case noteCompactRevision:
 			s.CompactRevision = value.number()
+		case noteCompresses:
+			s.Compresses = true
 		case noteEarliest:
 			if i := value.number(); i >= 0 && i < int64(len(s.Records)) {
 				s.Records[i].Earliest = time.Unix(0, value.number())

@@ -101,6 +101,8 @@ type Segment struct {
 	Generation *uint64
 	// CompactRevision is the source's when the segment was written, up to LastRevision, or 0.
 	CompactRevision int64
+	// Compresses is set if the source was known to compress its values when the segment was written.
+	Compresses bool
 	// TakeoverTimeout is the writer's setting. It is 0 if the writer's release did not store it, and that
 	// release did not store Record.Earliest either.
 	TakeoverTimeout time.Duration

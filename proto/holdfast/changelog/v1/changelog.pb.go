@@ -112,6 +112,8 @@ type ChangesResponse struct {
 	Lineage *uint64 `protobuf:"varint,10,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
 	// When the answering node started. Its data cannot have been replaced since. Older nodes omit it.
 	StartedUnixNs int64 `protobuf:"varint,11,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
+	// The answering node compresses the values in its database, so a restore must too. Older nodes omit it.
+	Compresses    bool `protobuf:"varint,12,opt,name=compresses,proto3" json:"compresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -221,6 +223,13 @@ func (x *ChangesResponse) GetStartedUnixNs() int64 {
 		return x.StartedUnixNs
 	}
 	return 0
+}
+
+func (x *ChangesResponse) GetCompresses() bool {
+	if x != nil {
+		return x.Compresses
+	}
+	return false
 }
 
 type Change struct {
@@ -697,7 +706,7 @@ const file_holdfast_changelog_v1_changelog_proto_rawDesc = "" +
 	"\x0eChangesRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
-	"\x05state\x18\x03 \x01(\bR\x05state\"\xb5\x03\n" +
+	"\x05state\x18\x03 \x01(\bR\x05state\"\xd5\x03\n" +
 	"\x0fChangesResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -712,7 +721,10 @@ const file_holdfast_changelog_v1_changelog_proto_rawDesc = "" +
 	"\fauth_version\x18\t \x01(\x04R\vauthVersion\x12\x1d\n" +
 	"\alineage\x18\n" +
 	" \x01(\x04H\x00R\alineage\x88\x01\x01\x12&\n" +
-	"\x0fstarted_unix_ns\x18\v \x01(\x03R\rstartedUnixNsB\n" +
+	"\x0fstarted_unix_ns\x18\v \x01(\x03R\rstartedUnixNs\x12\x1e\n" +
+	"\n" +
+	"compresses\x18\f \x01(\bR\n" +
+	"compressesB\n" +
 	"\n" +
 	"\b_lineage\"\x84\x02\n" +
 	"\x06Change\x12\x1a\n" +
