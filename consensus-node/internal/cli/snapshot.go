@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
@@ -66,6 +67,7 @@ type restoreFlags struct {
 	peers                                 *config.URLs
 	skipHash, markCompacted               bool
 	bump, mapBytes                        uint64
+	quotaBytes                            int64
 }
 
 func (r *restoreFlags) declare(f *pflag.FlagSet) {
@@ -79,6 +81,7 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	declareSkipHash(f, &r.skipHash)
 	f.Uint64Var(&r.bump, "bump-revision", 0, "Amount to add to the latest revision, so that it exceeds any that clients have seen.")
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "Mark all revisions up to the bumped one as compacted; required with --bump-revision.")
+	f.Int64Var(&r.quotaBytes, "quota-backend-bytes", 0, "Quota of the new cluster. The restore is refused if the database would exceed it (0: not checked).")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
 }
 
@@ -111,7 +114,7 @@ func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, err
 	}
 	return restore.Plan{
 		Snapshot: file, Dir: flags.Dir.Path, LogDir: r.walDir, SkipHash: r.skipHash, Members: m.Initial, Self: self.ID,
-		BumpRevision: r.bump, MapBytes: int(r.mapBytes),
+		BumpRevision: r.bump, QuotaBytes: r.quotaBytes, MapBytes: int(r.mapBytes),
 	}, nil
 }
 
@@ -135,9 +138,13 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 	if plan.SkipHash {
 		logger.Warn("the hash was not checked; a copy of a member's database lacks the writes that were only in that member's log")
 	}
+	if plan.QuotaBytes == 0 && result.QuotaNeeded > quota.DefaultBytes {
+		logger.Warn("the database exceeds the default quota: start the members with a higher --quota-backend-bytes", "quota_needed_bytes", result.QuotaNeeded)
+	}
 	logger.Info("restored snapshot", "path", plan.Snapshot, "data_dir", plan.Dir,
 		"cluster_id", fmt.Sprintf("%x", result.ClusterID), "member_id", fmt.Sprintf("%x", result.MemberID),
-		"revision", result.Revision, "compact_revision", result.CompactRevision, "keys", result.Keys, "leases", result.Leases)
+		"revision", result.Revision, "compact_revision", result.CompactRevision, "keys", result.Keys, "leases", result.Leases,
+		"quota_needed_bytes", result.QuotaNeeded)
 	return nil
 }
 

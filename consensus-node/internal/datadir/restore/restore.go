@@ -36,6 +36,8 @@ type Plan struct {
 	// BumpRevision, if non-zero, is added to the revision, and all earlier revisions are marked
 	// compacted. It must not exceed math.MaxInt64.
 	BumpRevision uint64
+	// QuotaBytes, if positive, is the quota of the new cluster. A database that does not fit it is refused.
+	QuotaBytes int64
 	// MapBytes is the minimum mmap size of the new database; 0 maps only what it needs.
 	MapBytes int
 	// Log holds the options of the new Raft log.
@@ -52,6 +54,8 @@ type Result struct {
 	Revision, CompactRevision int64
 	Keys                      int64
 	Leases                    int
+	// QuotaNeeded is the lowest quota, in bytes, at which the restored database accepts writes.
+	QuotaNeeded int64
 }
 
 // halfName is the name of the member directory until it is complete.
@@ -170,7 +174,11 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	if err != nil {
 		return Result{}, err
 	}
-	state, tail, err := load(ctx, p, database)
+	state, tail, needed, err := load(ctx, p, database)
+	if err == nil && p.QuotaBytes > 0 && needed > p.QuotaBytes {
+		err = refuse("the restored database would exceed the quota: it needs %d bytes and the quota is %d; "+
+			"raise --quota-backend-bytes here and on the members", needed, p.QuotaBytes)
+	}
 	if err == nil && state.Index != c.index() {
 		c, err = reimport(ctx, p, database, state)
 	}
@@ -185,7 +193,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	}
 	return Result{
 		ClusterID: c.clusterID(), MemberID: p.Self, Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
-		Keys: state.KV.Keys(), Leases: state.Leases.Len(),
+		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed,
 	}, written(p, (vfs.OS{}).SyncDir(snap))
 }
 
@@ -236,21 +244,21 @@ func damaged(p Plan, err error) error {
 }
 
 // load loads the database as a node does at startup, replays the origin's log if there is one, and
-// returns the resulting state.
-func load(ctx context.Context, p Plan, database string) (view *apply.View, tail Tail, err error) {
+// returns the resulting state and the quota that it needs.
+func load(ctx context.Context, p Plan, database string) (view *apply.View, tail Tail, quotaNeeded int64, err error) {
 	s, err := store.Open(database, store.Options{})
 	if err != nil {
-		return nil, Tail{}, written(p, err)
+		return nil, Tail{}, 0, written(p, err)
 	}
 	defer func() { err = errors.Join(err, written(p, s.Close(context.WithoutCancel(ctx)))) }()
 	machine, err := node.RestoreMachine(node.Database(s))
 	if err != nil {
-		return nil, Tail{}, damaged(p, err)
+		return nil, Tail{}, 0, damaged(p, err)
 	}
 	if p.origin != nil {
 		tail, err = p.origin.Replay(ctx, machine, node.Database(s))
 	}
-	return machine.View(), tail, err
+	return machine.View(), tail, s.QuotaNeeded(), err
 }
 
 // createLog creates a log that starts at the database's consistent index and continues with tail.
