@@ -31,8 +31,8 @@ func Commands(program string) []process.Command {
 	export := process.Command{
 		Use: "export FILE", Summary: "Write an uncompressed copy of a snapshot, which etcd and earlier releases can restore.",
 		Flags: new(exportFlags).declare,
-		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
-			return exportSnapshot(ctx, program, src.Args, stdout)
+		Run: func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+			return exportSnapshot(ctx, program, src.Args, stdout, stderr)
 		},
 	}
 	dump := process.Command{

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 // exportFlags are the flags of snapshot export.
@@ -22,7 +24,7 @@ func (e *exportFlags) declare(f *pflag.FlagSet) {
 	declareSkipHash(f, &e.skipHash)
 }
 
-func exportSnapshot(ctx context.Context, program string, args []string, stdout io.Writer) error {
+func exportSnapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
 	flags, e := pflag.NewFlagSet("snapshot export", pflag.ContinueOnError), exportFlags{}
 	e.declare(flags)
 	file, err := parseFile(flags, program+" snapshot export FILE --output FILE", args, stdout)
@@ -35,9 +37,11 @@ func exportSnapshot(ctx context.Context, program string, args []string, stdout i
 	case "-":
 		return failure.New(failure.Config, "snapshot export cannot write to standard output: give --output a file name")
 	}
-	if err := restore.Export(ctx, file, e.output, e.skipHash); err != nil {
+	lost, err := restore.Export(ctx, file, e.output, e.skipHash)
+	if err != nil {
 		return err
 	}
+	logLost(logging.New(stderr, slog.LevelInfo, ""), lost)
 	_, err = fmt.Fprintf(stdout, "Snapshot exported to %s\n", e.output)
 	return err
 }

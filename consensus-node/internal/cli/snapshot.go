@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -36,7 +37,7 @@ func Snapshot(ctx context.Context, program string, args []string, stdout, stderr
 	case "restore":
 		return restoreSnapshot(ctx, program, args[1:], stdout, stderr)
 	case "export":
-		return exportSnapshot(ctx, program, args[1:], stdout)
+		return exportSnapshot(ctx, program, args[1:], stdout, stderr)
 	case "status":
 		return snapshotStatus(program, args[1:], stdout)
 	}
@@ -135,6 +136,7 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 	if err != nil {
 		return err
 	}
+	logLost(logger, result.Lost)
 	if plan.SkipHash {
 		logger.Warn("the hash was not checked; a copy of a member's database lacks the writes that were only in that member's log")
 	}
@@ -146,6 +148,17 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 		"revision", result.Revision, "compact_revision", result.CompactRevision, "keys", result.Keys, "leases", result.Leases,
 		"quota_needed_bytes", result.QuotaNeeded)
 	return nil
+}
+
+// logLost names each damaged value that was replaced with a deletion.
+func logLost(logger *slog.Logger, lost []store.LostValue) {
+	for _, v := range lost {
+		message := "a damaged value was lost, and its key is deleted"
+		if !v.Latest {
+			message = "a damaged earlier value was lost, and its key keeps the later changes"
+		}
+		logger.Warn(message, "key", v.Key, "revision", v.Revision.Main)
+	}
 }
 
 func declareFormat(f *pflag.FlagSet, format *string) {

@@ -61,6 +61,9 @@ func (d database) Reader() (Reader, error) {
 }
 
 func (d database) DBSnapshot(ctx context.Context) (raftnode.DBSnapshot, error) {
+	if err := d.CheckLost(); err != nil { // the receiver would not know that they are lost
+		return nil, err
+	}
 	opened, err := d.Store.DBSnapshot(ctx)
 	if err != nil {
 		return nil, err

@@ -63,6 +63,9 @@ func waitError(err error) error {
 	if errors.Is(err, raftnode.ErrTransferring) {
 		return rpctypes.ErrGRPCLeaderChanged
 	}
+	if lost, ok := errors.AsType[store.LostError](err); ok {
+		return status.Errorf(codes.DataLoss, "holdfast: %v; %s", lost, store.LostRemedy)
+	}
 	if errors.Is(err, store.ErrCorrupt) {
 		return status.Errorf(codes.DataLoss, "holdfast: %v; %s", err, store.DamageRemedy)
 	}

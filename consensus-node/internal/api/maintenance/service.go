@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/version"
 )
@@ -63,6 +65,10 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View)
 	}
 	if fault := cmp.Or(s.backend.Raft.Fault(), s.backend.Joining()); fault != nil {
 		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
+	}
+	if lost := len(s.backend.Store.Lost()); lost > 0 { // without the keys, because any user may ask
+		response.Errors = append(response.Errors, fmt.Sprintf(
+			"holdfast: damaged values cannot be read and prevent snapshots (%d, named in the member's log); %s", lost, store.LostRemedy))
 	}
 	for _, alarm := range s.backend.Alarms(view, pb.AlarmType_NONE) {
 		response.Errors = append(response.Errors, alarm.String())

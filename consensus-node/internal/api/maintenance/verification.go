@@ -11,7 +11,7 @@ import (
 // a proxy can still turn to another member, but it does not wait long for it.
 const verifyAheadMax = 500 * time.Millisecond
 
-// verification is a store.DBSnapshot.Verify that runs in the background.
+// verification checks in the background that a snapshot can be restored.
 type verification struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -24,7 +24,9 @@ func startVerification(ctx context.Context, snapshot *store.DBSnapshot) *verific
 	v := &verification{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(v.done)
-		v.err = snapshot.Verify(ctx)
+		if v.err = snapshot.Verify(ctx); v.err == nil {
+			v.err = snapshot.VerifyValues(ctx)
+		}
 	}()
 	return v
 }

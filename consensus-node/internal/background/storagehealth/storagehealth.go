@@ -47,8 +47,8 @@ type Checker struct {
 	Changed func()
 
 	// As of the last check.
-	low, short, damaged bool
-	durable             uint64
+	low, short, damaged, lost bool
+	durable                   uint64
 }
 
 // Run checks the storage until ctx ends.
@@ -108,9 +108,21 @@ func (h *Checker) Check() {
 		h.Log.Info("the database is no longer damaged")
 	}
 	h.low, h.short, h.damaged = disk.Low, short, damage != nil
+	h.logLost()
 	if wasFaulty != (fault != nil) {
 		h.Changed()
 	}
+}
+
+// logLost names the lost values when they are first known. They are no fault, because the member serves all other keys.
+func (h *Checker) logLost() {
+	lost := h.Store.Lost()
+	if !h.lost {
+		for _, v := range lost {
+			h.Log.Error("a damaged value cannot be read", "key", v.Key, "revision", v.Revision.Main, "latest", v.Latest, "remedy", store.LostRemedy)
+		}
+	}
+	h.lost = len(lost) > 0
 }
 
 // spaceFault adds to disk.Err where to find space.

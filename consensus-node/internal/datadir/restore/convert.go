@@ -23,6 +23,7 @@ type conversion struct {
 	latest      mvcc.Revision // latest stored revision
 	auth        auth.Import
 	predecessor []store.Row
+	lost        []store.LostValue
 }
 
 // importOf returns the store.Import that converts the snapshot's rows.
@@ -42,6 +43,7 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 	}
 	return store.Import{
 		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.predecessor) },
+		Lost:  func(lost []store.LostValue) { c.lost = lost },
 		Index: c.index(), Term: c.term(), ConfState: c.confState(), MapBytes: mapBytes,
 	}, nil
 }

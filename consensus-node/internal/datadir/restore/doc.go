@@ -10,6 +10,8 @@
 //   - All key-values, revisions, tombstones, users, roles, the auth setting, alarms and the compact
 //     revision are preserved; simple tokens are not. A revision bump follows etcd: the new revision is the latest stored revision plus
 //     the bump, and everything up to it is compacted.
+//   - A compressed value that cannot be expanded fails the restore, unless the operator has accepted the
+//     snapshot as it is. It then becomes a deletion of its key, which [Result] lists.
 //   - The result is a new cluster. Its members, cluster ID, consistent index and log are identical
 //     on all members restored from the same file and member list. The old cluster's members,
 //     versions, lease-service membership and import state are discarded. Every lease is reset to

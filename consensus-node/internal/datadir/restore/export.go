@@ -16,24 +16,25 @@ import (
 )
 
 // Export writes the content of a snapshot to a new snapshot file with plain values, at the lowest feature level that
-// the content allows, so that etcd and earlier releases can restore it. Errors are as for Run.
-func Export(ctx context.Context, snapshot, output string, skipHash bool) error {
+// the content allows, so that etcd and earlier releases can restore it. It returns the values that are lost, as in
+// Result. Errors are as for Run.
+func Export(ctx context.Context, snapshot, output string, skipHash bool) (lost []store.LostValue, err error) {
 	if _, err := os.Lstat(output); err == nil {
-		return refuse("%s exists: choose another --output", output)
+		return nil, refuse("%s exists: choose another --output", output)
 	}
 	source, err := open(snapshot, skipHash)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = source.Close() }() // read-only
 	dir, err := os.MkdirTemp(filepath.Dir(output), "."+filepath.Base(output)+".*.part")
 	if err != nil {
-		return failure.Wrap(failure.Config, output+" cannot be created: choose another --output", err)
+		return nil, failure.Wrap(failure.Config, output+" cannot be created: choose another --output", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // the output is complete or missing
 	temp := filepath.Join(dir, "db")
-	if err = expand(ctx, source, temp); errors.Is(err, store.ErrUnreadable) {
-		return damaged(Plan{Snapshot: snapshot}, err)
+	if lost, err = expand(ctx, source, temp); errors.Is(err, store.ErrUnreadable) {
+		return nil, damaged(Plan{Snapshot: snapshot}, err)
 	}
 	if err == nil {
 		err = appendHash(temp)
@@ -45,20 +46,21 @@ func Export(ctx context.Context, snapshot, output string, skipHash bool) error {
 		err = (vfs.OS{}).SyncDir(filepath.Dir(output))
 	}
 	if err != nil {
-		return failure.Wrap(failure.Storage, output+" could not be written", err)
+		return nil, failure.Wrap(failure.Storage, output+" could not be written", err)
 	}
-	return nil
+	return lost, nil
 }
 
 // expand copies etcd's buckets to a new database, and of Holdfast's own rows those that a restore reads.
-func expand(ctx context.Context, source *store.Foreign, path string) error {
+func expand(ctx context.Context, source *store.Foreign, path string) (lost []store.LostValue, err error) {
 	view, err := source.Get(lease.ClusterBucket, lease.ViewKey) // has the generation
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var users auth.Import
-	return source.Import(path, store.Import{
+	err = source.Import(path, store.Import{
 		Expand: true,
+		Lost:   func(values []store.LostValue) { lost = values },
 		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
 			if bucket == auth.Bucket {
 				return value, true, users.Row(key, value)
@@ -72,6 +74,7 @@ func expand(ctx context.Context, source *store.Foreign, path string) error {
 			return append(users.Rows(), store.Row{Bucket: lease.ClusterBucket, Key: []byte(lease.ViewKey), Value: view})
 		},
 	})
+	return lost, err
 }
 
 // appendHash turns a database into a snapshot file and syncs it.

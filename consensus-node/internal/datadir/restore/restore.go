@@ -56,6 +56,8 @@ type Result struct {
 	Leases                    int
 	// QuotaNeeded is the lowest quota, in bytes, at which the restored database accepts writes.
 	QuotaNeeded int64
+	// Lost lists the damaged values that were restored as deletions, because the operator has accepted the snapshot.
+	Lost []store.LostValue
 }
 
 // halfName is the name of the member directory until it is complete.
@@ -193,7 +195,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	}
 	return Result{
 		ClusterID: c.clusterID(), MemberID: p.Self, Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
-		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed,
+		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Lost: c.lost,
 	}, written(p, (vfs.OS{}).SyncDir(snap))
 }
 

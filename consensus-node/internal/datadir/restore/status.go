@@ -1,14 +1,17 @@
 package restore
 
 import (
-	"crypto/sha256"
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"os"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 )
@@ -26,18 +29,15 @@ type Status struct {
 }
 
 // ReadStatus reads the whole file, verifies its trailing hash if it has one, and returns its
-// Status. Errors are of kind Config.
+// Status. It refuses content that Run would refuse. Errors are of kind Config.
 func ReadStatus(path string) (Status, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return Status{}, unreadable(path, err)
 	}
-	if err := checkHash(path, info.Size()%sectorBytes != sha256.Size); err != nil {
-		return Status{}, err
-	}
-	source, err := store.OpenForeign(path)
+	source, err := open(path, !hasHash(info.Size()))
 	if err != nil {
-		return Status{}, unreadable(path, err)
+		return Status{}, err
 	}
 	defer func() { _ = source.Close() }() // read-only
 	var s Status
@@ -49,10 +49,31 @@ func ReadStatus(path string) (Status, error) {
 		return Status{}, unreadable(path, err)
 	}
 	s.Version = string(version)
-	if err := s.sum(source); err != nil {
+	if err := cmp.Or(checkRows(source), s.sum(source)); err != nil {
 		return Status{}, unreadable(path, err)
 	}
 	return s, nil
+}
+
+// checkRows returns store.ErrUnreadable if a value, lease, user or role cannot be restored.
+func checkRows(source *store.Foreign) error {
+	if _, err := source.CheckValues(); err != nil {
+		return err
+	}
+	leaseErr := source.Rows(lease.Bucket, func(key, value []byte) error {
+		_, err := lease.ParseRow(key, value)
+		return err
+	})
+	_, authErr := auth.Restore(func(bucket string, fn func(key, value []byte) error) error {
+		if strings.HasPrefix(bucket, store.OwnPrefix) { // a restore drops these
+			return nil
+		}
+		return source.Rows(bucket, fn)
+	})
+	if err := cmp.Or(leaseErr, authErr); err != nil {
+		return fmt.Errorf("%w (%w)", store.ErrUnreadable, err)
+	}
+	return nil
 }
 
 // sum computes Hash, Revision and TotalKey from all rows. The hash includes the names of empty

@@ -149,11 +149,11 @@ func (b *base) expand(dst, row []byte) (plain []byte, err error) {
 		return plain, nil
 	}
 	var kv mvccpb.KeyValue
-	_ = dbformat.DecodeRow(&kv, row) // only for the message
-	err = fmt.Errorf("key %q at revision %d: %w", kv.GetKey(), kv.GetModRevision(), err)
-	if b.file.accepted { // the other values stay readable
-		return nil, damaged(b.file.path, err)
+	_ = dbformat.DecodeRow(&kv, row)                                  // only for the message
+	if known := b.file.lost.Load(); known != nil && len(*known) > 0 { // the other values stay readable
+		return nil, damaged(b.file.path, LostError{{Key: string(kv.GetKey()), Revision: mvcc.Revision{Main: kv.GetModRevision()}}})
 	}
+	err = fmt.Errorf("key %q at revision %d: %w", kv.GetKey(), kv.GetModRevision(), err)
 	return nil, b.file.markDamaged(fmt.Errorf("%w: %w", errChanged, err))
 }
 

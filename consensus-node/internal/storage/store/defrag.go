@@ -53,8 +53,8 @@ var errReplaced = errors.New("the database was replaced while it was being copie
 // possibly a partial copy that the next Open removes. Revisions dropped meanwhile (Batch.Drop) use
 // 32 bytes of memory each until the end, so the caller should pause compaction while Defragmenting.
 //
-// After an error, such as ctx's error, ErrClosed, ErrCorrupt or a full disk, the Store continues
-// with the old file. The exception is a failure to make the rename durable, which is fatal like a
+// After an error, such as ctx's error, ErrClosed, ErrCorrupt, a LostError or a full disk, the Store
+// continues with the old file. The exception is a failure to make the rename durable, which is fatal like a
 // failed commit.
 func (s *Store) Defragment(ctx context.Context) error {
 	select {
@@ -67,6 +67,9 @@ func (s *Store) Defragment(ctx context.Context) error {
 	// Verify first, because a copy would hide damaged rows in well-formed pages. Verifying also commits
 	// pending compaction deletes, which would otherwise leave free pages in the new file.
 	if err := s.verifyCurrent(ctx); err != nil {
+		return fmt.Errorf("defragment: %w", err)
+	}
+	if err := s.CheckLost(); err != nil {
 		return fmt.Errorf("defragment: %w", err)
 	}
 	for {

@@ -58,6 +58,9 @@
 // that compaction drops for as long as they exist. If such bases take more space than they save, a commit stores
 // their dependents plain (releaseBases). A defragmentation and an import encode every value again.
 //
+// A compressed value that has changed on disk is lost, and so are those that depend on it. After an operator has accepted
+// such data, Lost lists them until a compaction drops them, and an import stores a deletion in place of each.
+//
 // # Memory map size
 //
 // bbolt can remap only when no read transaction is open, and here one always is: the one begun after the last

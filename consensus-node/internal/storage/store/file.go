@@ -33,10 +33,10 @@ type file struct {
 	opened   survey
 	damage   atomic.Pointer[error] // see Store.Damage
 	onDamage func()
-	accepted bool                      // an operator has accepted changed data for this Open
-	verified atomic.Pointer[time.Time] // see Store.Verified
-	scrub    scrub                     // guarded by Store.commitMu
-	encoder  delta.Encoder             // guarded by Store.commitMu once the file is the Store's
+	lost     atomic.Pointer[[]LostValue] // nil until the values were searched; see Store.Lost
+	verified atomic.Pointer[time.Time]   // see Store.Verified
+	scrub    scrub                       // guarded by Store.commitMu
+	encoder  delta.Encoder               // guarded by Store.commitMu once the file is the Store's
 	refs     atomic.Int64
 	closed   chan struct{}
 	err      error // result of the close; valid once closed is closed
@@ -164,7 +164,6 @@ func (f *file) settleChecksum() error {
 	// The first commit writes a seal too, so a start does not depend on this one. With one valid meta page a repair may
 	// need the pages that a commit would overwrite; see boltfile.ReplaceFreelist.
 	accepted := exists(f.path + acceptSuffix)
-	f.accepted = accepted
 	if found.sealed && writer == writerStore || found.oneMeta && !accepted {
 		return nil
 	}

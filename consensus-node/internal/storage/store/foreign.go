@@ -119,6 +119,24 @@ func (f *Foreign) Rows(bucket string, fn func(key, value []byte) error) error {
 	})
 }
 
+// CheckValues expands every value of the revision bucket, which must exist. It returns the lost ones if the operator has
+// accepted the file as it is (Accepts), and otherwise ErrUnreadable with their LostError.
+func (f *Foreign) CheckValues() (lost []LostValue, err error) {
+	err = f.view(func(tx *bbolt.Tx) (err error) {
+		lost, err = f.checkValues(tx)
+		return err
+	})
+	return lost, err
+}
+
+func (f *Foreign) checkValues(tx *bbolt.Tx) ([]LostValue, error) {
+	lost, err := findLost(tx.Bucket([]byte(BucketKey)), newDecoder(tx), func() error { return nil })
+	if len(lost) > 0 && !Accepts(f.path) {
+		return nil, fmt.Errorf("%w (%w)", ErrUnreadable, acceptHint(f.path, LostError(lost)))
+	}
+	return lost, err
+}
+
 // Has reports whether the bucket exists.
 func (f *Foreign) Has(bucket string) (has bool, err error) {
 	err = f.view(func(tx *bbolt.Tx) error { has = tx.Bucket([]byte(bucket)) != nil; return nil })

@@ -15,9 +15,12 @@ import (
 // and values, in order. It excludes the consistent index, the term and the checksum, which can differ between nodes
 // with the same state, and it covers values in their plain form. As in etcd, the hash depends on the progress of physical compaction. It
 // covers Holdfast's own buckets, so it differs from etcd's hash. Hash returns ctx's error, an error
-// from Flush, or ErrCorrupt.
+// from Flush, a LostError, or ErrCorrupt.
 func (s *Store) Hash(ctx context.Context) (uint32, error) {
 	if err := s.Flush(ctx); err != nil {
+		return 0, fmt.Errorf("hash: %w", err)
+	}
+	if err := s.CheckLost(); err != nil {
 		return 0, fmt.Errorf("hash: %w", err)
 	}
 	r, err := s.Reader()

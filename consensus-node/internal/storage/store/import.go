@@ -18,6 +18,9 @@ type Import struct {
 	// Row returns the value to store for a row and whether to keep the row. An error aborts the
 	// import and is returned.
 	Row func(bucket string, key, value []byte) (stored []byte, keep bool, err error)
+	// Lost, if set, gets the values that cannot be expanded. They abort the import unless the operator
+	// has accepted the file; see Foreign.CheckValues. Row then gets a deletion in place of each.
+	Lost func([]LostValue)
 	// End returns additional rows to write after all source rows.
 	End func() []Row
 	// Index, Term and ConfState describe the snapshot record that the new log starts with. If ConfState is
@@ -52,7 +55,7 @@ func (f *Foreign) Import(path string, im Import) error {
 	if err != nil {
 		return err
 	}
-	w := &importer{db: db, seal: initialSeal()}
+	w := &importer{source: f, db: db, seal: initialSeal()}
 	err = f.view(func(tx *bbolt.Tx) error { return w.run(tx, im) })
 	if w.tx != nil {
 		err = errors.Join(err, w.tx.Rollback())
@@ -68,6 +71,10 @@ func (f *Foreign) Import(path string, im Import) error {
 
 // importer writes rows in transactions of bounded size.
 type importer struct {
+	source *Foreign
+	// lost is nil until the first lost value, and then lists all of them.
+	lost []LostValue
+
 	db    *bbolt.DB
 	tx    *bbolt.Tx // nil between transactions
 	bytes int
@@ -91,8 +98,12 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 		}
 		var origin delta.Origin
 		if bucket == BucketKey {
-			if value, origin, err = revisions.read(key, value); err != nil {
-				return fmt.Errorf("%w (revision %x: %w)", ErrUnreadable, key, err)
+			row := value
+			if value, origin, err = revisions.read(key, row); err != nil {
+				if err := w.checkLost(source); err != nil {
+					return err
+				}
+				key, value = replacementOfLost(key, row)
 			}
 		}
 		stored, keep, err := im.Row(bucket, key, value)
@@ -104,7 +115,18 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 	if err != nil {
 		return err
 	}
+	if im.Lost != nil {
+		im.Lost(w.lost)
+	}
 	return w.end(im)
+}
+
+// checkLost returns an error unless the import may continue without the lost values of source.
+func (w *importer) checkLost(source *bbolt.Tx) (err error) {
+	if w.lost == nil {
+		w.lost, err = w.source.checkValues(source)
+	}
+	return err
 }
 
 // end writes the rows that follow the source's, and the seal.

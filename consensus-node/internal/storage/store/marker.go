@@ -15,6 +15,9 @@ const (
 	markerSuffix = ".damaged"
 )
 
+// lostSuffix names the empty file beside a database that makes Open search it for lost values.
+const lostSuffix = ".lost"
+
 var errChangedBefore = errors.New("a check before the last restart found that stored key-values had changed on disk")
 
 func exists(path string) bool {
@@ -38,6 +41,10 @@ func withAcceptHint(path string, err error) error {
 	if !errors.Is(err, errChanged) && !errors.Is(err, errChangedBefore) {
 		return err
 	}
+	return acceptHint(path, err)
+}
+
+func acceptHint(path string, err error) error {
 	return fmt.Errorf("%w (if no intact copy exists, creating the file %s accepts the data as it is at the next start or restore)", err, path+acceptSuffix)
 }
 

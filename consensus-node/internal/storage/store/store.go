@@ -103,13 +103,15 @@ func Open(path string, opts Options) (*Store, error) {
 
 // start makes f the Store's file.
 func (s *Store) start(f *file) error {
-	if f.knownDamage() == nil {
-		if err := removeMarkers(s.path); err != nil {
-			return err
-		}
-	}
 	b, last, err := adopt(f, 1)
 	if err != nil {
+		return err
+	}
+	if err = b.searchLostAtStart(); err == nil && f.knownDamage() == nil {
+		err = removeMarkers(s.path)
+	}
+	if err != nil {
+		b.release()
 		return err
 	}
 	s.use(f, b, last)
