@@ -54,8 +54,10 @@ func TestDrain(t *testing.T) {
 		require.Eventually(t, func() bool { code, _ := health(); return code == http.StatusServiceUnavailable }, timeout/2, time.Millisecond)
 		_, body := health()
 		require.JSONEq(t, `{"health":"false","reason":"DRAINING"}`, body)
-		code, _ := ask("unhealthy=404")
-		require.Equal(t, http.StatusNotFound, code)
+		for _, query := range []string{"unhealthy=404", "unhealthy=404&cached=true&serializable=true"} {
+			code, _ := ask(query)
+			require.Equal(t, http.StatusNotFound, code)
+		}
 		// Until the delay is over nothing changes for those who come, and after it those who are there go on.
 		_, err = pb.NewKVClient(r.client).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
 		require.NoError(t, err)

@@ -97,6 +97,7 @@ func requireProbesPass(t *testing.T, c *framework.Cluster, endpoint string) {
 	for _, path := range []string{
 		"/health?unhealthy=404&exclude=NOSPACE&exclude=CORRUPT",
 		"/health?unhealthy=404&serializable=true&exclude=NOSPACE&exclude=CORRUPT",
+		"/health?unhealthy=404&cached=true", "/health?unhealthy=404&cached=true&serializable=true",
 		"/readyz", "/livez", "/version",
 	} {
 		code, body := framework.Get(t, endpoint+path)
@@ -156,6 +157,9 @@ func TestSplitMembersFail(t *testing.T) {
 
 	c.Kill(t, "n2", syscall.SIGKILL)
 	awaitHealth(t, c.Endpoints()[0], http.StatusServiceUnavailable, "^RAFT NO LEADER$")
+	awaitCachedFailure(t, c.Endpoints()[0])
+	code, body := framework.Get(t, c.Endpoints()[0]+"/health?cached=true&serializable=true")
+	require.Equal(t, http.StatusOK, code, body)
 	maps.Copy(want, overview{
 		"n1 member": "unhealthy", "n2 member": "down", "proxy1 proxy": "unhealthy", "proxy2 proxy": "unhealthy",
 		"lease1 lease-service": "unhealthy", "lease2 lease-service": "unhealthy",
@@ -176,6 +180,27 @@ func TestSplitMembersFail(t *testing.T) {
 	for _, name := range services {
 		awaitLog(t, c, name+`.*consensus node is reachable again.*`+address)
 	}
+
+	for _, name := range []string{"n1", "n2", "n3"} {
+		require.NoError(t, syscall.Kill(c.PID(t, name), syscall.SIGSTOP))
+		defer c.Kill(t, name, syscall.SIGKILL)
+	}
+	awaitCachedFailure(t, metricsURL(c, "proxy1"))
+}
+
+// awaitCachedFailure waits until /health?cached=true fails. No answer may take so long that the load balancer
+// would take the proxy for frozen.
+func awaitCachedFailure(t *testing.T, url string) {
+	t.Helper()
+	const checkTimeout = 1500 * time.Millisecond // in deploy/haproxy
+	var slowest time.Duration
+	require.Eventually(t, func() bool {
+		began := time.Now()
+		code, _ := framework.Get(t, url+"/health?cached=true")
+		slowest = max(slowest, time.Since(began))
+		return code == http.StatusServiceUnavailable
+	}, timeout, poll)
+	require.Less(t, slowest, checkTimeout)
 }
 
 func TestSplitServicesFail(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -30,7 +31,12 @@ func (a *API) health(w http.ResponseWriter, r *http.Request) {
 	if query.Get("unhealthy") == "404" {
 		refusal = http.StatusNotFound
 	}
-	reason := a.failure(r.Context(), query.Get("serializable") == "true", query["exclude"])
+	var reason string
+	if serializable := query.Get("serializable") == "true"; query.Get("cached") == "true" {
+		reason = a.knownFailure(r.Context(), serializable)
+	} else {
+		reason = a.failure(r.Context(), serializable, query["exclude"])
+	}
 	answer := healthResponse{Health: "false", Reason: reason}
 	if reason == "" {
 		answer = healthResponse{Health: "true", Reason: a.warning()}
@@ -58,6 +64,41 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	if reason := a.memberFailure(ctx, exclude); reason != "" {
 		return reason
 	}
+	if reason := a.topologyFailure(serializable); reason != "" {
+		return reason
+	}
+	err := a.read(ctx, serializable)
+	if err == nil && !serializable {
+		if err := a.checkWatches(ctx); err != nil {
+			return err.Error()
+		}
+	}
+	if err == nil {
+		return ""
+	}
+	return a.readFailure(err)
+}
+
+// knownFailure is like failure, but makes no call and so never waits. It relies on the proxy's periodic checks,
+// which do not cover alarms and storage faults.
+func (a *API) knownFailure(ctx context.Context, serializable bool) string {
+	if a.Draining() {
+		return "DRAINING"
+	}
+	if reason := a.topologyFailure(serializable); reason != "" || serializable {
+		return reason
+	}
+	if a.unanswered() {
+		return a.readFailure(rpctypes.ErrGRPCTimeout)
+	}
+	if err := a.checkWatches(ctx); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// topologyFailure returns why the proxy has no member to ask for a read, or "".
+func (a *API) topologyFailure(serializable bool) string {
 	if err := a.disconnected(); err != nil {
 		return err.Error()
 	}
@@ -71,16 +112,12 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 		}
 		return "RAFT NO LEADER"
 	}
-	err := a.read(ctx, serializable)
-	if err == nil && !serializable {
-		if err := a.checkWatches(ctx); err != nil {
-			return err.Error()
-		}
-	}
-	if err == nil {
-		return ""
-	}
-	state, _ = a.config.Topology.State()
+	return ""
+}
+
+// readFailure returns the reason for a read that fails with err.
+func (a *API) readFailure(err error) string {
+	state, _ := a.config.Topology.State()
 	if cause := cmp.Or(state.Err(), state.Conflict(), state.LeaderErr()); cause != nil {
 		return cause.Error()
 	}
