@@ -58,6 +58,9 @@ func TestWholeSystem(t *testing.T) {
 		}
 	}
 	l.finish(t)
+	dial := func() *clientv3.Client { return l.dial(t, "moved").Client }
+	e.streamsLeaveASilentProxy(t, dial, e.freeze)
+	e.streamsLeaveASilentProxy(t, dial, e.cut)
 	e.backsUp(t, l.client)
 	e.addsReplica(t, l.client)
 	for id := range strings.FieldsSeq(e.must(t, "docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+e.project)) {

@@ -26,7 +26,7 @@ func TestSecureSystem(t *testing.T) {
 	e.compose = append(e.compose, "--file", "docker-compose.yml", "--file", "docker-compose.secure.yml")
 	e.env = []string{"HOLDFAST_CERTS_DIR=" + dir}
 	defer e.down(t)
-	e.up(t, nil)
+	e.up(t, scales{"proxy": 2})
 	enableAuth := e.containers(t, "enable-auth")[0]
 	require.Eventually(t, func() bool {
 		state, err := e.run(t.Context(), "docker", "inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", enableAuth)
@@ -66,6 +66,7 @@ func TestSecureSystem(t *testing.T) {
 		}, recoverTimeout, pollPause, service)
 	}
 
+	e.streamsLeaveASilentProxy(t, func() *clientv3.Client { return e.dialTLS(t, clientFiles(dir, "root")) }, e.freeze)
 	e.backsUp(t, root)
 
 	// A second start finds authentication enabled and succeeds.
