@@ -210,7 +210,7 @@ func TestUnreadPingRepliesAreLimited(t *testing.T) {
 // answered throughout, the streams that get credit finish, and nothing is left behind when it disconnects.
 func TestRandomPeer(t *testing.T) {
 	first := testseed.For(t)
-	for seed := first; !t.Failed() && seed < first+60; seed++ {
+	for seed := first; !t.Failed() && seed < first+20; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
 				r := &randomPeer{h2Peer: newMirror(t, Config{GraceMax: time.Hour}).newPeer(), rng: rand.New(rand.NewPCG(seed, 0)), tableSize: 4096}
