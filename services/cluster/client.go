@@ -9,6 +9,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/lineage"
@@ -113,7 +114,7 @@ func (c *Client) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { c.reportHealth(ctx) })
-	sessions := map[string]*session{}
+	sessions, closed := map[string]*session{}, map[string]bool{} // closed has only configured endpoints
 	for ctx.Err() == nil {
 		c.mu.Lock() // waits for OnChange, on whose result Keep may depend
 		state, changed := c.State()
@@ -124,13 +125,23 @@ func (c *Client) Run(ctx context.Context) {
 				s := c.newSession(e, index(state.configured, e.Address) >= 0)
 				following, cancel := context.WithCancel(ctx)
 				s.cancel, sessions[e.Address] = cancel, s
-				running.Go(func() { s.run(following) })
+				// If the only node that answers is not in its own list, its report ends the session, and that brings
+				// back the configured endpoints. Without a pause, the two would alternate at full speed.
+				again := closed[e.Address]
+				running.Go(func() {
+					if !again || clock.Pause(following, backoff.First) == nil {
+						s.run(following)
+					}
+				})
 			}
 		}
 		for address, s := range sessions {
 			if index(state.Endpoints, address) < 0 && !s.unverified.Load() {
 				s.close()
 				delete(sessions, address)
+				if index(state.configured, address) >= 0 {
+					closed[address] = true
+				}
 			}
 		}
 		c.pool.evict(func(address string, connecting bool) bool {

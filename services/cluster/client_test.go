@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -256,4 +257,22 @@ func TestNetworkFailuresAreExplained(t *testing.T) {
 			require.Equal(t, 1, log.count(`msg="consensus node is unreachable" endpoint=`+c.address))
 		})
 	}
+}
+
+// A removed member's report does not list the member, so it ends the session that received it.
+func TestANodeThatIsNotInItsOwnListIsNotRejoinedAtFullSpeed(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		nodes := &fakeNodes{}
+		nodes.add("b:1", report(2, 1, 1, 2, "a"))
+		var dials atomic.Int64
+		const dialsMax = 100
+		start(t, Config{Endpoints: []string{"http://b:1"}, Dial: func(address string) (Conn, error) {
+			if dials.Add(1) > dialsMax { // ends a loop that would stop simulated time
+				return nil, errors.New("too many dials")
+			}
+			return nodes.dial(address)
+		}})
+		time.Sleep(500 * time.Millisecond)
+		require.Less(t, dials.Load(), int64(dialsMax))
+	})
 }
