@@ -1,4 +1,5 @@
 // Package locks_test runs the Lock and Election services of Holdfast and of etcd through the same steps.
+// Holdfast runs in simulated time.
 package locks_test
 
 import (
@@ -19,6 +20,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestMain(m *testing.M) {
@@ -46,8 +49,7 @@ func TestLockAndElection(t *testing.T) {
 	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
 		"etcd": framework.Etcd, "standalone": framework.Standalone, "split": framework.Split,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, name != "etcd", name, func(t *testing.T) {
 			c := start(t, framework.Options{Extra: map[string][]string{"s1": short, "n1": short, "n2": short, "n3": short}})
 			conn := c.Conn(t, c.Endpoints()[0])
 			for _, step := range []struct {
@@ -61,7 +63,7 @@ func TestLockAndElection(t *testing.T) {
 				{"cancelled waiter", cancelledWaiter},
 				{"auth", withAuth},
 			} {
-				t.Run(step.name, func(t *testing.T) {
+				sim.Step(t, step.name, func(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), timeout)
 					defer cancel()
 					step.run(system{t, c, ctx, name == "etcd", c.Client(t), v3lockpb.NewLockClient(conn), v3electionpb.NewElectionClient(conn)})
@@ -224,9 +226,7 @@ func withAuth(s system) {
 	}
 	succeed(s.client.RoleGrantPermission(s.ctx, "alice", "mine/", "mine0", clientv3.PermissionType(clientv3.PermReadWrite)))
 	succeed(s.client.AuthEnable(s.ctx))
-	root, err := clientv3.New(clientv3.Config{Endpoints: s.Endpoints(), Username: "root", Password: "secret"})
-	require.NoError(s, err)
-	defer root.Close()
+	root := harness.Login(s.T, "root", "secret", s.Endpoints()...)
 	s.client = root
 	asAlice := func() context.Context {
 		login, err := root.Authenticate(s.ctx, "alice", "secret")

@@ -86,6 +86,18 @@ func RunIf(t *testing.T, simulated bool, name string, f func(*testing.T)) {
 	})
 }
 
+// Step runs one of several steps on a shared cluster. It is a subtest on real processes. A world cannot have
+// subtests, so there it logs the name and calls f, and a failure ends the whole test.
+func Step(t *testing.T, name string, f func(*testing.T)) {
+	t.Helper()
+	if world.Current() == nil {
+		t.Run(name, f)
+		return
+	}
+	t.Log("step:", name)
+	f(t)
+}
+
 // passed is the line with which a child reports that its test has run, so that a pattern that matches nothing cannot pass.
 const passed = "the simulation has passed\n"
 
