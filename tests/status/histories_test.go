@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // disagree is part of the finding for endpoints of several clusters or generations.
@@ -44,13 +44,12 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 	awaitSides(t, endpoints,
 		side(t, endpoints[0], `generation began 20\d\d-.* UTC, voters s1 \(leader\), revision 2\b`), side(t, endpoints[1], `voters s1 \(leader\)$`))
 
-	cmd := exec.CommandContext(t.Context(), framework.Program(t, "holdfast"), "status", "-w", "json", "--endpoints", strings.Join(endpoints, ","))
-	stdout, _ := cmd.Output() // the exit code is checked below
-	require.Equal(t, 1, cmd.ProcessState.ExitCode())
+	stdout, exitCode := runStatus(t, "-w", "json", "--endpoints", strings.Join(endpoints, ","))
+	require.Equal(t, 1, exitCode)
 	var printed struct {
 		Findings []struct{ Severity, Text string }
 	}
-	require.NoError(t, json.Unmarshal(stdout, &printed))
+	require.NoError(t, json.Unmarshal([]byte(stdout), &printed))
 	require.Len(t, printed.Findings, 3)
 	require.Equal(t, "failed", printed.Findings[0].Severity)
 	require.Contains(t, printed.Findings[0].Text, disagree)
@@ -60,8 +59,7 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 func TestEndpointsOfTwoForcedClusters(t *testing.T) {
 	t.Parallel()
 	for name, options := range map[string]framework.Options{"current": {}, "159de185": {Build: framework.Releases()[2].Program}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, options.Build == nil, name, func(t *testing.T) {
 			c := framework.StandaloneCluster(t, options)
 			for _, name := range c.Processes() {
 				c.Kill(t, name, syscall.SIGKILL)
@@ -81,52 +79,53 @@ func TestEndpointsOfTwoForcedClusters(t *testing.T) {
 
 // The copy has the original's cluster ID, generation and member ID.
 func TestEndpointsOfAClusterAndItsCopy(t *testing.T) {
-	t.Parallel()
-	original := framework.Standalone(t, framework.Options{})
-	original.Kill(t, "s1", syscall.SIGTERM)
-	original.Wait(t, "s1")
-	data := t.TempDir()
-	require.NoError(t, os.CopyFS(filepath.Join(data, "s1"), os.DirFS(filepath.Join(original.Data, "s1"))))
-	copied := framework.Standalone(t, framework.Options{Data: data})
-	original.Launch(t, "s1")
-	endpoints := slices.Concat(original.Endpoints(), copied.Endpoints())
-	awaitSides(t, endpoints, side(t, endpoints[0], `.*voters s1 \(leader\)`), side(t, endpoints[1], `.*voters s1 \(leader\)`))
+	sim.Parallel(t, func(t *testing.T) {
+		original := framework.Standalone(t, framework.Options{})
+		original.Kill(t, "s1", syscall.SIGTERM)
+		original.Wait(t, "s1")
+		data := t.TempDir()
+		require.NoError(t, os.CopyFS(filepath.Join(data, "s1"), os.DirFS(filepath.Join(original.Data, "s1"))))
+		copied := framework.Standalone(t, framework.Options{Data: data})
+		original.Launch(t, "s1")
+		endpoints := slices.Concat(original.Endpoints(), copied.Endpoints())
+		awaitSides(t, endpoints, side(t, endpoints[0], `.*voters s1 \(leader\)`), side(t, endpoints[1], `.*voters s1 \(leader\)`))
+	})
 }
 
 func TestEndpointsOfOneClusterAgree(t *testing.T) {
-	t.Parallel()
-	c := framework.StandaloneCluster(t, framework.Options{})
-	program := framework.Program(t, "holdfast")
-	agrees := func() string {
-		began := time.Now()
-		stdout, _ := exec.CommandContext(t.Context(), program, "status", "--command-timeout=1m", "--endpoints", strings.Join(c.Endpoints(), ",")).Output()
-		require.Contains(t, string(stdout), "\nNAME ")
-		require.NotContains(t, string(stdout), disagree)
-		require.Less(t, time.Since(began), timeout)
-		return string(stdout)
-	}
-
-	client := c.Client(t)
-	list, err := client.MemberList(t.Context())
-	require.NoError(t, err)
-	moved := make(chan struct{})
-	go func() {
-		defer close(moved)
-		for i := range 12 {
-			moveLeader(t, c, list.Members[i%len(list.Members)].ID)
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.StandaloneCluster(t, framework.Options{})
+		agrees := func() string {
+			began := time.Now()
+			stdout, _ := runStatus(t, "--command-timeout=1m", "--endpoints", strings.Join(c.Endpoints(), ","))
+			require.Contains(t, stdout, "\nNAME ")
+			require.NotContains(t, stdout, disagree)
+			require.Less(t, time.Since(began), timeout)
+			return stdout
 		}
-	}()
-	defer func() { <-moved }()
-	for done := false; !done; {
-		agrees()
-		select {
-		case <-moved:
-			done = true
-		default:
-		}
-	}
 
-	c.Kill(t, "s1", syscall.SIGSTOP)
-	defer c.Kill(t, "s1", syscall.SIGCONT)
-	require.Contains(t, agrees(), "warning: Not compared with the other endpoints: "+framework.HostPort(t, c.ClientURL("s1")))
+		client := c.Client(t)
+		list, err := client.MemberList(t.Context())
+		require.NoError(t, err)
+		moved := make(chan struct{})
+		go func() {
+			defer close(moved)
+			for i := range 12 {
+				moveLeader(t, c, list.Members[i%len(list.Members)].ID)
+			}
+		}()
+		defer func() { <-moved }()
+		for done := false; !done; {
+			agrees()
+			select {
+			case <-moved:
+				done = true
+			default:
+			}
+		}
+
+		c.Kill(t, "s1", syscall.SIGSTOP)
+		defer c.Kill(t, "s1", syscall.SIGCONT)
+		require.Contains(t, agrees(), "warning: Not compared with the other endpoints: "+framework.HostPort(t, c.ClientURL("s1")))
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // works matches the finding that clients notice no problem.
@@ -22,59 +23,59 @@ const works = `^ok: Reads, writes, watches and leases work$`
 // awaitVerdict waits until the output of `holdfast status` matches all patterns and it exits with the code.
 func awaitVerdict(t *testing.T, endpoint string, code int, patterns ...string) (output string) {
 	t.Helper()
-	program := framework.Program(t, "holdfast")
 	require.EventuallyWithT(t, func(ct *assert.CollectT) {
-		cmd := exec.CommandContext(t.Context(), program, "status", "--endpoints", endpoint)
-		stdout, _ := cmd.Output() // the exit code is checked below
-		output = string(stdout)
+		var exitCode int
+		output, exitCode = runStatus(t, "--endpoints", endpoint)
 		for _, pattern := range patterns {
 			require.Regexp(ct, "(?m)"+pattern, output)
 		}
-		require.Equal(ct, code, cmd.ProcessState.ExitCode(), output)
+		require.Equal(ct, code, exitCode, output)
 	}, timeout, poll)
 	return output
 }
 
 func TestQuotaFills(t *testing.T) {
-	t.Parallel()
-	c := framework.Standalone(t, framework.Options{Args: []string{"--quota-backend-bytes=4000000"}})
-	client, endpoint := c.Client(t), c.Endpoints()[0]
-	require.NotContains(t, awaitVerdict(t, endpoint, 0, works), "warning")
-	for range 120 {
-		_, err := client.Put(t.Context(), "k", strings.Repeat("v", 10_000))
-		require.NoError(t, err)
-	}
-	awaitVerdict(t, endpoint, 0, works, `^warning: The history grows without compaction: .* the quota is full in about \d`)
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{Args: []string{"--quota-backend-bytes=4000000"}})
+		client, endpoint := c.Client(t), c.Endpoints()[0]
+		require.NotContains(t, awaitVerdict(t, endpoint, 0, works), "warning")
+		for range 120 {
+			_, err := client.Put(t.Context(), "k", strings.Repeat("v", 10_000))
+			require.NoError(t, err)
+		}
+		awaitVerdict(t, endpoint, 0, works, `^warning: The history grows without compaction: .* the quota is full in about \d`)
 
-	var err error
-	for err == nil {
-		_, err = client.Put(t.Context(), "k", strings.Repeat("v", 200_000))
-	}
-	require.ErrorIs(t, err, rpctypes.ErrNoSpace)
-	awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota is full on .*\n  next: .*compact \d+`)
-	last, err := client.Get(t.Context(), "k")
-	require.NoError(t, err)
-	_, err = client.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())
-	require.NoError(t, err)
-	awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota was full.*\n  next: .*alarm disarm`)
-	_, err = client.AlarmDisarm(t.Context(), &clientv3.AlarmMember{})
-	require.NoError(t, err)
-	require.NotContains(t, awaitVerdict(t, endpoint, 0, works), "warning")
+		var err error
+		for err == nil {
+			_, err = client.Put(t.Context(), "k", strings.Repeat("v", 200_000))
+		}
+		require.ErrorIs(t, err, rpctypes.ErrNoSpace)
+		awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota is full on .*\n  next: .*compact \d+`)
+		last, err := client.Get(t.Context(), "k")
+		require.NoError(t, err)
+		_, err = client.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())
+		require.NoError(t, err)
+		awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota was full.*\n  next: .*alarm disarm`)
+		_, err = client.AlarmDisarm(t.Context(), &clientv3.AlarmMember{})
+		require.NoError(t, err)
+		require.NotContains(t, awaitVerdict(t, endpoint, 0, works), "warning")
+	})
 }
 
 func TestNATSAndBackup(t *testing.T) {
-	t.Parallel()
-	c := framework.Split(t, framework.Options{Without: []string{"hub2", "lease2"}})
-	endpoint := c.Endpoints()[0]
-	backup := launch.Start(t, exec.Command(framework.Program(t, "holdfast"), "backup", "run", "--endpoints", c.Endpoints()[1], "--to", t.TempDir()), timeout)
-	awaitVerdict(t, endpoint, 0, works, `^nats +nats .* healthy$`, ` backup .* healthy$`)
-	require.NoError(t, backup.Signal(syscall.SIGTERM))
-	require.Zero(t, backup.ExitCode(t))
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{Without: []string{"hub2", "lease2"}})
+		endpoint := c.Endpoints()[0]
+		backup := launch.Start(t, exec.Command(framework.Program(t, "holdfast"), "backup", "run", "--endpoints", c.Endpoints()[1], "--to", t.TempDir()), timeout)
+		awaitVerdict(t, endpoint, 0, works, `^nats +nats .* healthy$`, ` backup .* healthy$`)
+		require.NoError(t, backup.Signal(syscall.SIGTERM))
+		require.Zero(t, backup.ExitCode(t))
 
-	c.Kill(t, "nats", syscall.SIGKILL)
-	awaitVerdict(t, endpoint, 1, works, `^failed: NATS is down`, `^nats +nats .* down .*\n\z`) // the backup's row has gone
-	c.Start(t, "nats")
-	awaitVerdict(t, endpoint, 0, works, `^nats +nats .* healthy$`)
+		c.Kill(t, "nats", syscall.SIGKILL)
+		awaitVerdict(t, endpoint, 1, works, `^failed: NATS is down`, `^nats +nats .* down .*\n\z`) // the backup's row has gone
+		c.Start(t, "nats")
+		awaitVerdict(t, endpoint, 0, works, `^nats +nats .* healthy$`)
+	})
 }
 
 func TestVerdictBesideReleasedBuilds(t *testing.T) {
