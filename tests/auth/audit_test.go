@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 // auditLines returns the lines of all logs in dir as "user method keys revision outcome", and their text.
@@ -85,7 +86,7 @@ func TestAuditLog(t *testing.T) {
 		require.True(t, try(watch.Recv()).ok(t).GetCanceled())
 		try(s.first.Authenticate(bounded(t), &pb.AuthenticateRequest{Name: "alice", Password: passwordPrefix + "wrong"})).fails(t, rpctypes.ErrGRPCAuthFailed)
 		try(s.as(t, "admin").UserDelete(bounded(t), &pb.AuthUserDeleteRequest{Name: "admin"})).ok(t)
-		s.at(t, s.memberURL(s.members()[1])).withToken(s.login(t, "root")).put(t, "/member").ok(t)
+		s.at(t, harness.MemberURL(s.Cluster, s.members()[1])).withToken(s.login(t, "root")).put(t, "/member").ok(t)
 
 		request := try(http.NewRequestWithContext(bounded(t), http.MethodPost, s.Endpoints()[0]+"/v3/kv/put", strings.NewReader(`{"key":"L2EvanNvbg=="}`))).ok(t)
 		request.Header.Set("Authorization", s.login(t, "alice"))

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/internal/need"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -19,7 +20,7 @@ type step struct {
 func (s *system) run(t *testing.T, steps ...step) {
 	t.Helper()
 	for _, one := range steps {
-		t.Run(one.name, func(t *testing.T) { one.run(t, s) })
+		sim.Step(t, one.name, func(t *testing.T) { one.run(t, s) })
 	}
 }
 

@@ -15,13 +15,14 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 const jwtSecret = "the first secret"
 
 func TestClusterWithJWT(t *testing.T) {
 	t.Parallel()
-	eachCluster(t, func(t *testing.T, run starter) {
+	eachSimulatedCluster(t, func(t *testing.T, run starter) {
 		file := filepath.Join(t.TempDir(), "secret")
 		require.NoError(t, os.WriteFile(file, []byte(jwtSecret), 0o600))
 		s := start(t, run, framework.Options{}, "--auth-token=jwt,sign-method=HS256,priv-key="+file)
@@ -83,7 +84,7 @@ func keyIsReloaded(t *testing.T, s *system, file string) {
 	require.NoError(t, os.Rename(file+".new", file))
 	changed := time.Now()
 	for _, name := range s.members() {
-		c := s.at(t, s.memberURL(name))
+		c := s.at(t, harness.MemberURL(s.Cluster, name))
 		await(t, name+" to accept the new key", func() bool { return useToken(t, c, token).err == nil })
 	}
 	require.Less(t, time.Since(changed), reloadMax)

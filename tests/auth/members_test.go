@@ -2,8 +2,6 @@ package auth
 
 import (
 	"errors"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -12,15 +10,18 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestMembers(t *testing.T) {
-	t.Parallel()
-	s := start(t, framework.StandaloneCluster, framework.Options{},
-		"--snapshot-count=10", "--snapshot-catchup-entries=5", "--strict-reconfig-check=false", "--feature-gates=InitialCorruptCheck=true")
-	s.run(t,
-		step{"a snapshot brings the auth state", snapshotBringsTheAuthState},
-		step{"a follower forwards a promotion", followerForwardsAPromotion})
+	sim.Parallel(t, func(t *testing.T) {
+		s := start(t, framework.StandaloneCluster, framework.Options{},
+			"--snapshot-count=10", "--snapshot-catchup-entries=5", "--strict-reconfig-check=false", "--feature-gates=InitialCorruptCheck=true")
+		s.run(t,
+			step{"a snapshot brings the auth state", snapshotBringsTheAuthState},
+			step{"a follower forwards a promotion", followerForwardsAPromotion})
+	})
 }
 
 // s3 is down while auth is enabled and users change. etcd used to keep its earlier state in that case.
@@ -40,7 +41,9 @@ func snapshotBringsTheAuthState(t *testing.T, s *system) {
 		root.put(t, "/s/key").ok(t)
 	}
 	for _, name := range []string{"s1", "s2"} { // either may lead, and each truncates after its own database has committed
-		await(t, name+" to truncate its log", func() bool { return s.logBegins(t, name) > missed })
+		await(t, name+" to truncate its log", func() bool {
+			return harness.Metric(t, s.Cluster, name, "holdfast_raft_log_begins_index") > float64(missed)
+		})
 	}
 
 	s.Start(t, "s3")
@@ -54,15 +57,6 @@ func snapshotBringsTheAuthState(t *testing.T, s *system) {
 	try(c.Range(bounded(t), request)).fails(t, rpctypes.ErrGRPCUserEmpty)
 	openWatchStream(t, c).refused(t, createWatch("/s/key", nil), rpctypes.ErrGRPCUserEmpty)
 	require.Equal(t, s.authRevision(t), try(c.AuthStatus(bounded(t), &pb.AuthStatusRequest{})).ok(t).GetAuthRevision())
-}
-
-// logBegins returns the index up to which a member has truncated its log.
-func (s *system) logBegins(t *testing.T, name string) uint64 {
-	t.Helper()
-	_, metrics := s.Get(t, s.httpURL(name)+"/metrics")
-	_, rest, _ := strings.Cut(metrics, "\nholdfast_raft_log_begins_index ")
-	value, _, _ := strings.Cut(rest, "\n")
-	return try(strconv.ParseUint(value, 10, 64)).ok(t)
 }
 
 // etcd used to lose the caller's token on the way to the leader.

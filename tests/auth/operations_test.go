@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,12 +17,14 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 // Holdfast's own calls have no user, and must keep working while auth is enabled.
 func TestClusterOverTime(t *testing.T) {
 	t.Parallel()
-	eachCluster(t, func(t *testing.T, run starter) {
+	eachSimulatedCluster(t, func(t *testing.T, run starter) {
 		s := start(t, run, framework.Options{}, fmt.Sprint("--auth-token-ttl=", tokenTTL.Seconds()),
 			"--auto-compaction-retention=1s", "--corrupt-check-time=500ms")
 		s.enable(t)
@@ -49,7 +50,7 @@ func TestClusterOverTime(t *testing.T) {
 
 func healthChecksPass(t *testing.T, s *system) {
 	for _, name := range s.ownProcesses() {
-		code, body := s.Get(t, s.httpURL(name)+"/health")
+		code, body := s.Get(t, harness.HTTPURL(s.Cluster, name)+"/health")
 		require.Equal(t, http.StatusOK, code, "%s: %s", name, body)
 	}
 	for _, url := range s.Endpoints() {
@@ -64,8 +65,7 @@ func statusNeedsAUser(t *testing.T, s *system) {
 	s.addUser(t, "operator")
 	status := func(args ...string) (string, error) {
 		args = append([]string{"status", "--endpoints", strings.Join(s.Endpoints(), ",")}, args...)
-		output, err := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), args...).CombinedOutput()
-		return string(output), err
+		return launch.CombinedOutput(bounded(t), framework.Program(t, "holdfast"), args...)
 	}
 	output, err := status("--user", "operator:"+passwordOf("operator"))
 	require.NoError(t, err, output)

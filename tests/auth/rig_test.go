@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -143,6 +145,13 @@ func eachCluster(t *testing.T, test func(*testing.T, starter)) {
 	t.Run("split", func(t *testing.T) { test(t, framework.Split) })
 }
 
+// eachSimulatedCluster is like eachCluster, in simulated time.
+func eachSimulatedCluster(t *testing.T, test func(*testing.T, starter)) {
+	t.Helper()
+	sim.Run(t, "standalone-cluster", func(t *testing.T) { test(t, framework.StandaloneCluster) })
+	sim.Run(t, "split", func(t *testing.T) { test(t, framework.Split) })
+}
+
 // connect opens new connections, which last until t ends.
 func (s *system) connect(t *testing.T) {
 	t.Helper()
@@ -166,14 +175,6 @@ func (s *system) members() []string {
 	return s.Processes()
 }
 
-// memberURL returns the URL at which a member answers for itself.
-func (s *system) memberURL(name string) string {
-	if s.split() {
-		return s.AdminURL(name)
-	}
-	return s.ClientURL(name)
-}
-
 // allURLs returns the client URLs and the admin URLs.
 func (s *system) allURLs() []string {
 	urls := s.Endpoints()
@@ -187,7 +188,7 @@ func (s *system) allURLs() []string {
 
 func (s *system) status(t *testing.T, member, token string) *pb.StatusResponse {
 	t.Helper()
-	return try(s.at(t, s.memberURL(member)).withToken(token).Status(bounded(t), &pb.StatusRequest{})).ok(t)
+	return try(s.at(t, harness.MemberURL(s.Cluster, member)).withToken(token).Status(bounded(t), &pb.StatusRequest{})).ok(t)
 }
 
 // roles returns the names of the leader and of one follower.

@@ -2,7 +2,6 @@ package auth
 
 import (
 	"context"
-	"fmt"
 	"io/fs"
 	"net"
 	"net/http"
@@ -22,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 // traces is an OTLP receiver that keeps the encoded spans.
@@ -70,14 +70,6 @@ func verbose(receiver *traces) framework.Options {
 	return options
 }
 
-// httpURL returns the URL at which a process serves health checks, metrics and profiles.
-func (s *system) httpURL(name string) string {
-	if s.split() {
-		return fmt.Sprintf("http://127.0.0.1:%d", s.Ports[name].Metrics)
-	}
-	return s.ClientURL(name)
-}
-
 // ownProcesses returns the running processes except NATS.
 func (s *system) ownProcesses() (names []string) {
 	for _, name := range s.Running() {
@@ -106,7 +98,7 @@ func noOutputHoldsASecret(t *testing.T, s *system, receiver *traces) {
 	}
 	for _, name := range s.ownProcesses() {
 		for _, path := range []string{"/metrics", "/debug/pprof/cmdline", "/debug/pprof/goroutine?debug=1", "/debug/pprof/heap?debug=1"} {
-			code, body := s.Get(t, s.httpURL(name)+path)
+			code, body := s.Get(t, harness.HTTPURL(s.Cluster, name)+path)
 			require.Equal(t, http.StatusOK, code, "%s%s", name, path)
 			check(name+path, body)
 		}

@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 // everywhere returns an anonymous client for each client port and admin port.
@@ -81,7 +83,7 @@ func tokenSurvivesRestarts(t *testing.T, s *system) {
 	}
 	leader, follower := s.roles(t)
 	target := s.status(t, follower, token).GetHeader().GetMemberId()
-	try(s.at(t, s.memberURL(leader)).withToken(token).MoveLeader(bounded(t), &pb.MoveLeaderRequest{TargetID: target})).ok(t)
+	try(s.at(t, harness.MemberURL(s.Cluster, leader)).withToken(token).MoveLeader(bounded(t), &pb.MoveLeaderRequest{TargetID: target})).ok(t)
 	works()
 	for _, name := range s.members() {
 		s.Kill(t, name, syscall.SIGKILL)
@@ -104,7 +106,7 @@ func tokenSlidesAndStreamsOutliveIt(t *testing.T, s *system) {
 	renewer, watcher := s.as(t, "idle"), s.as(t, "idle") // each uses its token only through one open stream
 	renewals, watches := try(renewer.LeaseKeepAlive(t.Context())).ok(t), watchPrefix(t, watcher, "/idle/c/")
 	_, follower := s.roles(t)
-	atFollower := s.at(t, s.memberURL(follower))
+	atFollower := s.at(t, harness.MemberURL(s.Cluster, follower))
 	await(t, "the idle token to expire", func() bool {
 		expiry := time.Now().Add(tokenTTL + tokenTTL/4)
 		await(t, "the TTL to pass", func() bool {

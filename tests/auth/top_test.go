@@ -3,7 +3,6 @@ package auth
 import (
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -12,13 +11,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
 func TestTopMergesAllProxiesForRootOnly(t *testing.T) {
 	t.Parallel()
-	eachCluster(t, func(t *testing.T, run starter) {
+	eachSimulatedCluster(t, func(t *testing.T, run starter) {
 		t.Helper()
-		t.Parallel()
 		s := start(t, run, framework.Options{Args: []string{"--trusted-forwarders=127.0.0.1"}})
 		s.addUser(t, "alice", write("/"))
 		s.addUser(t, "bob", write("/"))
@@ -30,8 +29,7 @@ func TestTopMergesAllProxiesForRootOnly(t *testing.T) {
 		}
 		try(bob.Put(bounded(t), &pb.PutRequest{Key: []byte("/blobs/large/1"), Value: make([]byte, 1<<20)})).ok(t)
 		top := func(args ...string) (string, error) {
-			out, err := exec.CommandContext(t.Context(), framework.Program(t, "holdfast"), append([]string{"top", "--endpoints", s.Endpoints()[0]}, args...)...).CombinedOutput()
-			return string(out), err
+			return launch.CombinedOutput(t.Context(), framework.Program(t, "holdfast"), append([]string{"top", "--endpoints", s.Endpoints()[0]}, args...)...)
 		}
 		root := "--user=root:" + passwordOf("root")
 
