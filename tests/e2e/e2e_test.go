@@ -1,6 +1,9 @@
 // Package e2e holds one suite of what clients may ask, through clientv3, etcdctl and bare gRPC, and runs it on every
 // runtime, real etcd included: what fails there is wrong in the suite. What may differ between etcd and Holdfast stands in
 // differences_test.go and nowhere else.
+//
+// The other tests are scenarios with clusters of their own. They run in simulated time, unless they need etcd, etcdctl
+// or a request that takes CPU time.
 package e2e
 
 import (

@@ -1,12 +1,12 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,65 +22,73 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // A member that missed changes is forced into a new cluster while all services run. The revisions
 // are reused for other changes, and no watch may deliver the lost ones.
 func TestServicesDoNotOutliveAForcedCluster(t *testing.T) {
-	t.Parallel()
-	c := framework.Split(t, framework.Options{})
-	s := &system{Cluster: c, client: c.Client(t)}
-	put(t, s, "k", "kept")
-	require.Len(t, get(t, &system{Cluster: c, client: c.ClientAt(t, c.AdminURL("n1"))}, "k").Kvs, 1)
-	c.Kill(t, "n1", syscall.SIGTERM)
-	c.Wait(t, "n1")
-	watch, _ := created(t, s, "k")
-	lost := put(t, s, "k", "lost")
-	require.Equal(t, "lost", string(collect(t, watch, 1)[0].Kv.Value), "a hub knows it")
-	c.Kill(t, "n2", syscall.SIGKILL)
-	c.Kill(t, "n3", syscall.SIGKILL)
-	c.Restart(t, "n1", "--force-new-cluster=true")
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{})
+		s := &system{Cluster: c, client: c.Client(t)}
+		put(t, s, "k", "kept")
+		require.Len(t, get(t, &system{Cluster: c, client: c.ClientAt(t, c.AdminURL("n1"))}, "k").Kvs, 1)
+		c.Kill(t, "n1", syscall.SIGTERM)
+		c.Wait(t, "n1")
+		watch, _ := created(t, s, "k")
+		lost := put(t, s, "k", "lost")
+		require.Equal(t, "lost", string(collect(t, watch, 1)[0].Kv.Value), "a hub knows it")
+		c.Kill(t, "n2", syscall.SIGKILL)
+		c.Kill(t, "n3", syscall.SIGKILL)
+		c.Restart(t, "n1", "--force-new-cluster=true")
 
-	services := []string{"hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2"}
-	for _, name := range services {
-		require.Equal(t, failure.ExitInput, c.ExitCode(t, name), name)
-	}
-	c.StartAll(t, services...)
-	s.client = c.Client(t)
-	require.Equal(t, lost, put(t, s, "k", "new"))
-	watch, _ = created(t, s, "k", clientv3.WithRev(lost))
-	require.Equal(t, "new", string(collect(t, watch, 1)[0].Kv.Value))
-	lease, err := s.client.Grant(bounded(t), 60)
-	require.NoError(t, err)
-	_, err = s.client.KeepAliveOnce(bounded(t), lease.ID)
-	require.NoError(t, err)
-	require.Subset(t, c.Running(), services, "those that began afterwards stay, while the view changes")
+		services := []string{"hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2"}
+		for _, name := range services {
+			require.Equal(t, failure.ExitInput, c.ExitCode(t, name), name)
+		}
+		c.StartAll(t, services...)
+		s.client = c.Client(t)
+		require.Equal(t, lost, put(t, s, "k", "new"))
+		watch, _ = created(t, s, "k", clientv3.WithRev(lost))
+		require.Equal(t, "new", string(collect(t, watch, 1)[0].Kv.Value))
+		lease, err := s.client.Grant(bounded(t), 60)
+		require.NoError(t, err)
+		_, err = s.client.KeepAliveOnce(bounded(t), lease.ID)
+		require.NoError(t, err)
+		require.Subset(t, c.Running(), services, "those that began afterwards stay, while the view changes")
+	})
 }
 
-// must runs etcdctl and returns its output.
-func must(t *testing.T, c *framework.Cluster, args ...string) string {
+const cheapLogins = "--bcrypt-cost=4"
+
+// asRoot returns a new client of all endpoints for the user that saveWithAuth adds.
+func asRoot(t *testing.T, c *framework.Cluster) *system {
 	t.Helper()
-	stdout, stderr, err := c.Etcdctl(t, args...)
-	require.NoError(t, err, stderr)
-	return stdout
+	return &system{Cluster: c, client: harness.Login(t, "root", "pw", c.Endpoints()...)}
 }
-
-const (
-	asRoot      = "--user=root:pw"
-	cheapLogins = "--bcrypt-cost=4"
-)
 
 // saveWithAuth enables auth and returns the path of a snapshot that has the key "secret".
 func saveWithAuth(t *testing.T, c *framework.Cluster) string {
 	t.Helper()
-	must(t, c, "put", "secret", "saved")
-	must(t, c, "user", "add", "root:pw")
-	must(t, c, "auth", "enable")
-	file := filepath.Join(t.TempDir(), "saved.db")
-	output, err := exec.CommandContext(bounded(t), framework.Program(t, "etcdctl"),
-		"--endpoints", c.Endpoints()[0], asRoot, "snapshot", "save", file).CombinedOutput()
-	require.NoError(t, err, string(output))
+	s, file := &system{Cluster: c, client: c.Client(t)}, filepath.Join(t.TempDir(), "saved.db")
+	put(t, s, "secret", "saved")
+	harness.EnableAuth(t, s.client, "pw")
+	require.NoError(t, harness.SaveSnapshot(bounded(t), asRoot(t, c).client.ActiveConnection(), file))
 	return file
+}
+
+func disableAuth(t *testing.T, c *framework.Cluster) {
+	t.Helper()
+	_, err := asRoot(t, c).client.AuthDisable(bounded(t))
+	require.NoError(t, err)
+}
+
+func addRole(t *testing.T, c *framework.Cluster, name string) {
+	t.Helper()
+	_, err := asRoot(t, c).client.RoleAdd(bounded(t), name)
+	require.NoError(t, err)
 }
 
 // replaceData kills the members and has program restore their data directories, with the flags that the
@@ -102,8 +110,8 @@ func replaceData(t *testing.T, c *framework.Cluster, program, snapshot, token st
 			}
 		})
 		if program != "" {
-			output, err := exec.CommandContext(bounded(t), framework.Program(t, program), args...).CombinedOutput()
-			require.NoError(t, err, string(output))
+			output, err := launch.CombinedOutput(bounded(t), framework.Program(t, program), args...)
+			require.NoError(t, err, output)
 		}
 	}
 }
@@ -137,13 +145,12 @@ func TestServicesDoNotOutliveTheirHistory(t *testing.T) {
 		"restore under new token": {program: "holdfast", token: "restored"},
 		"empty data directories":  {},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			c := framework.Split(t, framework.Options{
 				Without: []string{"hub2", "lease2"}, Extra: map[string][]string{"n1": {cheapLogins}, "n2": {cheapLogins}, "n3": {cheapLogins}},
 			})
 			snapshot := saveWithAuth(t, c)
-			must(t, c, asRoot, "auth", "disable")
+			disableAuth(t, c)
 			replaceData(t, c, how.program, snapshot, how.token, "n1", "n2", "n3")
 			c.StartAll(t, "n1", "n2", "n3")
 			require.Zero(t, watchAnonymously(t, c))
@@ -154,96 +161,98 @@ func TestServicesDoNotOutliveTheirHistory(t *testing.T) {
 			}
 			c.StartAll(t, services...)
 			if how.program == "" {
-				require.Empty(t, must(t, c, "get", "secret"))
+				require.Empty(t, get(t, &system{client: c.Client(t)}, "secret").Kvs)
 				return
 			}
 			require.Zero(t, watchAnonymously(t, c))
-			require.Equal(t, "secret\nsaved\n", must(t, c, asRoot, "get", "secret"))
+			require.Equal(t, "saved", string(get(t, asRoot(t, c), "secret").Kvs[0].Value))
 		})
 	}
 }
 
 // The restored cluster reaches the auth revision at which the lost history issued the token.
 func TestJWTDoesNotOutliveItsHistory(t *testing.T) {
-	t.Parallel()
-	secret := filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.WriteFile(secret, []byte("a secret"), 0o600))
-	c := framework.Standalone(t, framework.Options{Args: []string{cheapLogins, "--auth-token=jwt,sign-method=HS256,ttl=1h,priv-key=" + secret}})
-	login := func() string {
-		response, err := pb.NewAuthClient(c.Conn(t, c.Endpoints()[0])).Authenticate(bounded(t), &pb.AuthenticateRequest{Name: "root", Password: "pw"})
-		require.NoError(t, err)
-		return response.GetToken()
-	}
-	read := func(token string) error {
-		ctx := metadata.AppendToOutgoingContext(bounded(t), rpctypes.TokenFieldNameGRPC, token)
-		_, err := pb.NewKVClient(c.Conn(t, c.Endpoints()[0])).Range(ctx, &pb.RangeRequest{Key: []byte("secret")})
-		return err
-	}
-	snapshot := saveWithAuth(t, c)
-	must(t, c, asRoot, "role", "add", "lost")
-	lost := login()
-	c.Kill(t, "s1", syscall.SIGKILL)
-	c.Start(t, "s1")
-	require.NoError(t, read(lost), "a restart continues the history")
+	sim.Parallel(t, func(t *testing.T) {
+		secret := filepath.Join(t.TempDir(), "secret")
+		require.NoError(t, os.WriteFile(secret, []byte("a secret"), 0o600))
+		c := framework.Standalone(t, framework.Options{Args: []string{cheapLogins, "--auth-token=jwt,sign-method=HS256,ttl=1h,priv-key=" + secret}})
+		login := func() string {
+			response, err := pb.NewAuthClient(c.Conn(t, c.Endpoints()[0])).Authenticate(bounded(t), &pb.AuthenticateRequest{Name: "root", Password: "pw"})
+			require.NoError(t, err)
+			return response.GetToken()
+		}
+		read := func(token string) error {
+			ctx := metadata.AppendToOutgoingContext(bounded(t), rpctypes.TokenFieldNameGRPC, token)
+			_, err := pb.NewKVClient(c.Conn(t, c.Endpoints()[0])).Range(ctx, &pb.RangeRequest{Key: []byte("secret")})
+			return err
+		}
+		snapshot := saveWithAuth(t, c)
+		addRole(t, c, "lost")
+		lost := login()
+		c.Kill(t, "s1", syscall.SIGKILL)
+		c.Start(t, "s1")
+		require.NoError(t, read(lost), "a restart continues the history")
 
-	replaceData(t, c, "holdfast", snapshot, "", "s1")
-	c.Start(t, "s1")
-	must(t, c, asRoot, "role", "add", "new")
-	require.ErrorIs(t, read(lost), rpctypes.ErrGRPCInvalidAuthToken)
-	require.NoError(t, read(login()))
+		replaceData(t, c, "holdfast", snapshot, "", "s1")
+		c.Start(t, "s1")
+		addRole(t, c, "new")
+		require.ErrorIs(t, read(lost), rpctypes.ErrGRPCInvalidAuthToken)
+		require.NoError(t, read(login()))
+	})
 }
 
 // The member keeps running, and has a longer log and a higher term than the restored ones, so it would win the
 // first election. It leads, and still says so when the first restored member starts.
 func TestMemberOfAnEarlierHistoryIsRefused(t *testing.T) {
-	t.Parallel()
-	c := framework.StandaloneCluster(t, framework.Options{Args: []string{cheapLogins}})
-	snapshot := saveWithAuth(t, c)
-	must(t, c, asRoot, "put", "secret", "lost")
-	id := regexp.MustCompile(`(\w+), started, s3,`).FindStringSubmatch(must(t, c, asRoot, "member", "list"))[1]
-	require.Eventually(t, func() bool {
-		_, _, err := c.Etcdctl(t, asRoot, "move-leader", id)
-		return err == nil
-	}, 3*timeout, 100*time.Millisecond)
-	replaceData(t, c, "holdfast", snapshot, "", "s1", "s2")
-	c.Launch(t, "s1")
-	require.Eventually(t, func() bool {
-		return strings.Contains(c.Output(t), "belongs to another generation of the cluster than member")
-	}, 3*timeout, 50*time.Millisecond)
-	c.Start(t, "s2")
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{c.ClientURL("s2")}, Username: "root", Password: "pw", DialTimeout: timeout})
-	require.NoError(t, err)
-	defer client.Close()
-	require.Equal(t, "saved", string(get(t, &system{client: client}, "secret").Kvs[0].Value))
-	code, body := framework.Get(t, c.ClientURL("s3")+"/health")
-	require.Equal(t, http.StatusServiceUnavailable, code, body)
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.StandaloneCluster(t, framework.Options{Args: []string{cheapLogins}})
+		snapshot, root := saveWithAuth(t, c), asRoot(t, c)
+		put(t, root, "secret", "lost")
+		id := memberID(t, root.client, "s3")
+		harness.Await(t, func(ctx context.Context) (err error) {
+			for _, endpoint := range c.Endpoints() { // only the leader accepts it
+				if _, err = harness.Login(t, "root", "pw", endpoint).MoveLeader(ctx, id); err == nil {
+					break
+				}
+			}
+			return err
+		})
+		replaceData(t, c, "holdfast", snapshot, "", "s1", "s2")
+		c.Launch(t, "s1")
+		require.Eventually(t, func() bool {
+			return strings.Contains(c.Output(t), "belongs to another generation of the cluster than member")
+		}, 3*timeout, 50*time.Millisecond)
+		c.Start(t, "s2")
+		client := harness.Login(t, "root", "pw", c.ClientURL("s2"))
+		require.Equal(t, "saved", string(get(t, &system{client: client}, "secret").Kvs[0].Value))
+		code, body := framework.Get(t, c.ClientURL("s3")+"/health")
+		require.Equal(t, http.StatusServiceUnavailable, code, body)
+	})
 }
 
 // A copy of the data directories has the same generation, but an earlier auth state than the proxies have seen.
 func TestProxiesDoNotOutliveARollbackToACopy(t *testing.T) {
-	t.Parallel()
-	c := framework.Split(t, framework.Options{
-		Without: []string{"hub2", "lease2"}, Extra: map[string][]string{"n1": {cheapLogins}, "n2": {cheapLogins}, "n3": {cheapLogins}},
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{
+			Without: []string{"hub2", "lease2"}, Extra: map[string][]string{"n1": {cheapLogins}, "n2": {cheapLogins}, "n3": {cheapLogins}},
+		})
+		saveWithAuth(t, c)
+		copies := t.TempDir()
+		restart := func(change func(dir, copied string) error) {
+			nodes := []string{"n1", "n2", "n3"}
+			for _, name := range nodes {
+				c.Kill(t, name, syscall.SIGKILL)
+			}
+			for _, name := range nodes {
+				require.NoError(t, change(filepath.Join(c.Data, name), filepath.Join(copies, name)))
+			}
+			c.StartAll(t, nodes...)
+		}
+		restart(func(dir, copied string) error { return exec.Command("cp", "-a", dir, copied).Run() })
+		disableAuth(t, c)
+		require.Equal(t, 1, watchAnonymously(t, c))
+		restart(func(dir, copied string) error { return errors.Join(os.RemoveAll(dir), os.Rename(copied, dir)) })
+		require.Zero(t, watchAnonymously(t, c))
+		require.Equal(t, failure.ExitInput, c.ExitCode(t, "proxy1"))
 	})
-	saveWithAuth(t, c)
-	copies := t.TempDir()
-	restart := func(change func(dir, copied string) error) {
-		nodes := []string{"n1", "n2", "n3"}
-		for _, name := range nodes {
-			c.Kill(t, name, syscall.SIGKILL)
-		}
-		for _, name := range nodes {
-			require.NoError(t, change(filepath.Join(c.Data, name), filepath.Join(copies, name)))
-		}
-		c.StartAll(t, nodes...)
-	}
-	restart(func(dir, copied string) error { return exec.CommandContext(t.Context(), "cp", "-a", dir, copied).Run() })
-	require.Eventually(t, func() bool {
-		_, _, err := c.Etcdctl(t, asRoot, "auth", "disable")
-		return err == nil
-	}, 3*timeout, 100*time.Millisecond)
-	require.Equal(t, 1, watchAnonymously(t, c))
-	restart(func(dir, copied string) error { return errors.Join(os.RemoveAll(dir), os.Rename(copied, dir)) })
-	require.Zero(t, watchAnonymously(t, c))
-	require.Equal(t, failure.ExitInput, c.ExitCode(t, "proxy1"))
 }

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // exitRemoved is the exit code of a member that was removed.
@@ -373,7 +374,10 @@ func TestAllNodesOfTheSplitSystemAreReplaced(t *testing.T) {
 	if *runtimeFlag != "" && *runtimeFlag != "split" {
 		t.Skip("another runtime was asked for")
 	}
-	t.Parallel()
+	sim.Parallel(t, allNodesAreReplaced)
+}
+
+func allNodesAreReplaced(t *testing.T) {
 	c := framework.Split(t, framework.Options{})
 	client := c.Client(t)
 	load := newTraffic(t, client, "load")
@@ -422,8 +426,7 @@ func TestForceNewCluster(t *testing.T) {
 		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
 			continue
 		}
-		t.Run(runtime.Name, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, !runtime.Oracle, runtime.Name, func(t *testing.T) {
 			c := runtime.Start(t, framework.Options{})
 			forceNewCluster(t, &system{Cluster: c, client: c.Client(t), oracle: runtime.Oracle})
 		})

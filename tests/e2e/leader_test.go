@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // Once a leader transfer is acknowledged, the client immediately sees the new leader.
@@ -23,7 +24,7 @@ func TestLeaderMoves(t *testing.T) {
 		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
 			continue
 		}
-		t.Run(runtime.Name, func(t *testing.T) {
+		sim.RunIf(t, !runtime.Oracle, runtime.Name, func(t *testing.T) {
 			c := runtime.Start(t, framework.Options{})
 			list, err := c.Client(t).MemberList(bounded(t))
 			require.NoError(t, err)

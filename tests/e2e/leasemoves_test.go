@@ -11,6 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // TestLeasesEndWhileOwnersRestart grants 20 leases that are never renewed, and one that is, and restarts lease owners until the 20 are gone.
@@ -24,13 +26,12 @@ func TestLeasesEndWhileOwnersRestart(t *testing.T) {
 		period time.Duration
 		within time.Duration
 	}{
-		// Two planned moves a restart add a second at most, together; the rest is for a loaded machine.
-		{"stop a follower", false, syscall.SIGTERM, 6 * time.Second, ttl + 4*time.Second},
+		// Two planned moves a restart add a second at most, together.
+		{"stop a follower", false, syscall.SIGTERM, 6 * time.Second, ttl + 2*time.Second},
 		{"kill a follower", false, syscall.SIGKILL, 6 * time.Second, 2*ttl + 5*time.Second},
 		{"kill all lease-services", true, syscall.SIGKILL, 1500 * time.Millisecond, 2*ttl + 5*time.Second},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, test.name, func(t *testing.T) {
 			c, endpoint, restarted := startForRestarts(t, test.split)
 			client := c.ClientAt(t, endpoint)
 			events := client.Watch(t.Context(), "lock/", clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithRev(1))
@@ -82,10 +83,6 @@ func startForRestarts(t *testing.T, split bool) (c *framework.Cluster, endpoint 
 		return c, c.Endpoints()[0], []string{"lease1", "lease2"}
 	}
 	c = framework.StandaloneCluster(t, framework.Options{})
-	status, err := c.Client(t).Status(bounded(t), c.ClientURL("s1"))
-	require.NoError(t, err)
-	if status.Leader == status.Header.MemberId {
-		return c, c.ClientURL("s1"), []string{"s2"}
-	}
-	return c, c.ClientURL("s2"), []string{"s1"}
+	leader, followers := harness.Leader(t, c)
+	return c, c.ClientURL(leader), followers[:1]
 }

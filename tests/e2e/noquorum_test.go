@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // TestServedWithoutQuorum kills two of three members and at once asks for everything that etcd serves from local state.
@@ -32,8 +33,7 @@ func TestServedWithoutQuorum(t *testing.T) {
 		if *runtimeFlag != "" && *runtimeFlag != test.name {
 			continue
 		}
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, test.name != "etcd", test.name, func(t *testing.T) {
 			c := test.start(t, framework.Options{})
 			conn, client := c.Conn(t, c.Endpoints()[0]), c.ClientAt(t, c.Endpoints()[0])
 			lease, err := client.Grant(bounded(t), 600)
