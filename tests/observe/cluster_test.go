@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // named is a metric that etcd's dashboard or alert rules name, with the labels that their expressions select or add up by.
@@ -100,8 +101,7 @@ func TestEtcdsDashboardAndAlerts(t *testing.T) {
 			})
 		}},
 	} {
-		t.Run(run.name, func(t *testing.T) {
-			t.Parallel()
+		sim.RunIf(t, run.name != "etcd", run.name, func(t *testing.T) {
 			e := &experience{t: t, system: observed(run.start(t)), seen: map[string]*history{}, labels: map[string]map[string]bool{}, lives: map[string]bool{}}
 			e.troubles()
 			for _, metric := range append(dashboardAndAlerts(), further()...) {

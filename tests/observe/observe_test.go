@@ -1,6 +1,6 @@
 // Package observe checks the metrics that operators use: those behind etcd's dashboards and alert
 // rules, with etcd's meaning, and every metric that our dashboards and rules name. A real etcd is
-// the oracle.
+// the oracle. The tests that inject faults run Holdfast in simulated time.
 package observe
 
 import (
