@@ -1,4 +1,5 @@
-// Package automember tests --auto-membership with real processes.
+// Package automember tests --auto-membership. The tests run in simulated time, unless they need etcd,
+// a released build or a mounted volume.
 package automember
 
 import (
@@ -17,9 +18,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
@@ -109,7 +112,7 @@ func (all members) whole() (ids map[string]uint64) {
 		want[m.name] = m.peer
 	}
 	for _, m := range all {
-		conn := framework.Dial(t, framework.HostPort(t, m.client))
+		conn := m.conn()
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			list, err := pb.NewClusterClient(conn).MemberList(bounded(t), &pb.MemberListRequest{Linearizable: true})
 			require.NoError(c, err)
@@ -139,7 +142,7 @@ func (m *member) start(listed members, more ...string) *member {
 
 func (m *member) stop(signal syscall.Signal) *member {
 	if m.process != nil {
-		_ = m.process.Process.Signal(signal)
+		_ = m.process.Signal(signal)
 		m.exitCode()
 	}
 	return m
@@ -171,7 +174,7 @@ func (m *member) waits(reason string) {
 }
 
 func (m *member) put(key, value string) {
-	kv := pb.NewKVClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	kv := pb.NewKVClient(m.conn())
 	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
 		_, err := kv.Put(bounded(m.t), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 		require.NoError(c, err)
@@ -186,9 +189,33 @@ func (m *member) setAside() []string {
 	return paths
 }
 
+// conn returns a new connection to the member's client URL.
+func (m *member) conn() *grpc.ClientConn {
+	return framework.Dial(m.t, framework.HostPort(m.t, m.client))
+}
+
+// save writes a snapshot of a running member to the file.
+func (m *member) save(file string) {
+	m.t.Helper()
+	require.NoError(m.t, harness.SaveSnapshot(bounded(m.t), m.conn(), file))
+}
+
+// restore makes the member's data directory from a snapshot, for a cluster of the listed members.
+func (m *member) restore(file string, listed members, more ...string) {
+	m.t.Helper()
+	holdfast(m.t, append([]string{
+		"snapshot", "restore", file, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, listed.flag(),
+	}, more...)...)
+}
+
+func (m *member) defragment() error {
+	_, err := pb.NewMaintenanceClient(m.conn()).Defragment(bounded(m.t), &pb.DefragmentRequest{})
+	return err
+}
+
 // holdfast runs a command that must succeed.
 func holdfast(t *testing.T, args ...string) {
 	t.Helper()
-	output, err := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), args...).CombinedOutput()
-	require.NoError(t, err, "%s", output)
+	output, code := harness.Holdfast(t, args...)
+	require.Zero(t, code, output)
 }

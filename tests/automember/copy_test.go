@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestCopiesOfAllDisksDoNotServeTheOriginal(t *testing.T) {
@@ -29,8 +31,7 @@ func TestCopiesOfAllDisksDoNotServeTheOriginal(t *testing.T) {
 		source := staging[0].database()
 		for _, m := range staging { // as the message advises
 			m.dir += ".new"
-			holdfast(t, "snapshot", "restore", source, "--skip-hash-check", "--data-dir", m.dir, "--name", m.name,
-				"--initial-advertise-peer-urls", m.peer, staging.flag(), "--initial-cluster-token=staging")
+			m.restore(source, staging, "--skip-hash-check", "--initial-cluster-token=staging")
 		}
 		staging.start(staging).whole()
 		staging[0].put("staged", "value")
@@ -42,17 +43,18 @@ func TestCopiesOfAllDisksDoNotServeTheOriginal(t *testing.T) {
 
 // A cloned machine has the flags of the original, so it advertises an address that is not its own.
 func TestCloneWithTheSameFlags(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	before, c := all.whole(), all[2]
-	clone := newMembers(t, "c").useDisks(all[2:].stopAll().diskImages())[0]
-	clone.start(all, "--initial-advertise-peer-urls", c.peer).await("starting holdfast")
-	c.start(all)
-	clone.exits(1, "is a copy")
-	// The check at the start waits for answers for only a fifth of the election timeout.
-	clone.start(all, "--initial-advertise-peer-urls", c.peer, "--election-timeout=50000").exits(1, "is a copy")
-	require.NotContains(t, clone.output(), "starting holdfast")
-	require.Equal(t, before, all.whole())
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		before, c := all.whole(), all[2]
+		clone := newMembers(t, "c").useDisks(all[2:].stopAll().diskImages())[0]
+		clone.start(all, "--initial-advertise-peer-urls", c.peer).await("starting holdfast")
+		c.start(all)
+		clone.exits(1, "is a copy")
+		// The check at the start waits for answers for only a fifth of the election timeout.
+		clone.start(all, "--initial-advertise-peer-urls", c.peer, "--election-timeout=50000").exits(1, "is a copy")
+		require.NotContains(t, clone.output(), "starting holdfast")
+		require.Equal(t, before, all.whole())
+	})
 }
 
 func TestCopyDoesNotReplaceAPausedMember(t *testing.T) {
@@ -63,37 +65,39 @@ func TestCopyDoesNotReplaceAPausedMember(t *testing.T) {
 		c.start(all)
 		all.whole()
 
-		require.NoError(t, c.process.Process.Signal(syscall.SIGSTOP))
+		require.NoError(t, c.process.Signal(syscall.SIGSTOP))
 		twin.start(members{all[0], all[1], twin}, "--election-timeout=500").await("may still be running")
 		twin.answers("/health", http.StatusServiceUnavailable, "member update")
-		require.NoError(t, c.process.Process.Signal(syscall.SIGCONT))
+		require.NoError(t, c.process.Signal(syscall.SIGCONT))
 		twin.exits(1, "is a copy")
 		require.Equal(t, before, all.whole())
 	})
 }
 
 func TestWholeClusterMoves(t *testing.T) {
-	t.Parallel()
-	old := newMembers(t, "a", "b", "c").found()
-	before := old.whole()
-	moved := newMembers(t, "a", "b", "c").useDisks(old.stopAll().diskImages())
-	moved[:2].start(moved)[0].await("once all voters run at their new URLs")
-	moved[2].start(moved)
-	require.Equal(t, before, moved.whole())
+	sim.Parallel(t, func(t *testing.T) {
+		old := newMembers(t, "a", "b", "c").found()
+		before := old.whole()
+		moved := newMembers(t, "a", "b", "c").useDisks(old.stopAll().diskImages())
+		moved[:2].start(moved)[0].await("once all voters run at their new URLs")
+		moved[2].start(moved)
+		require.Equal(t, before, moved.whole())
+	})
 }
 
 // Its old URL neither answers nor refuses connections.
 func TestMemberChangesOnlyItsScheme(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c")
-	for _, m := range all {
-		m.flags = append(m.flags, "--peer-auto-tls")
-	}
-	before := all.found().whole()
-	c := all[2].stop(syscall.SIGTERM)
-	c.peer = strings.Replace(c.peer, "http:", "https:", 1)
-	c.start(all)
-	require.Equal(t, before, all.whole())
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c")
+		for _, m := range all {
+			m.flags = append(m.flags, "--peer-auto-tls")
+		}
+		before := all.found().whole()
+		c := all[2].stop(syscall.SIGTERM)
+		c.peer = strings.Replace(c.peer, "http:", "https:", 1)
+		c.start(all)
+		require.Equal(t, before, all.whole())
+	})
 }
 
 func TestCopyWithoutAListDoesNotReplaceAStoppedMember(t *testing.T) {
@@ -109,35 +113,37 @@ func TestCopyWithoutAListDoesNotReplaceAStoppedMember(t *testing.T) {
 }
 
 func TestCopyOfDataThatHasNeverRun(t *testing.T) {
-	t.Parallel()
-	source, snapshot := newMembers(t, "source").found()[0], filepath.Join(t.TempDir(), "saved.db")
-	holdfast(t, "ctl", "--endpoints", source.client, "snapshot", "save", snapshot)
-	all := newMembers(t, "a", "b")
-	for _, m := range all {
-		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
-	}
-	twin := newMembers(t, "b").useDisks(all[1:].diskImages())[0]
-	before := all.start(all).whole()
-	twin.start(members{all[0], twin}, "--election-timeout=500").await("may still be running")
-	require.Equal(t, before, all.whole())
+	sim.Parallel(t, func(t *testing.T) {
+		source, snapshot := newMembers(t, "source").found()[0], filepath.Join(t.TempDir(), "saved.db")
+		source.save(snapshot)
+		all := newMembers(t, "a", "b")
+		for _, m := range all {
+			m.restore(snapshot, all)
+		}
+		twin := newMembers(t, "b").useDisks(all[1:].diskImages())[0]
+		before := all.start(all).whole()
+		twin.start(members{all[0], twin}, "--election-timeout=500").await("may still be running")
+		require.Equal(t, before, all.whole())
+	})
 }
 
 // A member that has applied its own removal stores a list of only the other. It does so only if the entry reaches it
 // in time, so the test gives it the other's database.
 func TestRemovedMemberIsNoCopyOfTheLastOne(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b").found()
-	a, b := all[0], all[1]
-	a.removeMember(all.whole()["b"])
-	require.Equal(t, 3, b.exitCode())
-	data, err := os.ReadFile(a.stop(syscall.SIGTERM).database())
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(b.database(), data, 0o600))
-	a.start(all).await("ready to serve")
-	b.start(all)
-	require.Eventually(t, func() bool {
-		return strings.Contains(b.output(), "moved aside") || strings.Contains(b.output(), "is a copy")
-	}, timeout, poll)
-	require.NotContains(t, b.output(), "is a copy")
-	all.whole()
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b").found()
+		a, b := all[0], all[1]
+		a.removeMember(all.whole()["b"])
+		require.Equal(t, 3, b.exitCode())
+		data, err := os.ReadFile(a.stop(syscall.SIGTERM).database())
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(b.database(), data, 0o600))
+		a.start(all).await("ready to serve")
+		b.start(all)
+		require.Eventually(t, func() bool {
+			return strings.Contains(b.output(), "moved aside") || strings.Contains(b.output(), "is a copy")
+		}, timeout, poll)
+		require.NotContains(t, b.output(), "is a copy")
+		all.whole()
+	})
 }

@@ -14,14 +14,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // withAndWithoutFlag runs a test on members with and without --auto-membership.
 func withAndWithoutFlag(t *testing.T, test func(t *testing.T, automatic bool, newCluster func(names ...string) members)) {
 	t.Parallel()
 	for name, automatic := range map[string]bool{"automatic": true, "manual": false} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			test(t, automatic, func(names ...string) members {
 				all := newMembers(t, names...)
 				for _, m := range all {
@@ -72,7 +72,7 @@ func (all members) followerLast() members {
 
 // keys waits for a linearizable read, and returns all keys.
 func (m *member) keys() (keys []string) {
-	kv := pb.NewKVClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	kv := pb.NewKVClient(m.conn())
 	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
 		got, err := kv.Range(bounded(m.t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		require.NoError(c, err)
@@ -104,11 +104,4 @@ func (m *member) answers(path string, code int, texts ...string) {
 			require.Contains(c, body, text)
 		}
 	}, timeout, poll, m.name)
-}
-
-// run runs a command that may fail.
-func (m *member) run(args ...string) (output string, exitCode int) {
-	cmd := exec.CommandContext(bounded(m.t), m.program, args...)
-	text, _ := cmd.CombinedOutput()
-	return string(text), cmd.ProcessState.ExitCode()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // earlyReleases returns the releases before 159de185. They have neither --auto-membership nor compressed snapshots.
@@ -78,26 +79,27 @@ func TestClusterConvertedFromEtcd(t *testing.T) {
 
 // The restore gives a the ID that the old generation has removed, and c of that generation keeps running.
 func TestRestoreBesideTheOldHistory(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	all[:1].wipe().start(all)
-	all.whole()
-	snapshot := filepath.Join(t.TempDir(), "saved.db")
-	holdfast(t, "ctl", "--endpoints", all[0].client, "snapshot", "save", snapshot)
-	for _, m := range all[:2].wipe() {
-		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
-	}
-	all[:2].start(all).ready()
-	all[2].await("another generation")
-	for _, m := range all {
-		require.Empty(t, m.setAside())
-	}
-	all[2:].wipe().start(all)
-	all.whole()
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		all[:1].wipe().start(all)
+		all.whole()
+		snapshot := filepath.Join(t.TempDir(), "saved.db")
+		all[0].save(snapshot)
+		for _, m := range all[:2].wipe() {
+			m.restore(snapshot, all)
+		}
+		all[:2].start(all).ready()
+		all[2].await("another generation")
+		for _, m := range all {
+			require.Empty(t, m.setAside())
+		}
+		all[2:].wipe().start(all)
+		all.whole()
 
-	a := all.wipe()[0] // restoring one member is enough
-	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
-	all.start(all).whole()
+		a := all.wipe()[0] // restoring one member is enough
+		a.restore(snapshot, all[:1])
+		all.start(all).whole()
+	})
 }
 
 // Snapshots are compressed to and from 159de185 and later releases. The early ones neither offer nor send them.

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 const otherHistory = "belongs to another generation"
@@ -22,173 +24,183 @@ func (m *member) reportsConflict(code int, texts ...string) {
 	m.answers("/health", code, append(texts, otherHistory)...)
 	m.answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 1")
 	m.answers("/livez", http.StatusOK)
-	output, exit := m.run("status", "--endpoints", m.client)
+	output, exit := harness.Holdfast(m.t, "status", "--endpoints", m.client)
 	require.Equal(m.t, 1, exit, output)
 	require.Contains(m.t, output, "Two generations")
 }
 
 func TestOneMemberRestoredBesideTheOthers(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
-	all.whole()
-	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
-	all[:1].wipe()
-	all[1].put("later", "value")
-	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
-	a.start(all).exits(1, "would start a second one")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
+		all.whole()
+		a.save(snapshot)
+		all[:1].wipe()
+		all[1].put("later", "value")
+		a.restore(snapshot, all[:1])
+		a.start(all).exits(1, "would start a second one")
 
-	a.start(all[:1]).reportsConflict(http.StatusServiceUnavailable, "was restored")
-	all[1].reportsConflict(http.StatusOK, "was restored")
-	all[1].put("key", "the larger side stays healthy")
+		a.start(all[:1]).reportsConflict(http.StatusServiceUnavailable, "was restored")
+		all[1].reportsConflict(http.StatusOK, "was restored")
+		all[1].put("key", "the larger side stays healthy")
 
-	all[:1].wipe().start(all)
-	all.whole()
-	all[1].answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 0")
+		all[:1].wipe().start(all)
+		all.whole()
+		all[1].answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 0")
+	})
 }
 
 // The old side has more of the listed peers, but no quorum.
 func TestASideWithoutALeaderNamesTheOther(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
-	all.whole()
-	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
-	all.stopAll()[:1].wipe()
-	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
-	all[:1].start(all[:1]).ready()
-	all[1].start(all).await("two generations run on the listed peers")
-	all[1].answers("/health", http.StatusServiceUnavailable, "NO LEADER", otherHistory, "have them join", "member add --learner")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
+		all.whole()
+		a.save(snapshot)
+		all.stopAll()[:1].wipe()
+		a.restore(snapshot, all[:1])
+		all[:1].start(all[:1]).ready()
+		all[1].start(all).await("two generations run on the listed peers")
+		all[1].answers("/health", http.StatusServiceUnavailable, "NO LEADER", otherHistory, "have them join", "member add --learner")
+	})
 }
 
 func TestTwoSurvivorsForcedInTurn(t *testing.T) {
-	t.Parallel()
-	const force = "--force-new-cluster"
-	all := newMembers(t, "a", "b", "c").found()
-	all.whole()
-	a, b := all.stopAll()[0], all[1]
-	a.start(all, force, "--election-timeout=500").put("a", "value")
-	b.start(all, force, "--election-timeout=500").exits(1, "would start a second cluster", "recreated with --force-new-cluster")
+	sim.Parallel(t, func(t *testing.T) {
+		const force = "--force-new-cluster"
+		all := newMembers(t, "a", "b", "c").found()
+		all.whole()
+		a, b := all.stopAll()[0], all[1]
+		a.start(all, force, "--election-timeout=500").put("a", "value")
+		b.start(all, force, "--election-timeout=500").exits(1, "would start a second cluster", "recreated with --force-new-cluster")
 
-	a.stop(syscall.SIGTERM)
-	b.start(all, force, "--election-timeout=500").put("b", "value")
-	a.start(all)
-	a.reportsConflict(http.StatusServiceUnavailable)
-	b.reportsConflict(http.StatusServiceUnavailable)
+		a.stop(syscall.SIGTERM)
+		b.start(all, force, "--election-timeout=500").put("b", "value")
+		a.start(all)
+		a.reportsConflict(http.StatusServiceUnavailable)
+		b.reportsConflict(http.StatusServiceUnavailable)
+	})
 }
 
 func TestWipedFirstMemberBootsAlone(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c")
-	all[:1].found()
-	all[1:].start(all)
-	all.whole()
-	all.stopAll()[:1].wipe().start(all[:1]).ready()
-	all[1:].start(all)
-	all[0].reportsConflict(http.StatusServiceUnavailable, "started empty")
-	all[1].reportsConflict(http.StatusOK, "started empty")
-	require.Equal(t, []string{"key"}, all[2].keys())
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c")
+		all[:1].found()
+		all[1:].start(all)
+		all.whole()
+		all.stopAll()[:1].wipe().start(all[:1]).ready()
+		all[1:].start(all)
+		all[0].reportsConflict(http.StatusServiceUnavailable, "started empty")
+		all[1].reportsConflict(http.StatusOK, "started empty")
+		require.Equal(t, []string{"key"}, all[2].keys())
+	})
 }
 
 func TestHostsThatRanAloneGetASharedList(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c")
-	for i := range all {
-		all[i : i+1].start(all[i : i+1])
-	}
-	all.ready()
-	for _, m := range all.stopAll().start(all) {
-		m.reportsConflict(http.StatusServiceUnavailable)
-	}
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c")
+		for i := range all {
+			all[i : i+1].start(all[i : i+1])
+		}
+		all.ready()
+		for _, m := range all.stopAll().start(all) {
+			m.reportsConflict(http.StatusServiceUnavailable)
+		}
 
-	// A missed answer does not show that the other generation has ended. A long silence does.
-	for _, m := range all[1:] {
-		require.NoError(t, m.process.Signal(syscall.SIGSTOP))
-	}
-	require.Never(t, func() bool {
-		code, _ := framework.Get(t, all[0].metrics+"/health")
-		return code == http.StatusOK
-	}, 5*time.Second, poll)
-	all[0].answers("/health", http.StatusOK)
+		// A missed answer does not show that the other generation has ended. A long silence does.
+		for _, m := range all[1:] {
+			require.NoError(t, m.process.Signal(syscall.SIGSTOP))
+		}
+		require.Never(t, func() bool {
+			code, _ := framework.Get(t, all[0].metrics+"/health")
+			return code == http.StatusOK
+		}, 5*time.Second, poll)
+		all[0].answers("/health", http.StatusOK)
+	})
 }
 
 // Another cluster dials a healthy member, because an operator has added that member's address to it.
 func TestOutsiderChangesNothing(t *testing.T) {
-	t.Parallel()
-	a, outsider := newMembers(t, "a").found()[0], newMembers(t, "x").found()[0]
-	holdfast(t, "ctl", "--endpoints", outsider.client, "member", "add", "a", "--learner", "--peer-urls", a.peer)
-	outsider.reportsConflict(http.StatusServiceUnavailable)
-	require.Never(t, func() bool {
-		_, body := framework.Get(t, a.metrics+"/health")
-		return strings.Contains(body, otherHistory)
-	}, 3*time.Second, poll)
-	a.answers("/health", http.StatusOK)
-	a.put("key", "value")
+	sim.Parallel(t, func(t *testing.T) {
+		a, outsider := newMembers(t, "a").found()[0], newMembers(t, "x").found()[0]
+		outsider.addMember(a, true)
+		outsider.reportsConflict(http.StatusServiceUnavailable)
+		require.Never(t, func() bool {
+			_, body := framework.Get(t, a.metrics+"/health")
+			return strings.Contains(body, otherHistory)
+		}, 3*time.Second, poll)
+		a.answers("/health", http.StatusOK)
+		a.put("key", "value")
+	})
 }
 
 func TestRealDataReturnsAfterABootWithoutVolumes(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	all[0].put("second", "value")
-	all.whole()
-	a := all[0]
-	a.keys()
-	volumes := all.stopAll().diskImages()
-	all.wipe().start(all).ready()
-	all[:1].wipe().start(all).ready() // the empty cluster now lists a's ID as removed
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		all[0].put("second", "value")
+		all.whole()
+		a := all[0]
+		a.keys()
+		volumes := all.stopAll().diskImages()
+		all.wipe().start(all).ready()
+		all[:1].wipe().start(all).ready() // the empty cluster now lists a's ID as removed
 
-	all[:1].stopAll().useDisks(volumes).start(all)
-	a.reportsConflict(http.StatusServiceUnavailable, "there, cluster", "started empty at 20", "is at revision 1; here,", "is at revision 3.",
-		"started without its volumes")
-	require.NotContains(t, a.output(), "left out of a restore")
-	require.Empty(t, a.setAside())
+		all[:1].stopAll().useDisks(volumes).start(all)
+		a.reportsConflict(http.StatusServiceUnavailable, "there, cluster", "started empty at 20", "is at revision 1; here,", "is at revision 3.",
+			"started without its volumes")
+		require.NotContains(t, a.output(), "left out of a restore")
+		require.Empty(t, a.setAside())
 
-	all[1:].stopAll().useDisks(volumes[1:]).start(all)
-	all.whole()
-	require.Equal(t, []string{"key", "second"}, a.keys())
-	a.answers("/health", http.StatusOK)
+		all[1:].stopAll().useDisks(volumes[1:]).start(all)
+		all.whole()
+		require.Equal(t, []string{"key", "second"}, a.keys())
+		a.answers("/health", http.StatusOK)
+	})
 }
 
 // A replica never campaigns, so it keeps naming its last leader.
 func TestLeftoverReplicaIsNoSecondCluster(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "r")
-	a, snapshot := all[:1].found()[0], filepath.Join(t.TempDir(), "saved.db")
-	all[1].start(all[:1], "--replica").await("ready to serve")
-	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
-	all[:1].wipe()
-	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all[:1].flag())
-	a.start(all[:1]).reportsConflict(http.StatusOK)
-	all[1].reportsConflict(http.StatusServiceUnavailable, "was restored")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "r")
+		a, snapshot := all[:1].found()[0], filepath.Join(t.TempDir(), "saved.db")
+		all[1].start(all[:1], "--replica").await("ready to serve")
+		a.save(snapshot)
+		all[:1].wipe()
+		a.restore(snapshot, all[:1])
+		a.start(all[:1]).reportsConflict(http.StatusOK)
+		all[1].reportsConflict(http.StatusServiceUnavailable, "was restored")
+	})
 }
 
 func TestOneMemberRestoredWithTheUsualFlags(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
-	all.whole()
-	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
-	all[:1].wipe()
-	all[1].put("later", "value")
-	holdfast(t, "snapshot", "restore", snapshot, "--data-dir", a.dir, "--name", a.name, "--initial-advertise-peer-urls", a.peer, all.flag())
-	a.start(all).exits(1, "would start a second one")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		a, snapshot := all[0], filepath.Join(t.TempDir(), "saved.db")
+		all.whole()
+		a.save(snapshot)
+		all[:1].wipe()
+		all[1].put("later", "value")
+		a.restore(snapshot, all)
+		a.start(all).exits(1, "would start a second one")
 
-	all[1:].stopAll()
-	a.start(all).await("starting holdfast")
-	all[1:].start(all)
-	a.reportsConflict(http.StatusServiceUnavailable, "was restored")
-	all[1].reportsConflict(http.StatusOK, "was restored")
+		all[1:].stopAll()
+		a.start(all).await("starting holdfast")
+		all[1:].start(all)
+		a.reportsConflict(http.StatusServiceUnavailable, "was restored")
+		all[1].reportsConflict(http.StatusOK, "was restored")
+	})
 }
 
 func TestMemberThatAForceRemovedKeepsItsLaterWrites(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c").found()
-	all.whole()
-	all[:1].stopAll()
-	all[1].put("later", "value")
-	all[1].keys()
-	all.stopAll()[0].start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve")
-	b := all[1].start(all, auto+"=false")
-	b.exits(3, "was removed", "is at revision 2; here,", "is at revision 3", "keep")
-	require.NotContains(t, b.output(), "remove its data directory")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c").found()
+		all.whole()
+		all[:1].stopAll()
+		all[1].put("later", "value")
+		all[1].keys()
+		all.stopAll()[0].start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve")
+		b := all[1].start(all, auto+"=false")
+		b.exits(3, "was removed", "is at revision 2; here,", "is at revision 3", "keep")
+		require.NotContains(t, b.output(), "remove its data directory")
+	})
 }

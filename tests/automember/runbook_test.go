@@ -15,13 +15,14 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 const stateExisting = "--initial-cluster-state=existing"
 
 // addMember runs "member add" for added at m, and returns the new ID.
 func (m *member) addMember(added *member, learner bool) (id uint64) {
-	cluster := pb.NewClusterClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	cluster := pb.NewClusterClient(m.conn())
 	require.EventuallyWithT(m.t, func(c *assert.CollectT) { // refused until the members have been connected for a while
 		response, err := cluster.MemberAdd(bounded(m.t), &pb.MemberAddRequest{PeerURLs: []string{added.peer}, IsLearner: learner})
 		require.NoError(c, err)
@@ -32,7 +33,7 @@ func (m *member) addMember(added *member, learner bool) (id uint64) {
 
 // removeMember repeats "member remove" at m until the cluster accepts it.
 func (m *member) removeMember(id uint64) {
-	cluster := pb.NewClusterClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	cluster := pb.NewClusterClient(m.conn())
 	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
 		_, err := cluster.MemberRemove(bounded(m.t), &pb.MemberRemoveRequest{ID: id})
 		require.NoError(c, err)
@@ -41,7 +42,7 @@ func (m *member) removeMember(id uint64) {
 
 // promote repeats "member promote" at m until the leader finds that the learner has caught up.
 func (m *member) promote(id uint64) {
-	cluster := pb.NewClusterClient(framework.Dial(m.t, framework.HostPort(m.t, m.client)))
+	cluster := pb.NewClusterClient(m.conn())
 	var err error
 	require.Eventually(m.t, func() bool {
 		_, err = cluster.MemberPromote(bounded(m.t), &pb.MemberPromoteRequest{ID: id})
@@ -51,81 +52,85 @@ func (m *member) promote(id uint64) {
 }
 
 func TestOperatorAddsVoters(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b", "c")
-	a, b, c := all[0], all[1], all[2]
-	all[:1].found()
-	id := a.addMember(b, false) // the cluster has no quorum until b starts
-	b.start(all[:2], stateExisting)
-	require.Equal(t, id, all[:2].whole()["b"])
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "c")
+		a, b, c := all[0], all[1], all[2]
+		all[:1].found()
+		id := a.addMember(b, false) // the cluster has no quorum until b starts
+		b.start(all[:2], stateExisting)
+		require.Equal(t, id, all[:2].whole()["b"])
 
-	id = a.addMember(c, false)
-	c.start(all)
-	require.Equal(t, id, all.whole()["c"])
+		id = a.addMember(c, false)
+		c.start(all)
+		require.Equal(t, id, all.whole()["c"])
 
-	all[2:].wipe()
-	c.start(all, stateExisting)
-	require.NotEqual(t, id, all.whole()["c"], "a member that has run never gets its ID again")
+		all[2:].wipe()
+		c.start(all, stateExisting)
+		require.NotEqual(t, id, all.whole()["c"], "a member that has run never gets its ID again")
+	})
 }
 
 func TestOperatorPromotesALearner(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b")
-	a, b := all[0], all[1]
-	all[:1].found()
-	id := a.addMember(b, true)
-	for range 2 {
-		b.stop(syscall.SIGTERM).start(all, stateExisting).await("ready to serve client requests")
-		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			code, body := framework.Get(t, b.client+"/readyz?exclude=non_learner")
-			require.Equal(c, http.StatusOK, code, body)
-		}, timeout, poll)
-	}
-	a.promote(id)
-	require.Equal(t, id, all.whole()["b"])
-	require.NotContains(t, a.output(), "member list changed automatically")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b")
+		a, b := all[0], all[1]
+		all[:1].found()
+		id := a.addMember(b, true)
+		for range 2 {
+			b.stop(syscall.SIGTERM).start(all, stateExisting).await("ready to serve client requests")
+			require.EventuallyWithT(t, func(c *assert.CollectT) {
+				code, body := framework.Get(t, b.client+"/readyz?exclude=non_learner")
+				require.Equal(c, http.StatusOK, code, body)
+			}, timeout, poll)
+		}
+		a.promote(id)
+		require.Equal(t, id, all.whole()["b"])
+		require.NotContains(t, a.output(), "member list changed automatically")
+	})
 }
 
 // A successor that joined by itself would be promoted, and change the size of the quorum.
 func TestAnOperatorsLearnerWithoutItsDataDoesNotBecomeAVoter(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b")
-	a, b := all[:1].found()[0], all[1]
-	a.addMember(b, true)
-	b.start(all, stateExisting).await("ready to serve client requests")
-	b.stop(syscall.SIGTERM).changeValue().start(all, stateExisting).exits(2, "damaged", "add it again")
-	require.Empty(t, b.setAside())
-	all[1:].wipe()
-	b.start(all, stateExisting).waits("is a learner that an operator added")
-	require.NotContains(t, a.output(), "member list changed automatically")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b")
+		a, b := all[:1].found()[0], all[1]
+		a.addMember(b, true)
+		b.start(all, stateExisting).await("ready to serve client requests")
+		b.stop(syscall.SIGTERM).changeValue().start(all, stateExisting).exits(2, "damaged", "add it again")
+		require.Empty(t, b.setAside())
+		all[1:].wipe()
+		b.start(all, stateExisting).waits("is a learner that an operator added")
+		require.NotContains(t, a.output(), "member list changed automatically")
 
-	b.stop(syscall.SIGTERM).start(all, "--replica").await("ready to serve client requests")
+		b.stop(syscall.SIGTERM).start(all, "--replica").await("ready to serve client requests")
+	})
 }
 
 func TestARemovedLearnerRejoinsByItselfOnlyIfItWasPromoted(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b")
-	a, b := all[:1].found()[0], all[1]
-	id := a.addMember(b, true)
-	b.start(all, stateExisting).await("ready to serve client requests")
-	a.removeMember(id)
-	b.exits(3, "was removed", `"member add --learner" before`)
-	b.start(all, stateExisting).exits(3, "was removed", `"member add --learner" before`)
-	require.NotContains(t, a.output(), "member list changed automatically")
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b")
+		a, b := all[:1].found()[0], all[1]
+		id := a.addMember(b, true)
+		b.start(all, stateExisting).await("ready to serve client requests")
+		a.removeMember(id)
+		b.exits(3, "was removed", `"member add --learner" before`)
+		b.start(all, stateExisting).exits(3, "was removed", `"member add --learner" before`)
+		require.NotContains(t, a.output(), "member list changed automatically")
 
-	all[1:].wipe()
-	id = a.addMember(b, true)
-	b.start(all, stateExisting).await("ready to serve client requests")
-	a.promote(id)
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		ticket, err := os.ReadFile(filepath.Join(b.dir, "member", "ticket"))
-		require.NoError(c, err)
-		require.NotContains(c, string(ticket), "learner")
-	}, timeout, poll)
-	a.removeMember(id)
-	b.exits(3, "was removed")
-	b.start(all, stateExisting)
-	require.NotEqual(t, id, all.whole()["b"])
+		all[1:].wipe()
+		id = a.addMember(b, true)
+		b.start(all, stateExisting).await("ready to serve client requests")
+		a.promote(id)
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			ticket, err := os.ReadFile(filepath.Join(b.dir, "member", "ticket"))
+			require.NoError(c, err)
+			require.NotContains(c, string(ticket), "learner")
+		}, timeout, poll)
+		a.removeMember(id)
+		b.exits(3, "was removed")
+		b.start(all, stateExisting)
+		require.NotEqual(t, id, all.whole()["b"])
+	})
 }
 
 // A leader that runs 159de185 does not know the rule, and no leader knows the role of a removed member.
@@ -148,35 +153,37 @@ func TestAWipedLearnerRemembersItsRole(t *testing.T) {
 }
 
 func TestAnOperatorsLearnerDoesNotJoinAForcedClusterAsAVoter(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b")
-	a, b := all[:1].found()[0], all[1]
-	a.addMember(b, true)
-	b.start(all, stateExisting).await("ready to serve client requests")
-	all.stopAll()
-	a.start(all[:1], "--force-new-cluster").await("ready to serve client requests")
-	for range 2 {
-		b.start(all, stateExisting).exits(3, "was removed")
-	}
-	require.Empty(t, b.setAside())
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b")
+		a, b := all[:1].found()[0], all[1]
+		a.addMember(b, true)
+		b.start(all, stateExisting).await("ready to serve client requests")
+		all.stopAll()
+		a.start(all[:1], "--force-new-cluster").await("ready to serve client requests")
+		for range 2 {
+			b.start(all, stateExisting).exits(3, "was removed")
+		}
+		require.Empty(t, b.setAside())
+	})
 }
 
 func TestOperatorRecoversFromADisaster(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b").found()
-	a, b := all[0], all[1]
-	snapshot := filepath.Join(t.TempDir(), "saved.db")
-	holdfast(t, "ctl", "--endpoints", a.client, "snapshot", "save", snapshot)
-	for _, m := range all.wipe() {
-		holdfast(t, "snapshot", "restore", snapshot, "--data-dir", m.dir, "--name", m.name, "--initial-advertise-peer-urls", m.peer, all.flag())
-	}
-	all.start(all).whole()
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b").found()
+		a, b := all[0], all[1]
+		snapshot := filepath.Join(t.TempDir(), "saved.db")
+		a.save(snapshot)
+		for _, m := range all.wipe() {
+			m.restore(snapshot, all)
+		}
+		all.start(all).whole()
 
-	all[1:].wipe()
-	a.stop(syscall.SIGKILL).start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve client requests")
-	id := a.addMember(b, false)
-	b.start(all, stateExisting)
-	require.Equal(t, id, all.whole()["b"])
+		all[1:].wipe()
+		a.stop(syscall.SIGKILL).start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve client requests")
+		id := a.addMember(b, false)
+		b.start(all, stateExisting)
+		require.Equal(t, id, all.whole()["b"])
+	})
 }
 
 func TestOperatorAddsToAClusterOfARelease(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
@@ -97,8 +97,8 @@ func TestAMemberNamesTheDiskThatCannotHoldItsSnapshot(t *testing.T) {
 			}, timeout, poll)
 			for _, at := range []*member{a, small} {
 				require.EventuallyWithT(t, func(c *assert.CollectT) {
-					output, _ := exec.CommandContext(bounded(t), a.program, "status", "--endpoints", at.client).CombinedOutput()
-					require.Regexp(c, cause, string(output))
+					output, _ := harness.Holdfast(t, "status", "--endpoints", at.client)
+					require.Regexp(c, cause, output)
 				}, timeout, poll, "at %s", at.name)
 			}
 			if all[1].process == nil { // another join is not held up

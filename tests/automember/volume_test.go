@@ -4,13 +4,14 @@ import (
 	"crypto/sha256"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // contents returns the checksum of each file under dir.
@@ -30,22 +31,23 @@ func contents(t *testing.T, dir string) map[string][sha256.Size]byte {
 
 // moveIntoPlace replaces the directory at path, while the member's process is paused.
 func (m *member) moveIntoPlace(from, path string) {
-	require.NoError(m.t, m.process.Process.Signal(syscall.SIGSTOP))
+	require.NoError(m.t, m.process.Signal(syscall.SIGSTOP))
 	if err := os.Rename(path, path+".hidden"); !os.IsNotExist(err) {
 		require.NoError(m.t, err)
 	}
 	require.NoError(m.t, os.Rename(from, path))
-	require.NoError(m.t, m.process.Process.Signal(syscall.SIGCONT))
+	require.NoError(m.t, m.process.Signal(syscall.SIGCONT))
 }
 
 func TestNewDirectoriesKeepEtcdOut(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b")
-	all[:1].found()
-	all[1:].start(all).ready()
-	for _, m := range all {
-		require.FileExists(t, filepath.Join(m.dir, "member", "wal", "holdfast-data-do-not-start-etcd.wal"))
-	}
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b")
+		all[:1].found()
+		all[1:].start(all).ready()
+		for _, m := range all {
+			require.FileExists(t, filepath.Join(m.dir, "member", "wal", "holdfast-data-do-not-start-etcd.wal"))
+		}
+	})
 }
 
 func TestDataThatArrivesDuringTheWaitIsUsed(t *testing.T) {
@@ -68,8 +70,7 @@ func TestDataThatArrivesDuringTheWaitIsUsed(t *testing.T) {
 			c.moveIntoPlace(c.dir+".real", c.dir)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			all, walDir := newMembers(t, "a", "b", "c"), filepath.Join(t.TempDir(), "wal")
 			c := all[2]
 			if name == "wal-dir" {
@@ -90,8 +91,7 @@ func TestDataThatArrivesDuringTheWaitIsUsed(t *testing.T) {
 func TestARunningMemberLeavesAReplacedDirectoryAlone(t *testing.T) {
 	t.Parallel()
 	for name, part := range map[string]string{"data directory": "", "without the option": "", "log": "member/log", "database": "member/snap/db"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			all := newMembers(t, "a")
 			a := all[0]
 			if name == "without the option" {
@@ -102,7 +102,7 @@ func TestARunningMemberLeavesAReplacedDirectoryAlone(t *testing.T) {
 			require.NoError(t, os.CopyFS(other, os.DirFS(a.dir)))
 			all.start(all).ready()
 			a.put("key", "only in the directory that is replaced")
-			holdfast(t, "ctl", "--endpoints", a.client, "defrag") // replaces the database itself
+			require.NoError(t, a.defragment()) // replaces the database itself
 			a.put("key", "the member goes on")
 
 			from, path := filepath.Join(other, part), filepath.Join(a.dir, part)
@@ -114,7 +114,7 @@ func TestARunningMemberLeavesAReplacedDirectoryAlone(t *testing.T) {
 			}
 			before := read(from)
 			a.moveIntoPlace(from, path)
-			_ = exec.CommandContext(bounded(t), a.program, "ctl", "--endpoints", a.client, "defrag").Run()
+			_ = a.defragment()
 			require.Equal(t, before, read(path))
 			require.Equal(t, 2, a.exitCode())
 			require.Contains(t, a.output(), path+" was replaced, moved or deleted while in use")
