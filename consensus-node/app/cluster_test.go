@@ -29,16 +29,18 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/leaks"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 func TestMain(m *testing.M) {
 	if how := os.Getenv(diskChildEnv); how != "" {
 		os.Exit(diskChild(how))
 	}
+	simulateHost()
 	leaks.Main(m)
 }
 
-// member3 is one of three nodes that talk over real connections, and may be stopped and started again.
+// member3 is one of three nodes that talk over gRPC, and may be stopped and started again. Its tests run in simulated time.
 type member3 struct {
 	t       *testing.T
 	cfg     *Config
@@ -104,13 +106,6 @@ func ownHost() string {
 	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
 }
 
-func listen(t *testing.T, address string) net.Listener {
-	t.Helper()
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", address)
-	require.NoError(t, err)
-	return listener
-}
-
 func (m *member3) start(listener net.Listener) {
 	m.t.Helper()
 	logger := slog.New(slog.DiscardHandler)
@@ -163,43 +158,36 @@ func leaderOf(t *testing.T, members []*member3) *member3 {
 
 // No two members commit to their databases at the same time, also after one has gone.
 func TestMembersCommitInStaggeredSlots(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t, "--strict-reconfig-check=false") // with one away it refuses until all others are known to be well
-	staggered := func(members []*member3) func() bool {
-		return func() bool {
-			seen := map[time.Duration]bool{}
-			for i := range members {
-				seen[store.DefaultCommitInterval/time.Duration(len(members))*time.Duration(i)] = true
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, "--strict-reconfig-check=false") // with one away it refuses until all others are known to be well
+		staggered := func(members []*member3) func() bool {
+			return func() bool {
+				seen := map[time.Duration]bool{}
+				for i := range members {
+					seen[store.DefaultCommitInterval/time.Duration(len(members))*time.Duration(i)] = true
+				}
+				for _, m := range members {
+					delete(seen, m.node.disk.Store.CommitSlot())
+				}
+				return len(seen) == 0
 			}
-			for _, m := range members {
-				delete(seen, m.node.disk.Store.CommitSlot())
-			}
-			return len(seen) == 0
 		}
-	}
-	require.Eventually(t, staggered(members), 20*time.Second, 5*time.Millisecond)
-	leader := leaderOf(t, members)
-	gone := slices.IndexFunc(members, func(m *member3) bool { return m != leader })
-	away := members[gone]
-	require.NoError(t, away.stop())
-	rest := slices.Delete(slices.Clone(members), gone, gone+1)
-	change[pb.MemberRemoveResponse](t, rest, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: away.node.memberID}))
-	require.Eventually(t, staggered(rest), 20*time.Second, 5*time.Millisecond)
+		require.Eventually(t, staggered(members), 20*time.Second, 5*time.Millisecond)
+		leader := leaderOf(t, members)
+		gone := slices.IndexFunc(members, func(m *member3) bool { return m != leader })
+		away := members[gone]
+		require.NoError(t, away.stop())
+		rest := slices.Delete(slices.Clone(members), gone, gone+1)
+		change[pb.MemberRemoveResponse](t, rest, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: away.node.memberID}))
+		require.Eventually(t, staggered(rest), 20*time.Second, 5*time.Millisecond)
+	})
 }
 
 // put writes through whoever leads, and sends again what was surely not proposed.
 func put(t *testing.T, members []*member3, key string) int64 {
 	t.Helper()
-	for range 100 {
-		c := newCaller(t, leaderOf(t, members).calls)
-		answer := c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte(key), Value: []byte(key)}))[0]
-		if answer.GetNotProposed() {
-			continue
-		}
-		return read[pb.PutResponse](t, answer).GetHeader().GetRevision()
-	}
-	t.Fatal("no leader takes a write")
-	return 0
+	answer := askLeader(t, members, call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte(key), Value: []byte(key)}))
+	return read[pb.PutResponse](t, answer).GetHeader().GetRevision()
 }
 
 // equalHashes waits until all members are at a revision and says that they hold the same.
@@ -218,67 +206,67 @@ func equalHashes(t *testing.T, members []*member3, revision int64) {
 
 // A member that is asked about itself shows what was just acknowledged, wherever that was. Without a leader it answers all the same.
 func TestMembersShowWhatWasAcknowledged(t *testing.T) {
-	t.Parallel()
-	surely := func(cfg *Config) { cfg.catchUpTimeout = 5 * time.Second } // on a busy machine, and while another member is elected
-	members := newClusterWith(t, surely, "--strict-reconfig-check=false", "--heartbeat-interval=100", "--election-timeout=1000")
-	awaitNames(t, members)
-	for i := range 20 {
-		callers := make([]*caller, len(members)) // a caller's time is bounded
-		for i, m := range members {
-			callers[i] = newCaller(t, m.calls)
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, "--strict-reconfig-check=false", "--heartbeat-interval=100", "--election-timeout=1000")
+		awaitNames(t, members)
+		for i := range 20 {
+			callers := make([]*caller, len(members)) // a caller's time is bounded
+			for i, m := range members {
+				callers[i] = newCaller(t, m.calls)
+			}
+			added := change[pb.MemberAddResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_ADD, &pb.MemberAddRequest{
+				PeerURLs: []string{fmt.Sprintf("http://127.0.0.1:%d", i+1)}, IsLearner: true, // an id is made of the URL
+			}))
+			for _, c := range callers {
+				require.Len(t, read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{})).GetMembers(), 4)
+			}
+			change[pb.MemberRemoveResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: added.GetMember().GetID()}))
+			for _, c := range callers {
+				require.Len(t, read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{})).GetMembers(), 3)
+			}
+			revision := put(t, members, "k")
+			for _, c := range callers {
+				require.Equal(t, revision, read[pb.StatusResponse](t, c.one(consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{})).GetHeader().GetRevision())
+			}
 		}
-		added := change[pb.MemberAddResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_ADD, &pb.MemberAddRequest{
-			PeerURLs: []string{fmt.Sprintf("http://127.0.0.1:%d", i+1)}, IsLearner: true, // an id is made of the URL
-		}))
-		for _, c := range callers {
-			require.Len(t, read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{})).GetMembers(), 4)
+		last := members[0]
+		for _, m := range members[1:] {
+			require.NoError(t, m.stop())
 		}
-		change[pb.MemberRemoveResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: added.GetMember().GetID()}))
-		for _, c := range callers {
-			require.Len(t, read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{})).GetMembers(), 3)
-		}
-		revision := put(t, members, "k")
-		for _, c := range callers {
-			require.Equal(t, revision, read[pb.StatusResponse](t, c.one(consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{})).GetHeader().GetRevision())
-		}
-	}
-	last := members[0]
-	for _, m := range members[1:] {
-		require.NoError(t, m.stop())
-	}
-	require.Eventually(t, func() bool { return last.node.raft.Status().Leader == 0 }, 20*time.Second, 5*time.Millisecond)
-	c := newCaller(t, last.calls)
-	read[pb.StatusResponse](t, c.one(consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{}))
-	read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{}))
+		require.Eventually(t, func() bool { return last.node.raft.Status().Leader == 0 }, 20*time.Second, 5*time.Millisecond)
+		c := newCaller(t, last.calls)
+		read[pb.StatusResponse](t, c.one(consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{}))
+		read[pb.MemberListResponse](t, c.one(consensusv1.Method_METHOD_MEMBER_LIST, &pb.MemberListRequest{}))
+	})
 }
 
 // A backup of any member, and the hash of its database, have what was just acknowledged elsewhere. Without a leader a backup has what there is.
 func TestBackupsHaveWhatWasAcknowledged(t *testing.T) {
-	t.Parallel()
-	surely := func(cfg *Config) { cfg.catchUpTimeout = 5 * time.Second } // on a busy machine, and while another member is elected
-	members := newClusterWith(t, surely, "--heartbeat-interval=100", "--election-timeout=1000")
-	awaitNames(t, members)
-	for range 10 {
-		revision := put(t, members, "k")
-		for _, m := range members {
-			require.Equal(t, revision, backedUp(t, m))
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
+		awaitNames(t, members)
+		for range 10 {
+			revision := put(t, members, "k")
+			for _, m := range members {
+				require.Equal(t, revision, backedUp(t, m))
+			}
+			callers := make([]*caller, len(members)) // a caller's time is bounded
+			for i, m := range members {
+				callers[i] = newCaller(t, m.calls)
+			}
+			revision = put(t, members, "k")
+			for _, c := range callers {
+				require.Equal(t, revision, read[pb.HashResponse](t, c.one(consensusv1.Method_METHOD_HASH, &pb.HashRequest{})).GetHeader().GetRevision())
+			}
 		}
-		callers := make([]*caller, len(members)) // a caller's time is bounded
-		for i, m := range members {
-			callers[i] = newCaller(t, m.calls)
+		revision, last := put(t, members, "k"), members[0]
+		require.Equal(t, revision, backedUp(t, last))
+		for _, m := range members[1:] {
+			require.NoError(t, m.stop())
 		}
-		revision = put(t, members, "k")
-		for _, c := range callers {
-			require.Equal(t, revision, read[pb.HashResponse](t, c.one(consensusv1.Method_METHOD_HASH, &pb.HashRequest{})).GetHeader().GetRevision())
-		}
-	}
-	revision, last := put(t, members, "k"), members[0]
-	require.Equal(t, revision, backedUp(t, last))
-	for _, m := range members[1:] {
-		require.NoError(t, m.stop())
-	}
-	require.Eventually(t, func() bool { return last.node.raft.Status().Leader == 0 }, 20*time.Second, 5*time.Millisecond)
-	require.Equal(t, revision, backedUp(t, last))
+		require.Eventually(t, func() bool { return last.node.raft.Status().Leader == 0 }, 20*time.Second, 5*time.Millisecond)
+		require.Equal(t, revision, backedUp(t, last))
+	})
 }
 
 // backedUp takes a snapshot of a member and gives its revision.
@@ -331,54 +319,48 @@ func awaitNames(t *testing.T, members []*member3) {
 // With the leader gone the others go on; it comes back and holds what they wrote. Leadership is handed over before a stop,
 // and every member's name and URLs find their way into the list.
 func TestThreeNodesOutliveTheirLeader(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t)
-	for i := range 5 {
-		put(t, members, fmt.Sprintf("before-%d", i))
-	}
-	awaitNames(t, members)
-	first := leaderOf(t, members)
-	require.NoError(t, first.stop())
-	for i := range 5 {
-		put(t, members, fmt.Sprintf("without-%d", i))
-	}
-	first.start(listen(t, first.address))
-	last := put(t, members, "after")
-	equalHashes(t, members, last)
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t)
+		for i := range 5 {
+			put(t, members, fmt.Sprintf("before-%d", i))
+		}
+		awaitNames(t, members)
+		first := leaderOf(t, members)
+		require.NoError(t, first.stop())
+		for i := range 5 {
+			put(t, members, fmt.Sprintf("without-%d", i))
+		}
+		first.start(listen(t, first.address))
+		last := put(t, members, "after")
+		equalHashes(t, members, last)
+	})
 }
 
 // A write that a leader took and could not commit is settled as soon as the next leader's log shows that it is lost.
 func TestALostWriteIsReportedAsNotProposed(t *testing.T) {
-	t.Parallel()
-	members := newClusterWith(t, longTimeout, "--heartbeat-interval=100", "--election-timeout=1000")
-	put(t, members, "a")
-	awaitNames(t, members)
-	old, answers := strandWrite(t, members, mute)
-	leaderOf(t, without(members, old))
-	heal(members)
-	select {
-	case answer := <-answers:
-		require.True(t, answer.GetNotProposed(), answer.GetMessage())
-		require.Equal(t, codes.FailedPrecondition, codes.Code(answer.GetCode()))
-	case <-time.After(old.cfg.limits().RequestTimeout - 200*time.Millisecond):
-		t.Fatal("the write waits for its time-out")
-	}
-	last := put(t, members, "b")
-	equalHashes(t, members, last)
-	got := newCaller(t, old.calls).do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("lost")}))[0]
-	require.Zero(t, read[pb.RangeResponse](t, got).GetCount())
+	simtime.Test(t, func(t *testing.T) {
+		members := newClusterWith(t, longTimeout, "--heartbeat-interval=100", "--election-timeout=1000")
+		put(t, members, "a")
+		awaitNames(t, members)
+		old, answers := strandWrite(t, members, mute)
+		leaderOf(t, without(members, old))
+		heal(members)
+		select {
+		case answer := <-answers:
+			require.True(t, answer.GetNotProposed(), answer.GetMessage())
+			require.Equal(t, codes.FailedPrecondition, codes.Code(answer.GetCode()))
+		case <-time.After(old.cfg.limits().RequestTimeout - 200*time.Millisecond):
+			t.Fatal("the write waits for its time-out")
+		}
+		last := put(t, members, "b")
+		equalHashes(t, members, last)
+		got := newCaller(t, old.calls).do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("lost")}))[0]
+		require.Zero(t, read[pb.RangeResponse](t, got).GetCount())
+	})
 }
 
 // compact compacts through whoever leads.
 func compact(t *testing.T, members []*member3, revision int64) {
 	t.Helper()
-	for range 100 {
-		c := newCaller(t, leaderOf(t, members).calls)
-		answer := c.do(call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: revision, Physical: true}))[0]
-		if !answer.GetNotProposed() {
-			read[pb.CompactionResponse](t, answer)
-			return
-		}
-	}
-	t.Fatal("no leader takes a compaction")
+	read[pb.CompactionResponse](t, askLeader(t, members, call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: revision, Physical: true})))
 }

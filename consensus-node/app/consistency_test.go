@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // falsify changes the value of a key in the database of a stopped node, as valid bbolt pages.
@@ -69,21 +70,22 @@ func differing(t *testing.T, members []*member3) (wrong *member3) {
 
 // The member whose data differ from a majority's gets the alarm, writes end, and they go on when the alarm is taken back.
 func TestTheMemberThatDiffersIsNamed(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t)
-	wrong := differing(t, members)
-	var leader *member3
-	compared := func() bool { // by a member that leads all the time
-		leader = leaderOf(t, members)
-		return consistency.New(leader.node.hashes, slog.New(slog.DiscardHandler)).Compare(t.Context()) == nil
-	}
-	require.Eventually(t, compared, 20*time.Second, 50*time.Millisecond, "a member that is down is passed over")
-	require.Empty(t, leader.node.machine.Alarms())
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t)
+		wrong := differing(t, members)
+		var leader *member3
+		compared := func() bool { // by a member that leads all the time
+			leader = leaderOf(t, members)
+			return consistency.New(leader.node.hashes, slog.New(slog.DiscardHandler)).Compare(t.Context()) == nil
+		}
+		require.Eventually(t, compared, 20*time.Second, 50*time.Millisecond, "a member that is down is passed over")
+		require.Empty(t, leader.node.machine.Alarms())
 
-	wrong.start(listen(t, wrong.address))
-	require.Eventually(t, func() bool { return compared() && len(leader.node.machine.Alarms()) > 0 }, 20*time.Second, 50*time.Millisecond)
-	require.Equal(t, []*pb.AlarmMember{{MemberID: wrong.node.memberID, Alarm: pb.AlarmType_CORRUPT}},
-		leader.node.machine.Alarms().Get(pb.AlarmType_NONE))
+		wrong.start(listen(t, wrong.address))
+		require.Eventually(t, func() bool { return compared() && len(leader.node.machine.Alarms()) > 0 }, 20*time.Second, 50*time.Millisecond)
+		require.Equal(t, []*pb.AlarmMember{{MemberID: wrong.node.memberID, Alarm: pb.AlarmType_CORRUPT}},
+			leader.node.machine.Alarms().Get(pb.AlarmType_NONE))
+	})
 }
 
 // A write under the alarm is refused before it costs an entry of the log.
@@ -113,39 +115,41 @@ func TestABarredWriteIsNotProposed(t *testing.T) {
 
 // The same is found at a compaction, by all members' hashes at the compacted revision.
 func TestTheCompactHashesDiffer(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t)
-	wrong := differing(t, members)
-	wrong.start(listen(t, wrong.address))
-	revision := put(t, members, "m")
-	compact(t, members, revision)
-	require.Eventually(t, func() bool {
-		leader := leaderOf(t, members)
-		checker := consistency.New(leader.node.hashes, slog.New(slog.DiscardHandler))
-		if err := checker.Compacted(t.Context()); err != nil {
-			return false
-		}
-		return leader.node.hashes.Raised(wrong.node.memberID)
-	}, 20*time.Second, 50*time.Millisecond)
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t)
+		wrong := differing(t, members)
+		wrong.start(listen(t, wrong.address))
+		revision := put(t, members, "m")
+		compact(t, members, revision)
+		require.Eventually(t, func() bool {
+			leader := leaderOf(t, members)
+			checker := consistency.New(leader.node.hashes, slog.New(slog.DiscardHandler))
+			if err := checker.Compacted(t.Context()); err != nil {
+				return false
+			}
+			return leader.node.hashes.Raised(wrong.node.memberID)
+		}, 20*time.Second, 50*time.Millisecond)
+	})
 }
 
 // With the gate open a member that differs does not start: it has not joined raft then, and the exit code is that of bad storage.
 func TestTheInitialCheckStopsTheStart(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t)
-	wrong := differing(t, members)
-	start := func(gates string) error {
-		require.NoError(t, wrong.cfg.Consistency.Gates.Set(gates))
-		node, err := Open(wrong.cfg, discarding())
-		require.NoError(t, err)
-		defer func() { require.NoError(t, node.Close()) }()
-		return node.initialCheck(t.Context())
-	}
-	require.NoError(t, start(""))
-	err := start(gateInitialCheck + "=true")
-	require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
-	require.NotContains(t, err.Error(), "\n")
-	difference, ok := errors.AsType[*consistency.DifferenceError](err)
-	require.True(t, ok, err)
-	require.Len(t, difference.Others, 2)
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t)
+		wrong := differing(t, members)
+		start := func(gates string) error {
+			require.NoError(t, wrong.cfg.Consistency.Gates.Set(gates))
+			node, err := Open(wrong.cfg, discarding())
+			require.NoError(t, err)
+			defer func() { require.NoError(t, node.Close()) }()
+			return node.initialCheck(t.Context())
+		}
+		require.NoError(t, start(""))
+		err := start(gateInitialCheck + "=true")
+		require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
+		require.NotContains(t, err.Error(), "\n")
+		difference, ok := errors.AsType[*consistency.DifferenceError](err)
+		require.True(t, ok, err)
+		require.Len(t, difference.Others, 2)
+	})
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // shortLogs make members that were away for a moment need a snapshot.
@@ -84,192 +85,195 @@ var errKilled = errors.New("killed here")
 
 // A node that is killed anywhere while it takes over a snapshot goes on from there at its next start.
 func TestKilledDuringAnInstall(t *testing.T) {
-	t.Parallel()
-	// Nobody who leads is stopped here: an election could only come of a busy machine, and would fail the writes under way.
-	members := newCluster(t, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
-	put(t, members, "a")
-	awaitNames(t, members)
-	for _, step := range []raftnode.SnapshotStep{raftnode.SnapshotReceived, raftnode.SnapshotMarked, raftnode.SnapshotInstalled} {
-		away := followerOf(t, members)
-		before := away.index()
-		require.NoError(t, away.stop())
-		busy(t, without(members, away))
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
+		put(t, members, "a")
+		awaitNames(t, members)
+		for _, step := range []raftnode.SnapshotStep{raftnode.SnapshotReceived, raftnode.SnapshotMarked, raftnode.SnapshotInstalled} {
+			away := followerOf(t, members)
+			before := away.index()
+			require.NoError(t, away.stop())
+			busy(t, without(members, away))
 
-		copied := filepath.Join(t.TempDir(), "copy")
-		var once sync.Once
-		reached := make(chan struct{})
-		away.cfg.onSnapshot = func(at raftnode.SnapshotStep) error {
-			if at != step {
-				return nil
-			}
-			once.Do(func() {
-				if err := os.CopyFS(copied, os.DirFS(away.cfg.DataDir)); err != nil {
-					t.Errorf("copy of the data directory: %v", err)
+			copied := filepath.Join(t.TempDir(), "copy")
+			var once sync.Once
+			reached := make(chan struct{})
+			away.cfg.onSnapshot = func(at raftnode.SnapshotStep) error {
+				if at != step {
+					return nil
 				}
-				close(reached)
-			})
-			return errKilled
-		}
-		away.start(listen(t, away.address))
-		select {
-		case <-reached:
-		case <-time.After(time.Minute):
-			t.Fatalf("%s was not reached", step)
-		}
-		_ = away.stop() // with the failure that it was given
+				once.Do(func() {
+					if err := os.CopyFS(copied, os.DirFS(away.cfg.DataDir)); err != nil {
+						t.Errorf("copy of the data directory: %v", err)
+					}
+					close(reached)
+				})
+				return errKilled
+			}
+			away.start(listen(t, away.address))
+			select {
+			case <-reached:
+			case <-time.After(time.Minute):
+				t.Fatalf("%s was not reached", step)
+			}
+			_ = away.stop() // with the failure that it was given
 
-		away.cfg.DataDir, away.cfg.onSnapshot = copied, nil
-		incoming, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
-		require.NoError(t, err)
-		require.Len(t, incoming, map[raftnode.SnapshotStep]int{raftnode.SnapshotReceived: 1, raftnode.SnapshotMarked: 1}[step], "%s", step)
-		node, err := Open(away.cfg, discarding())
-		require.NoError(t, err, "%s", step)
-		begins := node.disk.State.Snapshot.Index
-		if step == raftnode.SnapshotReceived {
-			require.LessOrEqual(t, begins, before, "the old state goes on")
-		} else {
-			require.Greater(t, begins, before)
-			require.Equal(t, begins, node.raft.Status().Applied, "the snapshot is the state")
-		}
-		require.NoError(t, node.Close())
-		left, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
-		require.NoError(t, err)
-		require.Empty(t, left)
+			away.cfg.DataDir, away.cfg.onSnapshot = copied, nil
+			incoming, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
+			require.NoError(t, err)
+			require.Len(t, incoming, map[raftnode.SnapshotStep]int{raftnode.SnapshotReceived: 1, raftnode.SnapshotMarked: 1}[step], "%s", step)
+			node, err := Open(away.cfg, discarding())
+			require.NoError(t, err, "%s", step)
+			begins := node.disk.State.Snapshot.Index
+			if step == raftnode.SnapshotReceived {
+				require.LessOrEqual(t, begins, before, "the old state goes on")
+			} else {
+				require.Greater(t, begins, before)
+				require.Equal(t, begins, node.raft.Status().Applied, "the snapshot is the state")
+			}
+			require.NoError(t, node.Close())
+			left, err := filepath.Glob(filepath.Join(away.cfg.dir().SnapDir(), "incoming-*"))
+			require.NoError(t, err)
+			require.Empty(t, left)
 
-		away.start(listen(t, away.address))
-		equalHashes(t, members, put(t, members, "after-"+string(step)))
-	}
+			away.start(listen(t, away.address))
+			equalHashes(t, members, put(t, members, "after-"+string(step)))
+		}
+	})
 }
 
 // A leader that was cut off gets a snapshot while it runs: followers of its feed hear of the jump before anything else, views stay what
 // they were, reads that waited are answered from the new state, and writes that raft took are settled as open.
 func TestSnapshotUnderARunningNode(t *testing.T) {
-	t.Parallel()
-	members := newClusterWith(t, longTimeout, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
-	put(t, members, "a")
-	awaitNames(t, members)
-	began := time.Now()
-	old, answers := strandWrite(t, members, cutOff)
-	feed, err := consensusv1.NewConsensusClient(old.calls).Feed(t.Context(), &consensusv1.FeedRequest{Name: "test"})
-	require.NoError(t, err)
-	messages := make(chan *feedv1.Message, 1<<16)
-	go func() {
-		for {
-			m, err := feed.Recv()
-			if err != nil {
-				return
+	simtime.Test(t, func(t *testing.T) {
+		members := newClusterWith(t, longTimeout, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
+		put(t, members, "a")
+		awaitNames(t, members)
+		began := time.Now()
+		old, answers := strandWrite(t, members, cutOff)
+		feed, err := consensusv1.NewConsensusClient(old.calls).Feed(t.Context(), &consensusv1.FeedRequest{Name: "test"})
+		require.NoError(t, err)
+		messages := make(chan *feedv1.Message, 1<<16)
+		go func() {
+			for {
+				m, err := feed.Recv()
+				if err != nil {
+					return
+				}
+				messages <- m
 			}
-			messages <- m
+		}()
+		kept, err := old.node.machine.Current()
+		require.NoError(t, err)
+		head := kept.KV.Revision()
+
+		reader := newCaller(t, old.calls)
+		reads := make(chan *consensusv1.Answer, 1)
+		question := call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("busy-6")})
+		go func() { reads <- reader.do(question)[0] }()
+		last := busy(t, without(members, old))
+		heal(members)
+
+		write := <-answers
+		require.Less(t, time.Since(began), old.cfg.limits().RequestTimeout, "the write waited for its time-out")
+		require.False(t, write.GetNotProposed(), "the outcome is unknown after a snapshot: %s", write.GetMessage())
+		require.Equal(t, codes.Unavailable, codes.Code(write.GetCode()), write.GetMessage())
+		require.GreaterOrEqual(t, read[pb.RangeResponse](t, <-reads).GetHeader().GetRevision(), last)
+
+		// The feed: nothing above the old head before the reset, and the reset says all that there is.
+		for reset := false; !reset; {
+			m := <-messages
+			if reset = m.GetReset_(); !reset {
+				require.LessOrEqual(t, m.GetLastRevision(), head)
+				require.LessOrEqual(t, m.GetHeadRevision(), head)
+				continue
+			}
+			require.Greater(t, m.GetHeadRevision(), head)
+			require.Equal(t, m.GetHeadRevision(), m.GetLastRevision())
+			require.Positive(t, m.GetCompactRevision())
+			require.Positive(t, m.GetLeaseSequence())
+			require.Empty(t, m.GetRevisions())
 		}
-	}()
-	kept, err := old.node.machine.Current()
-	require.NoError(t, err)
-	head := kept.KV.Revision()
 
-	reader := newCaller(t, old.calls)
-	reads := make(chan *consensusv1.Answer, 1)
-	question := call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("busy-6")})
-	go func() { reads <- reader.do(question)[0] }()
-	last := busy(t, without(members, old))
-	heal(members)
-
-	write := <-answers
-	require.Less(t, time.Since(began), old.cfg.limits().RequestTimeout, "the write waited for its time-out")
-	require.False(t, write.GetNotProposed(), "the outcome is unknown after a snapshot: %s", write.GetMessage())
-	require.Equal(t, codes.Unavailable, codes.Code(write.GetCode()), write.GetMessage())
-	require.GreaterOrEqual(t, read[pb.RangeResponse](t, <-reads).GetHeader().GetRevision(), last)
-
-	// The feed: nothing above the old head before the reset, and the reset says all that there is.
-	for reset := false; !reset; {
-		m := <-messages
-		if reset = m.GetReset_(); !reset {
-			require.LessOrEqual(t, m.GetLastRevision(), head)
-			require.LessOrEqual(t, m.GetHeadRevision(), head)
-			continue
-		}
-		require.Greater(t, m.GetHeadRevision(), head)
-		require.Equal(t, m.GetHeadRevision(), m.GetLastRevision())
-		require.Positive(t, m.GetCompactRevision())
-		require.Positive(t, m.GetLeaseSequence())
-		require.Empty(t, m.GetRevisions())
-	}
-
-	// The view of before still reads its own file.
-	got, err := kept.KV.Range(&pb.RangeRequest{Key: []byte("a")}, kept.Values)
-	require.NoError(t, err)
-	require.Equal(t, head, kept.KV.Revision())
-	require.Len(t, got.GetKvs(), 1)
-	kept.Release()
-	equalHashes(t, members, put(t, members, "z"))
+		// The view of before still reads its own file.
+		got, err := kept.KV.Range(&pb.RangeRequest{Key: []byte("a")}, kept.Values)
+		require.NoError(t, err)
+		require.Equal(t, head, kept.KV.Revision())
+		require.Len(t, got.GetKvs(), 1)
+		kept.Release()
+		equalHashes(t, members, put(t, members, "z"))
+	})
 }
 
 // A restarted member that needs a snapshot serves no reads until it has one. It would otherwise
 // return stale data or never answer.
 func TestAMemberThatCatchesUpServesNoReads(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t, append(shortLogs(), "--snapshot-send-bytes-per-second=1048576", "--heartbeat-interval=100", "--election-timeout=1000")...)
-	put(t, members, "before")
-	away := followerOf(t, members)
-	others := without(members, away)
-	require.NoError(t, away.stop())
-	for i := range 40 {
-		askLeader(t, others, call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i), Value: make([]byte, 100<<10)}))
-	}
-	cutLogs(t, others) // otherwise the member may catch up from the log, which has no rate limit
-	revision := put(t, others, "after")
-	away.start(listen(t, away.address))
-	c, refused := newCaller(t, away.calls), 0
-	ask := func(serializable bool) bool {
-		request := &pb.RangeRequest{Key: []byte("after"), Serializable: serializable}
-		answer := c.do(call(t, consensusv1.Method_METHOD_RANGE, request))[0]
-		switch {
-		case away.node.raft.Status().Leader == 0: // it serves what it has
-			return false
-		case answer.GetNotProposed():
-			refused++
-			return false
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, append(shortLogs(), "--snapshot-send-bytes-per-second=1048576", "--heartbeat-interval=100", "--election-timeout=1000")...)
+		put(t, members, "before")
+		away := followerOf(t, members)
+		others := without(members, away)
+		require.NoError(t, away.stop())
+		for i := range 40 {
+			askLeader(t, others, call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: fmt.Appendf(nil, "k%d", i), Value: make([]byte, 100<<10)}))
 		}
-		require.GreaterOrEqual(t, read[pb.RangeResponse](t, answer).GetHeader().GetRevision(), revision)
-		return true
-	}
-	// A stream is not begun from the old state either.
-	part := func() (int64, error) {
-		request := call(t, consensusv1.Method_METHOD_RANGE_STREAM, &pb.RangeRequest{Key: []byte("after"), Serializable: true})
-		stream, err := consensusv1.NewConsensusClient(away.calls).Stream(t.Context(), &consensusv1.StreamCall{Call: request})
-		require.NoError(t, err)
-		first, err := stream.Recv()
-		return first.GetRevision(), err
-	}
-	require.Eventually(t, func() bool { return away.node.raft.Status().Leader != 0 }, time.Minute, time.Millisecond)
-	if got, err := part(); err == nil {
-		require.GreaterOrEqual(t, got, revision)
-	}
-	require.Eventually(t, func() bool { return ask(true) && ask(false) }, time.Minute, 20*time.Millisecond)
-	require.NotZero(t, refused)
+		cutLogs(t, others) // otherwise the member may catch up from the log, which has no rate limit
+		revision := put(t, others, "after")
+		away.start(listen(t, away.address))
+		c, refused := newCaller(t, away.calls), 0
+		ask := func(serializable bool) bool {
+			request := &pb.RangeRequest{Key: []byte("after"), Serializable: serializable}
+			answer := c.do(call(t, consensusv1.Method_METHOD_RANGE, request))[0]
+			switch {
+			case away.node.raft.Status().Leader == 0: // it serves what it has
+				return false
+			case answer.GetNotProposed():
+				refused++
+				return false
+			}
+			require.GreaterOrEqual(t, read[pb.RangeResponse](t, answer).GetHeader().GetRevision(), revision)
+			return true
+		}
+		// A stream is not begun from the old state either.
+		part := func() (int64, error) {
+			request := call(t, consensusv1.Method_METHOD_RANGE_STREAM, &pb.RangeRequest{Key: []byte("after"), Serializable: true})
+			stream, err := consensusv1.NewConsensusClient(away.calls).Stream(t.Context(), &consensusv1.StreamCall{Call: request})
+			require.NoError(t, err)
+			first, err := stream.Recv()
+			return first.GetRevision(), err
+		}
+		require.Eventually(t, func() bool { return away.node.raft.Status().Leader != 0 }, time.Minute, time.Millisecond)
+		if got, err := part(); err == nil {
+			require.GreaterOrEqual(t, got, revision)
+		}
+		require.Eventually(t, func() bool { return ask(true) && ask(false) }, time.Minute, 20*time.Millisecond)
+		require.NotZero(t, refused)
+	})
 }
 
 // A member that has served nothing since its start, and then loses the others, answers serializable reads from what it has.
 func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
-	put(t, members, "a")
-	alone := followerOf(t, members)
-	others := without(members, alone)
-	equalHashes(t, members, 2)
-	awaitNames(t, members)
-	require.NoError(t, alone.stop())
-	alone.start(listen(t, alone.address))
-	require.Eventually(t, func() bool { return alone.node.raft.Status().Leader != 0 }, 20*time.Second, time.Millisecond)
-	cutOff(alone, others)
-	request := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
-	c := newCaller(t, alone.calls)
-	for range 2 {
-		answer := c.do(call(t, consensusv1.Method_METHOD_RANGE, request), call(t, consensusv1.Method_METHOD_RANGE, request))
-		for _, a := range answer {
-			require.EqualValues(t, 1, read[pb.RangeResponse](t, a).Count)
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
+		put(t, members, "a")
+		alone := followerOf(t, members)
+		others := without(members, alone)
+		equalHashes(t, members, 2)
+		awaitNames(t, members)
+		require.NoError(t, alone.stop())
+		alone.start(listen(t, alone.address))
+		require.Eventually(t, func() bool { return alone.node.raft.Status().Leader != 0 }, 20*time.Second, time.Millisecond)
+		cutOff(alone, others)
+		request := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
+		c := newCaller(t, alone.calls)
+		for range 2 {
+			answer := c.do(call(t, consensusv1.Method_METHOD_RANGE, request), call(t, consensusv1.Method_METHOD_RANGE, request))
+			for _, a := range answer {
+				require.EqualValues(t, 1, read[pb.RangeResponse](t, a).Count)
+			}
 		}
-	}
-	heal(members)
+		heal(members)
+	})
 }
 
 // A snapshot that differs from the announced one is rejected before the log gets a snapshot record.

@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 	"log/slog"
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -23,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // testConfig is a node of one member on a free port, with its data in dir.
@@ -54,8 +54,7 @@ func runNode(t *testing.T, cfg *Config) *running {
 	require.NoError(t, err)
 	inProcess := direct.New(Program)
 	n.RegisterConsensus(inProcess)
-	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	listener := listen(t, "127.0.0.1:0")
 	server := grpcserver.New(grpcserver.Config{Logger: slog.New(slog.DiscardHandler), Internal: true, GraceMax: 10 * time.Millisecond}, listener)
 	n.Register(server)
 	group := lifecycle.NewGroup(slog.New(slog.DiscardHandler), 0, append(n.Parts(), server.Part("server"))...)
@@ -158,22 +157,21 @@ func read[T any, M interface {
 
 // TestContract is the one suite for both bindings of the Consensus contract.
 func TestContract(t *testing.T) {
-	t.Parallel()
-	node := runNode(t, testConfig(t, t.TempDir()))
-	for name, conn := range map[string]grpc.ClientConnInterface{"direct": node.direct, "network": node.network} {
-		t.Run(name, func(t *testing.T) {
-			t.Run("calls", func(t *testing.T) { suiteCalls(t, conn, name) })
-			t.Run("errors", func(t *testing.T) { suiteErrors(t, conn) })
-			t.Run("hello", func(t *testing.T) { suiteHello(t, conn) })
-			t.Run("feed and history", func(t *testing.T) { suiteFeed(t, conn, name) })
-			t.Run("join", func(t *testing.T) { suiteJoin(t, conn) })
-			t.Run("leases", func(t *testing.T) { suiteLeases(t, conn, name) })
+	for name, suite := range map[string]func(*testing.T, grpc.ClientConnInterface){
+		"calls": suiteCalls, "errors": suiteErrors, "hello": suiteHello, "feed and history": suiteFeed, "join": suiteJoin, "leases": suiteLeases,
+	} {
+		t.Run("direct/"+name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) { suite(t, runNode(t, testConfig(t, t.TempDir())).direct) })
+		})
+		t.Run("network/"+name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) { suite(t, runNode(t, testConfig(t, t.TempDir())).network) })
 		})
 	}
 }
 
-func suiteCalls(t *testing.T, conn grpc.ClientConnInterface, key string) {
+func suiteCalls(t *testing.T, conn grpc.ClientConnInterface) {
 	t.Helper()
+	const key = "key"
 	c := newCaller(t, conn)
 	// A batch of writes: each gets its own revision, in order.
 	answers := c.do(
@@ -233,8 +231,9 @@ func suiteHello(t *testing.T, conn grpc.ClientConnInterface) {
 	}
 }
 
-func suiteFeed(t *testing.T, conn grpc.ClientConnInterface, key string) {
+func suiteFeed(t *testing.T, conn grpc.ClientConnInterface) {
 	t.Helper()
+	const key = "key"
 	client := consensusv1.NewConsensusClient(conn)
 	feed, err := client.Feed(t.Context(), &consensusv1.FeedRequest{Name: "test"})
 	require.NoError(t, err)
@@ -314,30 +313,32 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 		}
 	}
 	// Without further changes, the observer still receives periodic messages from the node.
-	shortest := time.Hour // a busy machine is late now and then, a node that says nothing for long is so each time
 	for n := range 4 {
 		before := time.Now()
 		topology, err := observer.Recv()
 		require.NoError(t, err)
 		require.NotZero(t, topology.GetClusterId())
 		if n > 1 { // skip a message in flight and the partial period after it
-			shortest = min(shortest, time.Since(before))
+			require.Less(t, time.Since(before), 3*time.Second)
 		}
 	}
-	require.Less(t, shortest, 3*time.Second)
 }
 
-func suiteLeases(t *testing.T, conn grpc.ClientConnInterface, name string) {
+func suiteLeases(t *testing.T, conn grpc.ClientConnInterface) {
 	t.Helper()
 	client := consensusv1.NewConsensusClient(conn)
+	require.Eventually(t, func() bool { // a new cluster records its generation, which changes the epoch
+		table, err := client.LeaseTable(t.Context(), &consensusv1.LeaseTableRequest{})
+		return err == nil && table.GetView().GetLineage() != 0
+	}, 10*time.Second, 10*time.Millisecond)
 	c := newCaller(t, conn)
 	granted := read[pb.LeaseGrantResponse](t, c.do(call(t, consensusv1.Method_METHOD_LEASE_GRANT, &pb.LeaseGrantRequest{TTL: 60}))[0])
 	require.NotZero(t, granted.GetID())
-	c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("leased-" + name), Lease: granted.GetID()}))
+	c.do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("leased"), Lease: granted.GetID()}))
 
 	// An instance joins the view with a heartbeat and may expire its leases under the returned
 	// epoch.
-	instance := &feedv1.Instance{Name: "lease-" + name, Incarnation: uint64(time.Now().UnixNano()), Address: "127.0.0.1:1"}
+	instance := &feedv1.Instance{Name: "lease1", Incarnation: uint64(time.Now().UnixNano()), Address: "127.0.0.1:1"}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	beat, err := client.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance})
@@ -352,8 +353,6 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface, name string) {
 	})
 	require.NoError(t, err)
 	require.Equal(t, []consensusv1.ExpireOutcome{consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER, consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_FOUND}, wrong.GetOutcomes())
-	beat, err = client.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance}) // a busy machine may have had it removed
-	require.NoError(t, err)
 	right, err := client.ExpireLeases(ctx, &consensusv1.ExpireLeasesRequest{
 		Ids: []int64{granted.GetID()}, Epoch: beat.GetView().GetEpoch(), Name: instance.GetName(), Incarnation: instance.GetIncarnation(),
 	})
@@ -362,7 +361,7 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface, name string) {
 	gone, err := client.ReadLeases(ctx, &consensusv1.ReadLeasesRequest{Ids: []int64{granted.GetID()}})
 	require.NoError(t, err)
 	require.Zero(t, gone.GetTtlS()[0])
-	require.Zero(t, read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("leased-" + name)}))[0]).GetCount())
+	require.Zero(t, read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("leased")}))[0]).GetCount())
 
 	left, err := client.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: true})
 	require.NoError(t, err)

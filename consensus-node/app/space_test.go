@@ -15,6 +15,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // one makes one call and gives its answer.
@@ -132,22 +133,23 @@ func TestMapHoldsTwiceTheQuota(t *testing.T) {
 
 // The leader compacts the history by itself; all nodes follow.
 func TestAutomaticCompaction(t *testing.T) {
-	t.Parallel()
-	members := newCluster(t, "--auto-compaction-retention=200ms")
-	first := put(t, members, "a")
-	require.Eventually(t, func() bool {
-		put(t, members, "a")
-		for _, m := range members {
-			if view, err := m.node.machine.Current(); err == nil {
-				compacted := view.KV.CompactRevision()
-				view.Release()
-				if compacted <= first {
-					return false
+	simtime.Test(t, func(t *testing.T) {
+		members := newCluster(t, "--auto-compaction-retention=200ms")
+		first := put(t, members, "a")
+		require.Eventually(t, func() bool {
+			put(t, members, "a")
+			for _, m := range members {
+				if view, err := m.node.machine.Current(); err == nil {
+					compacted := view.KV.CompactRevision()
+					view.Release()
+					if compacted <= first {
+						return false
+					}
 				}
 			}
-		}
-		return true
-	}, 20*time.Second, 50*time.Millisecond)
+			return true
+		}, 20*time.Second, 50*time.Millisecond)
+	})
 }
 
 // Defragment gives the free pages back and changes nothing else; the node goes on with the new file.

@@ -26,6 +26,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 const (
@@ -114,96 +115,98 @@ func saveSnapshot(t *testing.T, m *member3) error {
 }
 
 func TestADamagedLeaderStepsDownInsteadOfSendingASnapshot(t *testing.T) {
-	t.Parallel()
 	for _, receiver := range []string{"follower", "new learner"} {
 		t.Run(receiver, func(t *testing.T) {
-			t.Parallel()
-			members := steadyCluster(t)
-			var behind *member3
-			running := members
-			if receiver == "follower" {
-				behind = followerOf(t, members)
-				require.NoError(t, behind.stop())
-				running = without(members, behind)
-			}
-			putOldValue(t, running)
-			cutLogs(t, running)
-			damaged := leaderOf(t, running)
-			zeroOldLeaf(t, damaged.cfg.dir().DatabasePath())
-			if receiver == "follower" {
-				behind.start(listen(t, behind.address))
-			} else {
-				behind, _ = joiner(t, members, "n4", true)
-				behind.join()
-			}
+			simtime.Test(t, func(t *testing.T) {
+				members := steadyCluster(t)
+				var behind *member3
+				running := members
+				if receiver == "follower" {
+					behind = followerOf(t, members)
+					require.NoError(t, behind.stop())
+					running = without(members, behind)
+				}
+				putOldValue(t, running)
+				cutLogs(t, running)
+				damaged := leaderOf(t, running)
+				zeroOldLeaf(t, damaged.cfg.dir().DatabasePath())
+				if receiver == "follower" {
+					behind.start(listen(t, behind.address))
+				} else {
+					behind, _ = joiner(t, members, "n4", true)
+					behind.join()
+				}
 
-			requireFault(t, damaged, store.ErrCorrupt)
-			await(t, "leadership moves", func() bool { return !damaged.leads() })
-			healthy := append(without(running, damaged), behind)
-			equalHashes(t, healthy, put(t, running, "after"))
-			require.NotEqual(t, damaged, leaderOf(t, running))
-			for _, m := range healthy {
-				require.NoError(t, m.node.Healthy(t.Context()))
-				require.NoError(t, saveSnapshot(t, m))
-			}
-			answer := newCaller(t, damaged.calls).one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("key-15"), Serializable: true})
-			require.True(t, answer.GetNotProposed(), "reads go to the leader")
+				requireFault(t, damaged, store.ErrCorrupt)
+				await(t, "leadership moves", func() bool { return !damaged.leads() })
+				healthy := append(without(running, damaged), behind)
+				equalHashes(t, healthy, put(t, running, "after"))
+				require.NotEqual(t, damaged, leaderOf(t, running))
+				for _, m := range healthy {
+					require.NoError(t, m.node.Healthy(t.Context()))
+					require.NoError(t, saveSnapshot(t, m))
+				}
+				answer := newCaller(t, damaged.calls).one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("key-15"), Serializable: true})
+				require.True(t, answer.GetNotProposed(), "reads go to the leader")
+			})
 		})
 	}
 }
 
 func TestMaintenanceOfADamagedMemberFails(t *testing.T) {
-	t.Parallel()
-	members := steadyCluster(t)
-	putOldValue(t, members)
-	m := followerOf(t, members)
-	require.NoError(t, saveSnapshot(t, m))
-	zeroOldLeaf(t, m.cfg.dir().DatabasePath())
+	simtime.Test(t, func(t *testing.T) {
+		members := steadyCluster(t)
+		putOldValue(t, members)
+		m := followerOf(t, members)
+		require.NoError(t, saveSnapshot(t, m))
+		zeroOldLeaf(t, m.cfg.dir().DatabasePath())
 
-	err := saveSnapshot(t, m)
-	require.Equal(t, codes.DataLoss, status.Code(err))
-	require.ErrorContains(t, err, store.DamageRemedy)
-	requireFault(t, m, store.ErrCorrupt)
-	answer := newCaller(t, m.calls).one(consensusv1.Method_METHOD_DEFRAGMENT, &pb.DefragmentRequest{})
-	require.Equal(t, codes.DataLoss, codes.Code(answer.GetCode()), answer.GetMessage())
-	put(t, members, "after")
+		err := saveSnapshot(t, m)
+		require.Equal(t, codes.DataLoss, status.Code(err))
+		require.ErrorContains(t, err, store.DamageRemedy)
+		requireFault(t, m, store.ErrCorrupt)
+		answer := newCaller(t, m.calls).one(consensusv1.Method_METHOD_DEFRAGMENT, &pb.DefragmentRequest{})
+		require.Equal(t, codes.DataLoss, codes.Code(answer.GetCode()), answer.GetMessage())
+		put(t, members, "after")
+	})
 }
 
 // A sender of an earlier release does not verify its snapshot.
 func TestADamagedSnapshotIsRefused(t *testing.T) {
-	t.Parallel()
-	members := steadyCluster(t)
-	putOldValue(t, members)
-	sender, m := leaderOf(t, members), followerOf(t, members)
-	dbSnapshot, err := sender.node.machine.DBSnapshot(t.Context())
-	require.NoError(t, err)
-	var good bytes.Buffer
-	_, err = dbSnapshot.WriteTo(&good)
-	require.NoError(t, errors.Join(err, dbSnapshot.Close()))
-	replace := func(old, with string) func(string) {
-		return func(path string) {
-			require.NoError(t, os.WriteFile(path, bytes.ReplaceAll(good.Bytes(), []byte(old), []byte(with)), 0o600))
+	simtime.Test(t, func(t *testing.T) {
+		members := steadyCluster(t)
+		putOldValue(t, members)
+		sender, m := leaderOf(t, members), followerOf(t, members)
+		dbSnapshot, err := sender.node.machine.DBSnapshot(t.Context())
+		require.NoError(t, err)
+		var good bytes.Buffer
+		_, err = dbSnapshot.WriteTo(&good)
+		require.NoError(t, errors.Join(err, dbSnapshot.Close()))
+		replace := func(old, with string) func(string) {
+			return func(path string) {
+				require.NoError(t, os.WriteFile(path, bytes.ReplaceAll(good.Bytes(), []byte(old), []byte(with)), 0o600))
+			}
 		}
-	}
-	for name, damage := range map[string]func(path string){
-		"zeroed leaf":           func(path string) { zeroOldLeaf(t, path) },
-		"undecodable key-value": replace("\n\x06key-15", "\xff\x06key-15"),
-		"undecodable member":    replace(`"peerURLs":[`, `"peerURLs":}`),
-	} {
-		path := filepath.Join(t.TempDir(), "snapshot")
-		require.NoError(t, os.WriteFile(path, good.Bytes(), 0o600))
-		damage(path)
-		message := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: dbSnapshot.Metadata()}}
-		err := peers.Receiver{Node: m.node.raft}.ReceiveSnapshot(t.Context(), message, path)
-		require.ErrorIs(t, err, raftnode.ErrSnapshotRefused, name)
-		require.ErrorIs(t, err, store.ErrCorrupt, name)
-		if name != "undecodable member" { // a restore replaces the members
-			_, err = restore.ReadStatus(path)
-			require.ErrorIs(t, err, store.ErrUnreadable, name)
+		for name, damage := range map[string]func(path string){
+			"zeroed leaf":           func(path string) { zeroOldLeaf(t, path) },
+			"undecodable key-value": replace("\n\x06key-15", "\xff\x06key-15"),
+			"undecodable member":    replace(`"peerURLs":[`, `"peerURLs":}`),
+		} {
+			path := filepath.Join(t.TempDir(), "snapshot")
+			require.NoError(t, os.WriteFile(path, good.Bytes(), 0o600))
+			damage(path)
+			message := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), Snapshot: &raftpb.Snapshot{Metadata: dbSnapshot.Metadata()}}
+			err := peers.Receiver{Node: m.node.raft}.ReceiveSnapshot(t.Context(), message, path)
+			require.ErrorIs(t, err, raftnode.ErrSnapshotRefused, name)
+			require.ErrorIs(t, err, store.ErrCorrupt, name)
+			if name != "undecodable member" { // a restore replaces the members
+				_, err = restore.ReadStatus(path)
+				require.ErrorIs(t, err, store.ErrUnreadable, name)
+			}
 		}
-	}
-	require.NoError(t, m.node.Healthy(t.Context()))
-	require.NoError(t, sender.node.Healthy(t.Context()))
+		require.NoError(t, m.node.Healthy(t.Context()))
+		require.NoError(t, sender.node.Healthy(t.Context()))
+	})
 }
 
 // addLearner starts a learner whose free space the test controls.
@@ -219,72 +222,73 @@ func addLearner(t *testing.T, members []*member3) *member3 {
 }
 
 func TestAMemberLowOnSpaceTakesOnlyItselfOut(t *testing.T) {
-	t.Parallel()
 	for role, pick := range map[string]func(*testing.T, []*member3) *member3{"follower": followerOf, "leader": leaderOf, "learner": addLearner} {
 		t.Run(role, func(t *testing.T) {
-			t.Parallel()
-			members := steadyCluster(t)
-			low := pick(t, members)
-			low.free.Store(lowFreeBytes)
-			requireFault(t, low, space.ErrLow)
-			await(t, "leadership moves", func() bool { return !low.leads() })
-			await(t, "the member stops applying", func() bool {
-				put(t, members, "a")
-				return low.index()+20 < leaderOf(t, members).index()
-			})
-			cutLogs(t, without(members, low))
-			c := newCaller(t, leaderOf(t, members).calls)
-			read[pb.LeaseGrantResponse](t, c.one(consensusv1.Method_METHOD_LEASE_GRANT, &pb.LeaseGrantRequest{TTL: 600}))
-			require.Empty(t, c.alarms())
-			moved := c.one(consensusv1.Method_METHOD_MOVE_LEADER, &pb.MoveLeaderRequest{TargetID: low.node.memberID})
-			require.Equal(t, rpctypes.ErrorDesc(rpctypes.ErrGRPCBadLeaderTransferee), moved.GetMessage())
-			for _, serializable := range []bool{false, true} {
-				answer := newCaller(t, low.calls).one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a"), Serializable: serializable})
-				require.True(t, answer.GetNotProposed(), "reads go to the leader")
-			}
-			require.ErrorContains(t, saveSnapshot(t, low), "out of date")
+			simtime.Test(t, func(t *testing.T) {
+				members := steadyCluster(t)
+				low := pick(t, members)
+				low.free.Store(lowFreeBytes)
+				requireFault(t, low, space.ErrLow)
+				await(t, "leadership moves", func() bool { return !low.leads() })
+				await(t, "the member stops applying", func() bool {
+					put(t, members, "a")
+					return low.index()+20 < leaderOf(t, members).index()
+				})
+				cutLogs(t, without(members, low))
+				c := newCaller(t, leaderOf(t, members).calls)
+				read[pb.LeaseGrantResponse](t, c.one(consensusv1.Method_METHOD_LEASE_GRANT, &pb.LeaseGrantRequest{TTL: 600}))
+				require.Empty(t, c.alarms())
+				moved := c.one(consensusv1.Method_METHOD_MOVE_LEADER, &pb.MoveLeaderRequest{TargetID: low.node.memberID})
+				require.Equal(t, rpctypes.ErrorDesc(rpctypes.ErrGRPCBadLeaderTransferee), moved.GetMessage())
+				for _, serializable := range []bool{false, true} {
+					answer := newCaller(t, low.calls).one(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a"), Serializable: serializable})
+					require.True(t, answer.GetNotProposed(), "reads go to the leader")
+				}
+				require.ErrorContains(t, saveSnapshot(t, low), "out of date")
 
-			low.free.Store(ampleFreeBytes)
-			equalHashes(t, append(without(members, low), low), put(t, members, "b"))
-			await(t, "the member is healthy again", func() bool { return low.node.Healthy(t.Context()) == nil })
+				low.free.Store(ampleFreeBytes)
+				equalHashes(t, append(without(members, low), low), put(t, members, "b"))
+				await(t, "the member is healthy again", func() bool { return low.node.Healthy(t.Context()) == nil })
+			})
 		})
 	}
 }
 
 func TestWritesAreRefusedWhileNoQuorumHasSpace(t *testing.T) {
-	t.Parallel()
-	members := steadyCluster(t)
-	put(t, members, "a")
-	ask := func(method consensusv1.Method, request proto.Message) (answer *consensusv1.Answer) {
-		await(t, "a leadership transfer ends", func() bool {
-			answer = newCaller(t, leaderOf(t, members).calls).one(method, request)
-			return !answer.GetNotProposed()
-		})
-		return answer
-	}
-	for _, low := range [][]*member3{members[:2], members} {
-		for _, m := range low {
-			m.free.Store(lowFreeBytes)
-			requireFault(t, m, space.ErrLow)
+	simtime.Test(t, func(t *testing.T) {
+		members := steadyCluster(t)
+		put(t, members, "a")
+		ask := func(method consensusv1.Method, request proto.Message) (answer *consensusv1.Answer) {
+			await(t, "a leadership transfer ends", func() bool {
+				answer = newCaller(t, leaderOf(t, members).calls).one(method, request)
+				return !answer.GetNotProposed()
+			})
+			return answer
 		}
-		await(t, "writes are restricted", func() bool {
-			leader := leaderOf(t, members)
-			return leader.node.raft.WritesRestricted() && (len(low) == len(members) || leader == members[2])
-		})
-		requireNoSpace(t, ask(consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("b")}))
-		requireNoSpace(t, ask(consensusv1.Method_METHOD_LEASE_GRANT, &pb.LeaseGrantRequest{TTL: 600}))
-		read[pb.RangeResponse](t, ask(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")}))
-		read[pb.DeleteRangeResponse](t, ask(consensusv1.Method_METHOD_DELETE_RANGE, &pb.DeleteRangeRequest{Key: []byte("a")}))
-		require.Empty(t, newCaller(t, leaderOf(t, members).calls).alarms())
+		for _, low := range [][]*member3{members[:2], members} {
+			for _, m := range low {
+				m.free.Store(lowFreeBytes)
+				requireFault(t, m, space.ErrLow)
+			}
+			await(t, "writes are restricted", func() bool {
+				leader := leaderOf(t, members)
+				return leader.node.raft.WritesRestricted() && (len(low) == len(members) || leader == members[2])
+			})
+			requireNoSpace(t, ask(consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("b")}))
+			requireNoSpace(t, ask(consensusv1.Method_METHOD_LEASE_GRANT, &pb.LeaseGrantRequest{TTL: 600}))
+			read[pb.RangeResponse](t, ask(consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")}))
+			read[pb.DeleteRangeResponse](t, ask(consensusv1.Method_METHOD_DELETE_RANGE, &pb.DeleteRangeRequest{Key: []byte("a")}))
+			require.Empty(t, newCaller(t, leaderOf(t, members).calls).alarms())
 
-		for _, m := range low {
-			m.free.Store(ampleFreeBytes)
+			for _, m := range low {
+				m.free.Store(ampleFreeBytes)
+			}
+			await(t, "all members recover", func() bool {
+				return errors.Join(members[0].node.raft.Fault(), members[1].node.raft.Fault(), members[2].node.raft.Fault()) == nil &&
+					!leaderOf(t, members).node.raft.WritesRestricted()
+			})
+			written := read[pb.PutResponse](t, ask(consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("a")}))
+			equalHashes(t, members, written.GetHeader().GetRevision())
 		}
-		await(t, "all members recover", func() bool {
-			return errors.Join(members[0].node.raft.Fault(), members[1].node.raft.Fault(), members[2].node.raft.Fault()) == nil &&
-				!leaderOf(t, members).node.raft.WritesRestricted()
-		})
-		written := read[pb.PutResponse](t, ask(consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("a")}))
-		equalHashes(t, members, written.GetHeader().GetRevision())
-	}
+	})
 }

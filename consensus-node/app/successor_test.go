@@ -10,20 +10,15 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/liveness"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
 // A lease-service that ended with the leader, as in a standalone process, is removed after the removal time: the next leader does not begin
 // to count when it is elected. Nor does it remove the instance any earlier than its last confirmed heartbeat allows.
 func TestANewLeaderCountsFromTheLastConfirmation(t *testing.T) {
-	t.Parallel()
-	// One that counted from its election would never be that quick; one that is right may be slow once, on a busy machine.
-	least := inheritance(t)
-	for range 2 {
-		if least >= liveness.Removal {
-			least = min(least, inheritance(t))
-		}
-	}
-	require.Less(t, least, liveness.Removal)
+	simtime.Test(t, func(t *testing.T) {
+		require.Less(t, inheritance(t), liveness.Removal)
+	})
 }
 
 // inheritance is how long after its election a leader removes an instance that ended with the leader before it.
