@@ -116,7 +116,7 @@ func (n *Node) openDisk() error {
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
 		Member: member, Force: n.cfg.ForceNewCluster,
-		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten},
+		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.confidential},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
@@ -216,7 +216,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
 		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot,
-		Compress: n.cfg.storage.compress,
+		Compress: n.cfg.storage.compress, Confidential: n.confidential,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})

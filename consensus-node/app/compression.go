@@ -43,3 +43,10 @@ func (n *Node) allowCompression(ctx context.Context) error {
 	}
 	return n.disk.Store.Flush(ctx)
 }
+
+// confidential reports whether the log and the links carry data that some client may not read. They must not compress
+// that together with the client's own writes, because metrics show their sizes.
+func (n *Node) confidential() bool {
+	users := n.views.Auth()
+	return users == nil || users.Restricted()
+}

@@ -23,14 +23,15 @@ const (
 
 // compressor compresses the batches of one stream.
 type compressor struct {
-	encoder compression.Encoder
-	always  bool // Config.Compress
+	encoder      compression.Encoder
+	always       bool        // Config.Compress
+	confidential func() bool // Config.Confidential
 }
 
 // compressorFor returns nil if the receiver of an open stream cannot decode compressed batches.
 func (c *Config) compressorFor(stream messageStream) *compressor {
 	if header, _ := stream.Header(); slices.Contains(header.Get(batchEncodingKey), encodingZstd) { // open saw any error
-		return &compressor{always: c.Compress}
+		return &compressor{always: c.Compress, confidential: c.Confidential}
 	}
 	return nil
 }
@@ -40,7 +41,10 @@ func (c *Config) compressorFor(stream messageStream) *compressor {
 func (c *compressor) wants(batch *outgoing) bool {
 	wanted := c.always && slices.ContainsFunc(batch.messages, carriesEntries) ||
 		batch.bytes >= backlogBytes && slices.ContainsFunc(batch.messages, carriesCommitted)
-	return wanted && batch.bytes <= compression.MessageBytesMax/2 && c.encoder.Wants(batch.bytes)
+	if !wanted || c.confidential != nil && c.confidential() {
+		return false
+	}
+	return batch.bytes <= compression.MessageBytesMax/2 && c.encoder.Wants(batch.bytes)
 }
 
 func carriesEntries(m *raftpb.Message) bool { return len(m.GetEntries()) > 0 }

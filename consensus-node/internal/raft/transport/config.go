@@ -91,6 +91,9 @@ type Config struct {
 	SnapshotBytesPerSecond int64
 	// Compress compresses all entries that are sent, and not only a backlog.
 	Compress bool
+	// Confidential, if set, suspends the compression of all entries while it returns true, because the size of a compressed
+	// batch says how much it resembles the earlier ones.
+	Confidential func() bool
 	// KeepRate applies the rate limit even to snapshots that the Raft node marks as urgent, so that they
 	// cannot starve the leader's heartbeats on a slow network.
 	KeepRate bool

@@ -188,7 +188,7 @@ func (l *Log) confirm() error {
 func (l *Log) write(sync, confirm bool) error {
 	if l.group.count > 0 || confirm {
 		need := l.group.size()
-		compress := l.compressor != nil && l.compressor.encoder.Wants(int(need-groupHeaderSize))
+		compress := l.compressor != nil && !l.opts.Confidential() && l.compressor.encoder.Wants(int(need-groupHeaderSize))
 		if compress {
 			need = packedBound(&l.group)
 		}

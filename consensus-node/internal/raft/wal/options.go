@@ -27,12 +27,18 @@ type Options struct {
 	// ObserveWrite, if set, is called with the size and duration of each group write, under the
 	// Log's lock.
 	ObserveWrite func(bytes int, took time.Duration)
+	// Confidential, if set, suspends compression while it returns true, because the size of a compressed group says how
+	// much it resembles the earlier ones. It is called under the Log's lock.
+	Confidential func() bool
 }
 
 func (o Options) withDefaults() Options {
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, DefaultSegmentBytes)
 	o.SegmentBytes = align(max(o.SegmentBytes, MinSegmentBytes))
 	o.Spares = cmp.Or(o.Spares, 1)
+	if o.Confidential == nil {
+		o.Confidential = func() bool { return false }
+	}
 	if o.Salt == nil {
 		o.Salt = randomSalt
 	}

@@ -33,9 +33,18 @@ type Encoder struct {
 	candidates candidates
 	decoder    compressed.Decoder
 	backoff    compression.Backoff
+	together   func(key, baseKey []byte) bool // nil allows every base
 
 	kv                      mvccpb.KeyValue
 	block, other, row, back []byte
+}
+
+// Restrict allows a row a base only if together returns true for their keys, or any base if it is nil. With a
+// restriction the Encoder also forgets all earlier rows, which may have had other readers.
+func (e *Encoder) Restrict(together func(key, baseKey []byte) bool) {
+	if e.together = together; together != nil {
+		e.candidates = candidates{}
+	}
 }
 
 // Encode returns the form in which to store the plain row at rev, and the base that it needs, if any. The result is plain
@@ -118,11 +127,20 @@ func (e *Encoder) dictionary(c *candidate, rowBytes int) *s2.Dict {
 		e.candidates.remove(c)
 		return nil
 	}
-	if row.Size > baseSizeFactor*rowBytes {
+	if row.Size > baseSizeFactor*rowBytes || !e.allows(row) {
 		return nil
 	}
 	dictionary, _ := e.decoder.Dictionary(c.rev) // the checksum of the database reports a damaged base
 	return dictionary
+}
+
+// allows reports whether the restriction lets the current row have base. A candidate has only the start of its key.
+func (e *Encoder) allows(base compressed.Row) bool {
+	if e.together == nil {
+		return true
+	}
+	var kv mvccpb.KeyValue
+	return dbformat.DecodeInto(&kv, base.KeyValue) == nil && e.together(e.kv.GetKey(), kv.GetKey())
 }
 
 // readsBack reports whether e.row expands to plain. All members would make the same mistake, so none could repair it.

@@ -232,7 +232,8 @@ func (s *Store) transact(f *file, g *generation, lastTx int, sums *checksums) (t
 	}
 	var encoder *delta.Encoder
 	if s.opts.Compress && allowsCompression(tx) {
-		encoder = &f.encoder
+		f.encoder.followPermissions(tx)
+		encoder = &f.encoder.Encoder
 	}
 	revisions := newRevisionWriter(tx, &sums.seal.Sum)
 	if err := writeRevisions(revisions, encoder, &g.segment, sums); err != nil {

@@ -18,6 +18,7 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 	defer recoverDamage(d.src.db.Path(), &err)()
 	w := &chunkWriter{d: d, throttled: throttled}
 	defer w.abandon()
+	d.dst.encoder.followPermissions(src)
 	c, source := src.Bucket([]byte(BucketKey)).Cursor(), newSourceRows(src)
 	next := mvcc.Revision{Main: d.last.Main, Sub: d.last.Sub + 1}
 	for k, v := c.Seek(mvcc.AppendBucketKey(nil, next, false)); k != nil; k, v = c.Next() {

@@ -170,7 +170,7 @@ func (d *defragmentation) begin() error {
 	}
 	d.dst.path = s.path
 	if s.Compressing() {
-		d.rewriter = delta.NewRewriter(&d.dst.encoder)
+		d.rewriter = delta.NewRewriter(&d.dst.encoder.Encoder)
 	}
 	return nil
 }

@@ -54,7 +54,9 @@
 // # Compression
 //
 // With Options.Compress, the committer compresses each value against a base, an earlier row (package delta).
-// Uncommitted changes stay plain. Type revisionWriter counts the rows that need each base, and keeps a base
+// A base has the same readers as its dependents (type encoder). Uncommitted changes stay plain.
+//
+// Type revisionWriter counts the rows that need each base, and keeps a base
 // that compaction drops for as long as they exist. If such bases take more space than they save, a commit stores
 // their dependents plain (releaseBases). A defragmentation and an import encode every value again.
 //

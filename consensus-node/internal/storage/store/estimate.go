@@ -1,8 +1,11 @@
 package store
 
 import (
+	"cmp"
+
+	"go.etcd.io/bbolt"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -43,13 +46,19 @@ func (s *Store) EstimateCompression() (share float64, err error) {
 	var plainBytes, storedBytes int
 	var scratch []byte
 	b, bases := r.v.base, map[compressed.Revision][]byte{}
-	rewriter := delta.NewRewriter(&delta.Encoder{})
+	var e encoder // any user may ask for the result, so it must not depend on bases with other readers either
+	damage := b.file.guard(func() {
+		err = b.file.db.View(func(tx *bbolt.Tx) error { e.followPermissions(tx); return nil })
+	})
+	if err := cmp.Or(damage, err); err != nil {
+		return 0, err
+	}
 	find := func(rev compressed.Revision) []byte { return bases[rev] }
 	err = b.sample(func(rev mvcc.Revision, key, row []byte) (err error) {
 		if scratch, err = b.expand(scratch[:0], row); err != nil {
 			return err
 		}
-		stored, base := rewriter.Encode(compressed.Revision(rev), scratch, delta.Origin{Bytes: len(scratch)}, find)
+		stored, base := e.Encode(compressed.Revision(rev), scratch, find)
 		if base == (compressed.Revision{}) {
 			bases[compressed.Revision(rev)] = row
 		}

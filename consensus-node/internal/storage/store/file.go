@@ -17,7 +17,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 )
 
@@ -36,7 +35,7 @@ type file struct {
 	lost     atomic.Pointer[[]LostValue] // nil until the values were searched; see Store.Lost
 	verified atomic.Pointer[time.Time]   // see Store.Verified
 	scrub    scrub                       // guarded by Store.commitMu
-	encoder  delta.Encoder               // guarded by Store.commitMu once the file is the Store's
+	encoder  encoder                     // guarded by Store.commitMu once the file is the Store's
 	refs     atomic.Int64
 	closed   chan struct{}
 	err      error // result of the close; valid once closed is closed

@@ -89,7 +89,9 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 		return err
 	}
 	if !im.Expand && source.Bucket([]byte(bucketBaseUses)) != nil {
-		w.rewriter = delta.NewRewriter(&delta.Encoder{})
+		var e encoder
+		e.followPermissions(source)
+		w.rewriter = delta.NewRewriter(&e.Encoder)
 	}
 	revisions := newSourceRows(source)
 	err := forEachRow(source, func(string) error { return nil }, func(bucket string, key, value []byte) (err error) {

@@ -96,6 +96,15 @@ func (h *history) imported() *Store {
 	return open(h.t, path, compressing())
 }
 
+// rewrites holds the ways of encoding all values again. Each returns the Store with the result.
+var rewrites = map[string]func(*history) *Store{
+	"import": (*history).imported,
+	"defragmentation": func(h *history) *Store {
+		require.NoError(h.t, h.store.Defragment(h.t.Context()))
+		return h.store
+	},
+}
+
 // hardToRewrite holds histories that compress well only because of rows that a compaction drops, or that the
 // encoder skipped.
 var hardToRewrite = map[string]func(h *history, rng *rand.Rand){
@@ -139,13 +148,7 @@ var hardToRewrite = map[string]func(h *history, rng *rand.Rand){
 
 func TestRewritingDoesNotEnlargeCompressedData(t *testing.T) {
 	for name, write := range hardToRewrite {
-		for how, rewrite := range map[string]func(*history) *Store{
-			"import": (*history).imported,
-			"defragmentation": func(h *history) *Store {
-				require.NoError(h.t, h.store.Defragment(h.t.Context()))
-				return h.store
-			},
-		} {
+		for how, rewrite := range rewrites {
 			t.Run(name+"/"+how, func(t *testing.T) {
 				h := newHistory(t, compressing())
 				write(h, newRand(t))

@@ -13,7 +13,6 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/services/compression"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -116,13 +115,13 @@ type binding struct {
 	// writes pass through it, so that would cost the most CPU time.
 	inMember bool
 	compress atomic.Bool
-	encoder  compression.Encoder
+	requests requestCompressor
 }
 
 func (b *binding) Send(calls []*consensusv1.Call, cancelled []uint64, taken uint64) error {
 	message := &consensusv1.CallBatch{Calls: calls, Cancelled: cancelled, Taken: taken}
 	if b.compress.Load() {
-		if err := compressRequests(&b.encoder, message); err != nil {
+		if err := b.requests.compress(message); err != nil {
 			return err
 		}
 	}
