@@ -10,8 +10,8 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"sync/atomic"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

@@ -87,7 +87,7 @@ func (b *base) lost() []LostValue {
 // lost values were not all compacted. A marker file remembers the latter.
 func (b *base) searchLostAtStart() error {
 	marker := b.file.path + lostSuffix
-	if b.file.knownDamage() != nil || !exists(b.file.path+acceptSuffix) && !exists(marker) {
+	if !exists(b.file.path+acceptSuffix) && !exists(marker) {
 		return nil
 	}
 	if err := b.searchLost(func() error { return nil }); err != nil {

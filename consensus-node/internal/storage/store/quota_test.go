@@ -48,9 +48,9 @@ func TestARefusedDefragmentationGivesTheQuotaThatItNeeds(t *testing.T) {
 func TestCopySizeCountsThePagesOfExpandedValues(t *testing.T) {
 	h := expandable(t)
 	h.reopen(testOptions())
-	expected := h.store.CopySize()
+	estimate := h.store.CopySize()
 	require.NoError(t, h.store.Defragment(t.Context()))
-	require.InEpsilon(t, h.store.SizeInUse(), expected, 0.05)
+	require.InEpsilon(t, h.store.SizeInUse(), estimate, 0.05)
 }
 
 // A member that is above its quota may still need to free disk space.

@@ -107,8 +107,10 @@ func (s *Store) start(f *file) error {
 	if err != nil {
 		return err
 	}
-	if err = b.searchLostAtStart(); err == nil && f.knownDamage() == nil {
-		err = removeMarkers(s.path)
+	if f.knownDamage() == nil {
+		if err = b.searchLostAtStart(); err == nil {
+			err = removeMarkers(s.path)
+		}
 	}
 	if err != nil {
 		b.release()
