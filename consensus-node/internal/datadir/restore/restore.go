@@ -54,7 +54,7 @@ type Result struct {
 	Revision, CompactRevision int64
 	Keys                      int64
 	Leases                    int
-	// QuotaNeeded is the lowest quota, in bytes, at which the restored database accepts writes.
+	// QuotaNeeded is the quota, in bytes, with which the restored member can start and accept writes.
 	QuotaNeeded int64
 	// Lost lists the damaged values that were restored as deletions, because the operator has accepted the snapshot.
 	Lost []store.LostValue

@@ -6,12 +6,15 @@ import "fmt"
 // that are filled differently.
 const growthShare = 16
 
-// QuotaNeeded returns the lowest quota at which the database accepts writes.
-func (s *Store) QuotaNeeded() int64 { return s.quotaNeeded(s.SizeInUse()) }
+// restartBytes is added to a quota that an operator is told to set, for the rows that a member writes when it starts.
+const restartBytes = 64 << 10
 
-// quotaNeeded returns the quota for a database file of which inUse bytes are not free: enough for the uncommitted
+// QuotaNeeded returns the quota with which a member can start from the database and accept writes.
+func (s *Store) QuotaNeeded() int64 { return s.quotaMin(s.SizeInUse()) + restartBytes }
+
+// quotaMin returns the lowest quota for a database file of which inUse bytes are not free: enough for the uncommitted
 // changes, and for a write of one more page.
-func (s *Store) quotaNeeded(inUse int64) int64 {
+func (s *Store) quotaMin(inUse int64) int64 {
 	return inUse + s.PendingStored() + int64(s.currentFile().db.Info().PageSize)
 }
 
@@ -22,7 +25,7 @@ func (s *Store) checkCopy(inUse int64) error {
 	if allowed >= quota {
 		allowed += allowed / growthShare
 	}
-	needed := s.quotaNeeded(inUse)
+	needed := s.quotaMin(inUse)
 	if quota <= 0 || needed <= quota || inUse <= allowed {
 		return nil
 	}
@@ -30,5 +33,6 @@ func (s *Store) checkCopy(inUse int64) error {
 	if !s.opts.Compress && s.Saved() > 0 {
 		remedy = "set --compress-values"
 	}
-	return fmt.Errorf("%w: it needs %d bytes and the quota is %d; raise --quota-backend-bytes, or %s", ErrExpands, needed, quota, remedy)
+	return fmt.Errorf("%w: it needs %d bytes and the quota is %d; raise --quota-backend-bytes, or %s",
+		ErrExpands, needed+restartBytes, quota, remedy)
 }

@@ -40,9 +40,10 @@ func TestARefusedDefragmentationGivesTheQuotaThatItNeeds(t *testing.T) {
 	needed, err := strconv.ParseInt(regexp.MustCompile(`needs (\d+) bytes`).FindStringSubmatch(err.Error())[1], 10, 64)
 	require.NoError(t, err)
 	h.reopen(withQuota(needed))
+	h.put("written by the restart", randomText(newRand(t), 5000))
 	require.NoError(t, h.store.Defragment(t.Context()))
 	require.Less(t, h.store.SizeInUse(), needed)
-	require.InEpsilon(t, needed, h.store.SizeInUse(), 0.01)
+	require.InEpsilon(t, needed, h.store.SizeInUse(), 0.02)
 }
 
 func TestCopySizeCountsThePagesOfExpandedValues(t *testing.T) {
