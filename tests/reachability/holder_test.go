@@ -25,6 +25,7 @@ const (
 func (r *rig) owned(name string) int {
 	return int(harness.Metric(r.t, r.Cluster, name, "holdfast_lease_owned"))
 }
+
 func (r *rig) epoch(name string) int {
 	return int(harness.Metric(r.t, r.Cluster, name, "holdfast_lease_epoch"))
 }
