@@ -23,11 +23,11 @@ func TestSizesDoNotConfirmAGuess(t *testing.T) {
 	s.enable(t)
 	leader, follower := s.roles(t)
 	followerID := s.status(t, follower, s.login(t, "root")).GetHeader().GetMemberId()
-	root := s.at(t, s.memberURL(leader)).withToken(s.login(t, "root"))
+	root := s.at(t, harness.MemberURL(s.Cluster, leader)).withToken(s.login(t, "root"))
 
 	// sizes returns the leader's, after it has committed and sent everything.
 	sizes := func() map[string]float64 {
-		try(s.at(t, s.memberURL(follower)).withToken(s.login(t, "root")).Range(bounded(t), &pb.RangeRequest{Key: []byte("none")})).ok(t)
+		try(s.at(t, harness.MemberURL(s.Cluster, follower)).withToken(s.login(t, "root")).Range(bounded(t), &pb.RangeRequest{Key: []byte("none")})).ok(t)
 		snapshot := try(root.Snapshot(bounded(t), &pb.SnapshotRequest{})).ok(t)
 		var err error
 		for err == nil {
