@@ -44,7 +44,9 @@ func (r resolver) query(ctx context.Context, name string) (records map[string]ne
 	return records, nil
 }
 
-func notFound(name string) error { return &net.DNSError{Err: "no such host", Name: name, IsNotFound: true} }
+func notFound(name string) error {
+	return &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
+}
 
 func (r resolver) LookupNetIP(ctx context.Context, _, name string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(name); err == nil {

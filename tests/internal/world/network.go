@@ -29,10 +29,10 @@ type Path interface {
 // direct is a path without faults.
 type direct struct{}
 
-func (direct) Target() string                                  { return "" }
-func (direct) State(bool) (bool, bool, <-chan struct{})        { return false, false, nil }
+func (direct) Target() string                                   { return "" }
+func (direct) State(bool) (bool, bool, <-chan struct{})         { return false, false, nil }
 func (direct) Send(bool, int) (occupied, travels time.Duration) { return 0, 0 }
-func (direct) Close()                                          {}
+func (direct) Close()                                           {}
 
 // Opener returns the path of a new connection from the named machine. The path calls reset, without
 // waiting for it, if it begins to refuse the connection.

@@ -36,13 +36,13 @@ type World struct {
 	orphan *host.Host
 	born   time.Time
 
-	mu        sync.Mutex // also guards the state of all machines, processes and connections
-	machines  map[string]*Machine
-	listeners map[netip.AddrPort]*listener
-	forwards  map[uint16]forward
-	lastPort  uint16
+	mu                   sync.Mutex // also guards the state of all machines, processes and connections
+	machines             map[string]*Machine
+	listeners            map[netip.AddrPort]*listener
+	forwards             map[uint16]forward
+	lastPort             uint16
 	lastPID, connections int
-	dns       dns
+	dns                  dns
 }
 
 var current atomic.Pointer[World]
