@@ -12,7 +12,7 @@ import (
 // Domain ends the DNS name of every machine.
 const Domain = ".holdfast.test"
 
-// A sync takes from one to two times SyncDefault on a healthy disk.
+// SyncDefault is the least time that a sync takes on a healthy disk. The most is twice as long.
 const SyncDefault = 300 * time.Microsecond
 
 // DiskBytes is the size that every disk reports. A member sizes its log files by it, and reads all of the

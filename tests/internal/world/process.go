@@ -78,7 +78,7 @@ func (w *World) Launch(cmd *exec.Cmd) (runner.Child, error) {
 	ctx, p.cancel = context.WithCancel(context.Background())
 	call := Call{Args: args, Env: cmd.Env, Stdout: output{p, cmd.Stdout}, Stderr: output{p, cmd.Stderr}, Hangups: p.hangups}
 	go func() {
-		p.adopt()
+		p.adopt(ctx)
 		time.Sleep(startTime)
 		code := program(ctx, call)
 		p.awake()

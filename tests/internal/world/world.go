@@ -63,7 +63,7 @@ func Enter(programs func(path string) Program, scratch string) *World {
 	}
 	w.orphan = w.newProcess("").host
 	w.orphan.Dial = refuseOrphan
-	w.newProcess("").adopt()
+	w.newProcess("").adopt(context.Background())
 	host.Replace(w.host)
 	return w
 }
@@ -83,8 +83,8 @@ func (w *World) host() *host.Host {
 
 // adopt makes the calling goroutine, and those that it starts, part of the process. The labels also
 // appear in profiles and goroutine dumps.
-func (p *Process) adopt() {
-	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("process", fmt.Sprint(p.machine.name, "/", p.pid))))
+func (p *Process) adopt(ctx context.Context) {
+	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("process", fmt.Sprint(p.machine.name, "/", p.pid))))
 	p.world.byLabels.Store(labels(), p)
 }
 
