@@ -3,6 +3,7 @@ package world
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"os"
@@ -60,7 +61,7 @@ func (w *World) freePort() uint16 {
 }
 
 func opError(op string, address netip.AddrPort, err error) error {
-	if errno, ok := err.(syscall.Errno); ok { //nolint:errorlint // only bare values are passed
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		err = os.NewSyscallError(map[string]string{"dial": "connect", "listen": "bind", "read": "read", "write": "write"}[op], errno)
 	}
 	return &net.OpError{Op: op, Net: "tcp", Addr: net.TCPAddrFromAddrPort(address), Err: err}

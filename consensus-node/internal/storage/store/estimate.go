@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"errors"
 
 	"go.etcd.io/bbolt"
 
@@ -27,7 +28,7 @@ func (b *base) sample(fn func(rev mvcc.Revision, key, row []byte) error) error {
 	}
 	for run := int64(sampleRuns); run > 0; run-- {
 		left = sampleRunBytes
-		if err := b.scan(from, lastRevision(), add); err != errStop { //nolint:errorlint // errStop is never wrapped
+		if err := b.scan(from, lastRevision(), add); !errors.Is(err, errStop) {
 			return err
 		}
 		from = mvcc.Revision{Main: from.Main + 1 + (b.seal.Revision-from.Main)/run}
