@@ -35,7 +35,7 @@ func TestForceNewCluster(t *testing.T) {
 			return err == nil
 		}, 20*time.Second, 10*time.Millisecond)
 		last := put(t, members, "last")
-		equalHashes(t, members, last) // whoever leads from now on knows that it is committed
+		equalHashes(t, members, last) // every later leader knows that it is committed
 		leader := leaderOf(t, members)
 		clusterID, memberID := leader.node.Identity()
 		var ids []uint64

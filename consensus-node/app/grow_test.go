@@ -21,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
-// askLeader makes one call through whoever leads, again for as long as it is surely not done.
+// askLeader makes a call at the current leader, and retries it while the answer says that it was not proposed.
 func askLeader(t *testing.T, members []*member3, c *consensusv1.Call) *consensusv1.Answer {
 	t.Helper()
 	for range 200 {
@@ -256,7 +256,7 @@ func TestAMemberThatWasAwayFindsTheNewOnes(t *testing.T) {
 	})
 }
 
-// Joining is refused in one line that says what to do: nobody there, not added, other flags than the cluster's, a member that ran before.
+// Joining is refused in one line that says what to do: no member answers, not added, other flags than the cluster's, a member that ran before.
 func TestJoiningIsRefused(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		members := newCluster(t)
@@ -292,8 +292,8 @@ func TestJoiningIsRefused(t *testing.T) {
 		again.cfg.InitialCluster = strings.ReplaceAll(again.cfg.InitialCluster, again.address, members[0].address)
 		require.Contains(t, refused(again, time.Minute), "has run before")
 
-		nobody := newcomer(t, []*member3{newcomer(t, nil, "gone")}, "n5")
-		require.Contains(t, refused(nobody, 500*time.Millisecond), "no member of the cluster to join answers at ")
+		unanswered := newcomer(t, []*member3{newcomer(t, nil, "gone")}, "n5")
+		require.Contains(t, refused(unanswered, 500*time.Millisecond), "no member of the cluster to join answers at ")
 		alone := newcomer(t, nil, "n6")
 		require.Contains(t, refused(alone, 500*time.Millisecond), "needs the other members in --initial-cluster")
 	})
@@ -342,7 +342,7 @@ func TestAFirstMemberWithoutItsDataIsRefused(t *testing.T) {
 		for _, m := range members[:2] {
 			require.NoError(t, m.stop())
 		}
-		require.NoError(t, asked(), "nobody answers")
+		require.NoError(t, asked(), "no member answers")
 	})
 }
 

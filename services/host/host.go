@@ -62,8 +62,8 @@ var (
 
 // Current returns the caller's host, which is the real machine unless [Replace] has been called.
 //
-// A simulation tells its processes apart by the calling goroutine, and a timer's goroutine belongs to
-// none. Code that a timer may run, such as a gRPC dialer, must therefore get its host beforehand.
+// A simulation identifies the process by the calling goroutine, and a timer's goroutine belongs to no
+// process. Code that a timer may run, such as a gRPC dialer, must therefore get its host beforehand.
 func Current() *Host {
 	if current := replacement.Load(); current != nil {
 		return (*current)()

@@ -55,7 +55,7 @@ func TestSizesDoNotConfirmAGuess(t *testing.T) {
 		}
 	}
 
-	for place, bytes := range saved("/root/1", root, "/root/2") {
+	for place, bytes := range saved("/admin/1", root, "/admin/2") {
 		assert.Greater(t, bytes, valueBytes/2.0, "the %s of a cluster with one user", place)
 	}
 	s.addUser(t, "tenant", readWrite("/b/"), write("/drop/"))

@@ -143,7 +143,7 @@ func (p *Process) awake() {
 	}
 }
 
-// kill ends the process at once, as far as others can tell. Go cannot end goroutines, so the program
+// kill makes the process appear dead to other processes at once. Go cannot end goroutines, so the program
 // then shuts down in the ordinary way, without a network and on files that are no longer the machine's.
 func (p *Process) kill() {
 	if p.dead.Swap(true) {

@@ -6,7 +6,7 @@ import "fmt"
 // that are filled differently.
 const growthShare = 16
 
-// restartBytes is added to a quota that an operator is told to set, for the rows that a member writes when it starts.
+// restartBytes is added to a recommended quota, for the rows that a member writes when it starts.
 const restartBytes = 64 << 10
 
 // QuotaNeeded returns the quota with which a member can start from the database and accept writes.
