@@ -59,7 +59,7 @@ func TestImports(t *testing.T) {
 			Because: "the admin port reaches the node only through the request path, so that it cannot skip admission",
 		},
 	}
-	pure := []string{"internal/state", "internal/api/liveness", "internal/api/quota", "internal/raft/outlier"}
+	pure := []string{"internal/state", "internal/api/liveness", "internal/raft/outlier"}
 	for _, banned := range []string{"net", "os", "context", "log/slog", "sync", "math/rand", "math/rand/v2"} {
 		rule := deptest.Rule{
 			Import: banned, In: pure, TestsMay: true,

@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/quota"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 )
 
 func put(key, value int) *pb.PutRequest {
