@@ -1,0 +1,38 @@
+// Package program is the standalone server with all subcommands but ctl, whose import changes cobra's settings.
+// Package embed does not import it, so a program that embeds a member links none of the subcommands.
+package program
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup"
+	"github.com/holdfastdb/holdfast/deploy/internal/migrate"
+	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
+	"github.com/holdfastdb/holdfast/deploy/internal/status"
+	"github.com/holdfastdb/holdfast/deploy/internal/top"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+const examples = `  holdfast                                 Run one member for clients on localhost:2379
+  holdfast ctl put greeting hello          Write a key; ctl has all commands of etcdctl
+  holdfast status                          See whether the cluster works, and what to do if not
+  holdfast status --events                 See what has happened to it
+  holdfast top                             See who causes the load
+  holdfast backup run --to /mnt/backup     Back up every change
+  holdfast COMMAND --help                  See a command's flags; those of a member follow below
+`
+
+// Run runs the subcommand that the arguments name, or else the server. extra are further subcommands.
+func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra ...process.Command) error {
+	return standalone.Serve(func(prog process.Program) error {
+		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
+		prog.Examples = examples
+		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, []process.Command{top.Command(), backup.Command()},
+			migrate.Extend(consensus.Commands(prog.Name)))
+		return prog.Main(ctx, src, stdout, stderr)
+	})
+}
