@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/web/console/kubernetes"
+	"github.com/holdfastdb/holdfast/services/kubernetes"
 )
 
 // shown is a key or value as the page shows it.
