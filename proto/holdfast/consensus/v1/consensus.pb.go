@@ -92,6 +92,9 @@ const (
 	// Asks whether the caller has the root role. As Call.checked of METHOD_AUTHORIZE it also works with older
 	// nodes, which require that role for a method that they do not know.
 	Method_METHOD_ROOT Method = 48
+	// The RPCs of holdfast.history.v1.History.
+	Method_METHOD_LIST_CHANGES Method = 49
+	Method_METHOD_RESOLVE_TIME Method = 50
 )
 
 // Enum value maps for Method.
@@ -146,6 +149,8 @@ var (
 		46: "METHOD_IMPORT_STATUS",
 		47: "METHOD_CHANGES",
 		48: "METHOD_ROOT",
+		49: "METHOD_LIST_CHANGES",
+		50: "METHOD_RESOLVE_TIME",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":            0,
@@ -197,6 +202,8 @@ var (
 		"METHOD_IMPORT_STATUS":          46,
 		"METHOD_CHANGES":                47,
 		"METHOD_ROOT":                   48,
+		"METHOD_LIST_CHANGES":           49,
+		"METHOD_RESOLVE_TIME":           50,
 	}
 )
 
@@ -3348,7 +3355,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\"E\n" +
 	"\x12ReadLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
-	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xfa\b\n" +
+	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xac\t\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMETHOD_RANGE\x10\x01\x12\x0e\n" +
@@ -3401,7 +3408,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\rMETHOD_IMPORT\x10-\x12\x18\n" +
 	"\x14METHOD_IMPORT_STATUS\x10.\x12\x12\n" +
 	"\x0eMETHOD_CHANGES\x10/\x12\x0f\n" +
-	"\vMETHOD_ROOT\x100*\x7f\n" +
+	"\vMETHOD_ROOT\x100\x12\x17\n" +
+	"\x13METHOD_LIST_CHANGES\x101\x12\x17\n" +
+	"\x13METHOD_RESOLVE_TIME\x102*\x7f\n" +
 	"\vServiceKind\x12\x1c\n" +
 	"\x18SERVICE_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SERVICE_KIND_PROXY\x10\x01\x12\x1a\n" +

@@ -29,8 +29,14 @@ const (
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Highest feature level of the commands, at least 1. A node that does not support it stops.
-	Version       uint32     `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	Commands      []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
+	Version  uint32     `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Commands []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
+	// The proposer's wall clock, in Unix milliseconds. It dates the entry's revisions and does not affect
+	// the replicated state, so it needs no feature level. Releases up to 0.4 omit and ignore it.
+	UnixMs int64 `protobuf:"varint,3,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	// The sum of the jumps that the proposers' wall clocks have made so far, because a clock was set or
+	// because a new leader's clock differed from its predecessor's.
+	ClockJumpsMs  int64 `protobuf:"zigzag64,4,opt,name=clock_jumps_ms,json=clockJumpsMs,proto3" json:"clock_jumps_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,6 +83,20 @@ func (x *Entry) GetCommands() []*Command {
 		return x.Commands
 	}
 	return nil
+}
+
+func (x *Entry) GetUnixMs() int64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
+}
+
+func (x *Entry) GetClockJumpsMs() int64 {
+	if x != nil {
+		return x.ClockJumpsMs
+	}
+	return 0
 }
 
 type Command struct {
@@ -968,10 +988,12 @@ var File_holdfast_journal_v1_journal_proto protoreflect.FileDescriptor
 
 const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\n" +
-	"!holdfast/journal/v1/journal.proto\x12\x13holdfast.journal.v1\x1a\x1bholdfast/feed/v1/feed.proto\"[\n" +
+	"!holdfast/journal/v1/journal.proto\x12\x13holdfast.journal.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\x9a\x01\n" +
 	"\x05Entry\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x128\n" +
-	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\"\x8f\a\n" +
+	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\x12\x17\n" +
+	"\aunix_ms\x18\x03 \x01(\x03R\x06unixMs\x12$\n" +
+	"\x0eclock_jumps_ms\x18\x04 \x01(\x12R\fclockJumpsMs\"\x8f\a\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04user\x18\x10 \x01(\tR\x04user\x12#\n" +
