@@ -34,6 +34,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/slowlog"
@@ -262,6 +263,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 		Full:        func() bool { return database.Pressure() >= 1 },
 		Saturated:   n.processors.Saturated,
 		UsableLevel: n.levels.Usable,
+		Stamp:       func(entry *journalv1.Entry) { n.machine.Times.Stamp(entry, n.leads()) },
 	})
 	n.ring = outbox.NewRing(node.RingState(machine.View()), int(n.cfg.FeedBufferBytes))
 	n.origin = outbox.Origin{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {

@@ -93,6 +93,9 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err := n.History.load(n.cfg.Store, machine.View()); err != nil {
 		return err
 	}
+	if err := n.Times.load(n.cfg.Store); err != nil {
+		return err
+	}
 	n.attach(machine) //nolint:contextcheck // its hooks outlive this call
 	n.machine, n.compacting = machine, compaction{}
 	n.logAlarms()

@@ -80,6 +80,7 @@ type Node struct {
 	// published, so it is never behind one.
 	Changelog changelog.Log
 	History   History
+	Times     Times
 
 	cfg Config
 
@@ -128,6 +129,9 @@ func New(cfg Config) (*Node, error) {
 	n.logAlarms()
 	n.Changelog.Reset(n.machine.View(), host.Now())
 	if err := n.History.load(cfg.Store, n.machine.View()); err != nil {
+		return nil, err
+	}
+	if err := n.Times.load(cfg.Store); err != nil {
 		return nil, err
 	}
 	if err := n.publish(); err != nil {
@@ -191,6 +195,12 @@ func (n *Node) refreshView() error {
 // Refresh asks Run to publish a new read snapshot on the store's latest commit, so that the old one stops
 // pinning freed pages. It does not block.
 func (n *Node) Refresh() { notify(n.refresh) }
+
+// SetCurrent sets whether the node applies entries as they are committed, and not from a backlog.
+func (n *Node) SetCurrent(current bool) {
+	n.Changelog.SetCurrent(current)
+	n.Times.setCurrent(current)
+}
 
 // Apply applies committed entries in order. It must not be called again after an error.
 func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
@@ -314,8 +324,15 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 		return apply.Result{}, err
 	}
 	defer values.Close()
+	machine := r.node.machine
+	before := machine.Revision()
+	r.node.Times.begin(commands)
 	r.node.commandBegan = time.Now()
-	return r.node.machine.Apply(entry.GetIndex(), entry.GetTerm(), commands, values)
+	result, err := machine.Apply(entry.GetIndex(), entry.GetTerm(), commands, values)
+	if err == nil {
+		r.node.Times.add(commands, before, machine.Revision(), machine.CompactRevision(), &result.Batch)
+	}
+	return result, err
 }
 
 // decode returns the commands of an entry, or nil for an empty one. Requests alias data.

@@ -186,6 +186,8 @@ type Config struct {
 	// highest level that may be proposed; nil means feature.Base.
 	LevelOf     func(*journalv1.Command) feature.Level
 	UsableLevel func() feature.Level
+	// Stamp, if set, adds the time to an entry just before it is proposed.
+	Stamp func(*journalv1.Entry)
 }
 
 // New returns a Packer. Call Run to start it.
@@ -287,6 +289,9 @@ func (p *Packer) Step(ctx context.Context) bool {
 	entry := journalv1.Entry{Commands: commands}
 	for _, c := range commands {
 		entry.Version = max(entry.Version, uint32(p.cfg.LevelOf(c)))
+	}
+	if p.cfg.Stamp != nil {
+		p.cfg.Stamp(&entry)
 	}
 	data, err := entry.MarshalVT()
 	if err != nil {

@@ -102,6 +102,9 @@ func (m *Machine) Index() uint64 { return m.index }
 // Revision returns the revision of the key space.
 func (m *Machine) Revision() int64 { return m.kv.Revision() }
 
+// CompactRevision returns the revision of the last compaction, or -1 if there has been none.
+func (m *Machine) CompactRevision() int64 { return m.kv.CompactRevision() }
+
 // Alarms returns the active alarms. Unlike View, it does not make the next write copy parts of the index.
 func (m *Machine) Alarms() Alarms { return m.alarms }
 
