@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/methods"
@@ -29,6 +30,8 @@ func (l *line) describe(c Call) (changes bool) {
 	case *migrationv1.ImportRequest:
 		return l.addImport(r) || c.Err != nil
 	case *pb.RangeRequest:
+		l.addKey("get", r.GetKey(), r.GetRangeEnd(), 0)
+	case *historyv1.ListChangesRequest:
 		l.addKey("get", r.GetKey(), r.GetRangeEnd(), 0)
 	case *pb.WatchRequest:
 		l.addKey("watch", r.GetCreateRequest().GetKey(), r.GetCreateRequest().GetRangeEnd(), 0)

@@ -1,5 +1,5 @@
-// Package methods lists every RPC of etcd's API and of the Migration and Changelog services, and every
-// call between a proxy and a consensus node, with the properties that do not depend on the request. A
+// Package methods lists every RPC of etcd's API and of the Migration, Changelog and History services, and
+// every call between a proxy and a consensus node, with the properties that do not depend on the request. A
 // new RPC starts with a row here.
 package methods
 

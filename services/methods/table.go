@@ -10,6 +10,7 @@ const (
 	maintenance = "etcdserverpb.Maintenance"
 	auth        = "etcdserverpb.Auth"
 	changelog   = "holdfast.changelog.v1.Changelog"
+	history     = "holdfast.history.v1.History"
 	lock        = "v3lockpb.Lock"
 	election    = "v3electionpb.Election"
 	migration   = "holdfast.migration.v1.Migration"
@@ -66,6 +67,9 @@ var table = []Method{
 	{Service: auth, Name: "RoleRevokePermission", ID: consensusv1.Method_METHOD_ROLE_REVOKE_PERMISSION, Writes: true},
 
 	{Service: changelog, Name: "Changes", ID: consensusv1.Method_METHOD_CHANGES, Polled: true},
+
+	{Service: history, Name: "ListChanges", ID: consensusv1.Method_METHOD_LIST_CHANGES, LongRunning: true, Access: ByRequest},
+	{Service: history, Name: "ResolveTime", ID: consensusv1.Method_METHOD_RESOLVE_TIME, Access: AnyUser},
 
 	// The proxy serves these with KV, Watch and Lease calls, which carry the caller's identity.
 	{Service: lock, Name: "Lock", Writes: true, LongRunning: true, Access: ByRequest},

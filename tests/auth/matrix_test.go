@@ -62,6 +62,7 @@ const (
 	succeeded        = "OK"
 	migrationService = "holdfast.migration.v1.Migration"
 	changelogService = "holdfast.changelog.v1.Changelog"
+	historyService   = "holdfast.history.v1.History"
 )
 
 func describe(err error) string {
@@ -115,8 +116,13 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 		got := runMatrix(t, s, endpoint, callers)
 		require.Len(t, got, len(want))
 		for c, etcds := range want {
-			if service := serviceOf(c.method); service == migrationService || service == changelogService {
-				etcds = want[cell{"UserList", "", c.caller}] // etcd has no such service, and UserList also needs root
+			switch service := serviceOf(c.method); { // etcd lacks these, so a method that needs the same permission stands in
+			case service == migrationService, service == changelogService:
+				etcds = want[cell{"UserList", "", c.caller}]
+			case c.method == "ListChanges":
+				etcds = want[cell{"Range", c.request, c.caller}]
+			case c.method == "ResolveTime":
+				etcds = want[cell{"MemberList", "linearizable", c.caller}]
 			}
 			if expected := expectedOutcome(c, etcds, admin); got[c] != expected {
 				t.Errorf("%s (%s) by %s: got %q, want %q", c.method, c.request, c.caller, got[c], expected)
@@ -140,7 +146,7 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 
 // expectedOutcome applies the intended differences to etcd's outcome. admin selects a follower's admin port.
 func expectedOutcome(c cell, etcds string, admin bool) string {
-	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election", migrationService, changelogService}
+	proxyOnly := []string{"etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election", migrationService, changelogService, historyService}
 	switch {
 	case admin && slices.Contains(proxyOnly, serviceOf(c.method)):
 		return "Unimplemented: unknown service " + serviceOf(c.method)
@@ -171,6 +177,7 @@ func noCallIsUnguarded(t *testing.T, got outcomes) {
 		{method: "MemberList"},
 		{method: "MemberList", request: "linearizable"},
 		{method: "Status"},
+		{method: "ResolveTime"},
 		{method: "Alarm", request: "get"},
 	}
 	for c, outcome := range got {

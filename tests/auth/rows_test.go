@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -32,6 +33,12 @@ func rows(peerURL string) map[string]requests {
 	all["Import"] = requests{"empty": &migrationv1.ImportRequest{}}
 	all["ImportStatus"] = requests{"": &migrationv1.ImportStatusRequest{}}
 	all["Changes"] = requests{"": &changelogv1.ChangesRequest{}}
+	all["ListChanges"] = requests{}
+	for _, label := range []string{"key", "exact", "beyond", "from key", "no key"} {
+		read := all["Range"][label].(*pb.RangeRequest)
+		all["ListChanges"][label] = &historyv1.ListChangesRequest{Key: read.GetKey(), RangeEnd: read.GetRangeEnd()}
+	}
+	all["ResolveTime"] = requests{"": &historyv1.ResolveTimeRequest{Time: &historyv1.ResolveTimeRequest_AgoMs{}}}
 	all["LeaseGrant"] = requests{"": &pb.LeaseGrantRequest{TTL: 600}}
 	all["LeaseRevoke"] = requests{"": &pb.LeaseRevokeRequest{ID: matrixLease}, "unknown": &pb.LeaseRevokeRequest{ID: unknownID}}
 	all["LeaseKeepAlive"] = requests{"": &pb.LeaseKeepAliveRequest{ID: matrixLease}, "unknown": &pb.LeaseKeepAliveRequest{ID: unknownID}}

@@ -47,6 +47,11 @@ func describeLeases(call *calls.Call, _ *routing.Table) {
 	call.Class, call.Large = routing.Linearizable, true
 }
 
+// describeListChanges describes a scan of a range, which may run until its client's deadline.
+func describeListChanges(call *calls.Call, _ *routing.Table) {
+	call.Class, call.Large, call.NoServerTimeout = routing.Linearizable, true, true
+}
+
 // describeAlarm routes a request to list alarms like a read. Its header then names this proxy's
 // local member, which tools compare with the members named in the alarms.
 // Members whose data differs may have no leader, and report their own alarms.

@@ -72,6 +72,9 @@ func (e *Edge) routes() map[string]route {
 		"RoleGrantPermission":  {describe: writes},
 		"RoleRevokePermission": {describe: writes},
 
+		"ListChanges": {describe: describeListChanges},
+		"ResolveTime": {describe: reads},
+
 		"Import":       {describe: writes},
 		"ImportStatus": {describe: reads},
 	}

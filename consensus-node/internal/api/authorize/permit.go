@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/unmarshal"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
@@ -24,6 +25,9 @@ var rules = map[consensusv1.Method]rule{
 	consensusv1.Method_METHOD_TXN:          permitTxn,
 	consensusv1.Method_METHOD_DELETE_RANGE: decoded(func(c auth.Caller, _ *apply.View, r *pb.DeleteRangeRequest) error {
 		return c.Delete(r)
+	}),
+	consensusv1.Method_METHOD_LIST_CHANGES: decoded(func(c auth.Caller, _ *apply.View, r *historyv1.ListChangesRequest) error {
+		return c.Read(r.GetKey(), r.GetRangeEnd())
 	}),
 	consensusv1.Method_METHOD_LEASE_REVOKE: decoded(func(c auth.Caller, state *apply.View, r *pb.LeaseRevokeRequest) error {
 		return c.WriteLease(r.GetID(), state.Leases)

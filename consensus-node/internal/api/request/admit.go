@@ -51,7 +51,7 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
 		return errRedirect
-	case d.backend.IsDisputed() && (readsKeys(call) || methods.ByID(call.GetMethod()).BarredByCorrupt || call.GetMethod() == consensusv1.Method_METHOD_FENCE):
+	case d.backend.IsDisputed() && usesKeys(call):
 		return rpctypes.ErrGRPCCorrupt
 	case call.GetRequireLeader() && d.backend.Raft.Status().Leader == 0:
 		return rpctypes.ErrGRPCNoLeader
@@ -61,6 +61,13 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	return rpctypes.ErrGRPCNotLeader
+}
+
+// usesKeys reports whether the outcome of the call depends on this member's keys or its revision.
+func usesKeys(call *consensusv1.Call) bool {
+	m := call.GetMethod()
+	return readsKeys(call) || methods.ByID(m).BarredByCorrupt || m == consensusv1.Method_METHOD_FENCE ||
+		m == consensusv1.Method_METHOD_LIST_CHANGES || m == consensusv1.Method_METHOD_RESOLVE_TIME
 }
 
 // readsKeys reports whether a replica serves the call. It treats a Txn that writes as any follower does.

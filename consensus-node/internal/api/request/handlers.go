@@ -80,6 +80,9 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) [
 		consensusv1.Method_METHOD_ROLE_GET:               {parse: authRead(p, roleGet)},
 		consensusv1.Method_METHOD_ROLE_LIST:              {parse: authRead(p, roleList)},
 
+		consensusv1.Method_METHOD_LIST_CHANGES: {parse: decoded(d.listChanges)},
+		consensusv1.Method_METHOD_RESOLVE_TIME: {parse: decoded(p.resolveTime)},
+
 		consensusv1.Method_METHOD_IMPORT:        {parse: decoded(p.importStep)},
 		consensusv1.Method_METHOD_IMPORT_STATUS: {parse: decoded(importStatus)},
 

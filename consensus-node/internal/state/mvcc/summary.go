@@ -1,0 +1,86 @@
+package mvcc
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Summary describes what one main revision did to a range of keys.
+type Summary struct {
+	Revision                  int64
+	Created, Updated, Deleted int64
+	// Prefix is the longest common prefix of the keys.
+	Prefix string
+	// Puts are the revisions under which the new values are stored.
+	Puts []Revision
+}
+
+// Summaries returns the newest revisions in [from, to] that changed a key of the range, newest first and at most limit
+// of them. more reports whether there are older ones. It leaves out those at or below the compact revision.
+//
+// It reads no values, and visits each index entry of the range once, however old its changes are. Its memory is
+// proportional to limit.
+func (v *View) Summaries(key, end []byte, from, to int64, limit int) (summaries []Summary, more bool) {
+	n := newest{from: max(from, v.compact+1), keep: limit + 1}
+	to = min(to, v.rev)
+	v.scan(span{key, end}, func(e entry, h *history) bool {
+		if e.key != "" { // an empty key marks a revision bump; see Loader.Add
+			n.addKey(e.key, h, to)
+		}
+		return true
+	})
+	slices.Reverse(n.summaries)
+	return n.summaries[:min(limit, len(n.summaries))], len(n.summaries) > limit
+}
+
+// newest collects the summaries of the newest revisions from changes in any order.
+type newest struct {
+	summaries []Summary // in revision order; at most twice keep
+	keep      int
+	// from is the oldest revision that can still be among the newest. It only rises, so the summaries from it on
+	// are complete.
+	from int64
+}
+
+// addKey adds the changes of one key up to revision to.
+func (n *newest) addKey(key string, h *history, to int64) {
+	if h.last.rev.Main < n.from {
+		return
+	}
+	if h.last.rev.Main <= to {
+		n.add(key, h.last)
+	}
+	for i := firstAfter(h.older, to) - 1; i >= 0 && h.older[i].rev.Main >= n.from; i-- {
+		n.add(key, h.older[i])
+	}
+}
+
+func (n *newest) add(key string, r record) {
+	i, found := slices.BinarySearchFunc(n.summaries, r.rev.Main, func(s Summary, main int64) int { return cmp.Compare(s.Revision, main) })
+	if !found {
+		n.summaries = slices.Insert(n.summaries, i, Summary{Revision: r.rev.Main, Prefix: key})
+	}
+	n.summaries[i].add(key, r)
+	if len(n.summaries) >= 2*n.keep {
+		n.summaries = slices.Delete(n.summaries, 0, n.keep)
+		n.from = n.summaries[0].Revision
+	}
+}
+
+func (s *Summary) add(key string, r record) {
+	common := 0
+	for common < min(len(key), len(s.Prefix)) && key[common] == s.Prefix[common] {
+		common++
+	}
+	s.Prefix = s.Prefix[:common]
+	switch {
+	case r.tombstone():
+		s.Deleted++
+		return
+	case r.version == 1:
+		s.Created++
+	default:
+		s.Updated++
+	}
+	s.Puts = append(s.Puts, r.rev)
+}
