@@ -78,10 +78,22 @@ func StartReading(tb testing.TB, cmd *exec.Cmd, timeout time.Duration, output io
 	return p
 }
 
-// Output returns what the process has printed so far.
+// Output returns what the process has printed so far. A read can see the first pages of a write that is in
+// progress, so Output omits an unfinished log record while the process runs. Other text, such as a prompt,
+// need not end with a newline.
 func (p *Process) Output() string {
+	running := true
+	select {
+	case <-p.exited:
+		running = false
+	default:
+	}
 	data, _ := os.ReadFile(p.log) // it exists until the test ends
-	return string(data)
+	text := string(data)
+	if last := strings.LastIndexByte(text, '\n') + 1; running && strings.HasPrefix(text[last:], `{"`) {
+		return text[:last]
+	}
+	return text
 }
 
 // Await waits until the process has printed text. It fails the test if the process exits without that.
