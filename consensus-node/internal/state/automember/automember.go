@@ -1,7 +1,21 @@
-// Package automember makes the decisions of --auto-membership: a [Newcomer] decides for a process that is not a
-// member, [Self.Goal] for a member, and [Cluster.Decide] for the leader. DESIGN.md has the safety argument.
+// Package automember makes the decisions of --auto-membership, with which members bootstrap a
+// cluster, join it and replace themselves without an operator. It has three entry points:
 //
-// It is a pure core. The caller supplies fresh observations, makes the one step that is returned, and asks again.
+//   - [Newcomer.Decide] tells a process without usable data whether to bootstrap a new cluster, ask
+//     a leader to join, or wait.
+//   - [Self.Goal] tells a running member which change to ask the leader for, such as its own
+//     promotion. Such a request is called a goal.
+//   - [Cluster.Decide] tells the leader which single change of the member list brings a goal
+//     closer, or why the request must wait.
+//
+// The main risk is a member that loses its disk and returns under its old ID, because it could then
+// vote twice in one term. To prevent that, a process writes a random number, its ticket, into its
+// empty data directory. A process that joins uses the ticket as its member ID, so a wiped member
+// always returns with a new ID. DESIGN.md has the full safety argument.
+//
+// The package does no I/O and reads no clock. The caller queries the other processes, passes their
+// answers in as [Reports], carries out the one step that is returned, and then repeats this with
+// fresh answers.
 package automember
 
 import (

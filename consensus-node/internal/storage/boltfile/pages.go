@@ -1,6 +1,9 @@
-// Package boltfile is the only code that knows the layout of bbolt's file. It checks pages without the memory map
-// and writes the freelist, for which bbolt has no API. Review it at each upgrade of bbolt; the tests of package
-// store run bbolt's own check on the files that it writes.
+// Package boltfile reads and writes the pages of a bbolt database file directly, for two tasks that
+// bbolt has no API for. It checks pages for damage with ordinary reads instead of through bbolt's
+// memory map, and it writes the freelist, which is the list of unused pages.
+//
+// It is the only code that knows bbolt's file layout, so review it at each upgrade of bbolt. The
+// tests of package store run bbolt's own consistency check on the files that it writes.
 package boltfile
 
 import (

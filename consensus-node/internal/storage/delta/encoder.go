@@ -1,5 +1,8 @@
-// Package delta compresses the rows of the revision bucket, each against one earlier row with a similar key. It makes
-// the choices; package compressed has the format, and DESIGN.md the reasons.
+// Package delta compresses the database rows that hold the revisions of keys. It encodes each row
+// as its difference from one earlier row with a similar key, which is called the row's base.
+//
+// This package decides which base a row gets. Package compressed defines the format of the
+// resulting rows, and DESIGN.md gives the reasons for the design.
 package delta
 
 import (

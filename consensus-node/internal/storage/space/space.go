@@ -1,11 +1,11 @@
-// Package space monitors the volume of a member's data directory. It decides when the member is low
-// on disk space, and shares the remaining space between the copies of the database that a
-// defragmentation and a received snapshot write.
+// Package space monitors the free space on the volume of a member's data directory, and decides
+// when the member is low on disk space. A defragmentation and a snapshot from the leader each write
+// a second copy of the database, so the package also divides the free space between those copies.
 //
-// A member is low on space when less than the reserve is free: an eighth of the volume, between
-// 10 and 64 MiB. The reserve is for writes that are already under way, and for the deletions, compactions
-// and defragmentation that free space again. A Raft log on a volume of its own needs half of that
-// volume's reserve.
+// A member is low on space when less than the reserve is free. The reserve is an eighth of the
+// volume, between 10 and 64 MiB; see [Reserve]. It leaves room for the writes that are already in
+// progress, and for the deletions, compactions and defragmentation that free space again. If the
+// Raft log is on a separate volume, half of that volume's reserve must be free.
 package space
 
 import (

@@ -1,28 +1,33 @@
-// Package store manages the database file of a consensus node: a bbolt file with etcd's bucket and
-// key schema, plus Holdfast's own buckets, whose names start with "holdfast_". It does not
-// interpret keys; package mvcc does.
+// Package store manages the database file of a consensus node. The file is a bbolt database with
+// etcd's buckets and key encoding, plus Holdfast's own buckets, whose names start with "holdfast_".
+// A row is one key and value in a bucket. The package stores rows without interpreting the clients'
+// keys; package mvcc does that.
+//
+// The node passes the changes of each applied Raft entry to Apply, which keeps them in memory. A
+// background goroutine, the committer, writes them to the file later. "Committed" in this package
+// means written to the file, not committed by Raft.
 //
 // # Guarantees
 //
-//   - Apply does not wait for the disk. Its changes are visible to every Reader opened after it
-//     returns. A committer goroutine writes them to bbolt in the background, many entries per
-//     transaction.
-//   - A transaction ends at an entry boundary and stores the index, term and ConfState of its last
-//     entry. After a crash, the file therefore reflects a known prefix of the log.
-//   - Durable is the index up to which the file is fsynced. The log must not be truncated beyond
-//     it.
-//   - A Reader is an immutable snapshot of committed and uncommitted changes. Opening and using one
-//     takes no lock that the writer holds.
-//   - A DBSnapshot is a database snapshot from one bbolt transaction, which also supplies its index,
-//     term and ConfState.
+//   - Apply does not wait for the disk. Its changes are visible to every Reader that is opened
+//     after it returns. The committer writes many entries in one bbolt transaction.
+//   - A transaction contains only whole entries, and stores the index, term and ConfState (Raft's
+//     membership) of its last one. After a crash, the file therefore reflects a known prefix of the
+//     log.
+//   - Durable returns the index up to which the file is fsynced. The caller must keep the log
+//     entries after that index.
+//   - A Reader is an immutable view of all changes, committed or not. Opening and using one takes
+//     no lock that the writer holds.
+//   - A DBSnapshot is the whole database as of one bbolt transaction, with that transaction's
+//     index, term and ConfState.
 //   - Defragment rewrites the file without its free pages while the Store stays in use, and
-//     replaces the old file atomically. A crash leaves one of the two intact.
+//     replaces the old file atomically. A crash leaves one of the two files intact.
 //   - A failed commit or fsync is fatal: OnFailure is called once, and every later write returns
 //     the error. There is no retry, because after a failed fsync the kernel may treat lost pages as
 //     clean. The exception is a write that fails for lack of space, which is retried until space is
 //     available.
-//   - DBSnapshot.Verify and VerifyFile check every page and row, and the checksum. Damage reports
-//     corruption that Open, a verification, Scrub or a read found in the open file.
+//   - DBSnapshot.Verify and VerifyFile check every page, every row and the checksum. Damage returns
+//     the corruption that Open, a verification, Scrub or a read has found in the open file.
 //
 // # Caller requirements
 //
@@ -30,87 +35,112 @@
 //  2. Lock the data directory before Open creates a file in it. Open locks an existing file itself.
 //  3. Reject proposals while Pressure is 1 or more, because Apply then blocks until the committer
 //     catches up.
-//  4. Close Readers promptly. An open Reader pins every page freed since it was opened and the
-//     records that were uncommitted then, so the file and memory grow. A caller that shares a
-//     Reader must replace it after each OnDurable, even if no entries arrive.
+//  4. Close Readers promptly. An open Reader keeps every page that is freed after it was opened,
+//     and the changes that were uncommitted then, so the file and the memory grow. A caller that
+//     shares one Reader among requests must replace it after each OnDurable, even if no entries
+//     arrive.
 //  5. Exit the process after OnFailure.
-//  6. Set Options.MapBytes above the largest size the file can reach while open; twice the space
-//     quota is a good value. Stop writing at SizeMax.
-//  7. Pause compaction (Batch.Drop) while Defragmenting, because each dropped revision is kept in memory
-//     until the defragmentation ends.
+//  6. Set Options.MapBytes above the largest size that the file can reach while it is open; twice
+//     the space quota is a good value. Stop writing at SizeMax.
+//  7. Pause compaction (Batch.Drop) while Defragmenting returns true, because each dropped revision
+//     is kept in memory until the defragmentation ends.
 //  8. Do not serve from a Store that reports Damage after Open.
 //
 // # Checksum
 //
-// Each commit updates a checksum of all rows from its own changes, and stores it in the same transaction (type seal).
-// A defragmentation carries any difference from it over. Only Open and Foreign.Import compute one from existing rows, after comparing
-// those with the stored one.
+// The database stores a checksum of all its rows. The stored record is called the seal; it also
+// holds the log index and the revision that the checksum covers. Each commit updates the checksum
+// from its own changes, without reading the other rows, and writes the seal in the same
+// transaction.
 //
-// Earlier releases, etcd and etcdutl keep the seal as it is while they change the database. The sequence number of the
-// seal's bucket distinguishes them from damage. It is the ID of the last transaction if this package wrote that, an
-// older ID after another program's commit, and 0 in a defragmented copy. In the last two cases, only what the other
-// program cannot have changed is compared (audit.check), and Open writes a new seal.
+// Damage must never end up covered by a valid checksum. So if the rows do not match the seal, a
+// defragmentation preserves that mismatch in its copy. Only Open and Foreign.Import compute a
+// checksum from existing rows, and they first compare those rows with the stored one.
+//
+// Earlier releases, etcd and etcdutl change the database without updating the seal. To tell their
+// changes from damage, this package stores the ID of each of its transactions as the bbolt sequence
+// number of the seal's bucket. That number shows who wrote last:
+//
+//   - If it is the ID of the last transaction, this package did.
+//   - If it is an older ID, another program has committed to the file since.
+//   - If it is 0, another program has copied the rows to a new file, as its defragmentation does.
+//
+// In the last two cases, audit.check compares only the data that the other program cannot have
+// changed, and Open then writes a new seal.
 //
 // # Compression
 //
-// With Options.Compress, the committer compresses each value against a base, an earlier row (package delta).
-// A base has the same readers as its dependents (type encoder). Uncommitted changes stay plain.
+// With Options.Compress, the committer stores each value as its difference from an earlier row, its
+// base (see package delta). The rows that use a base are its dependents. Type encoder allows only a
+// base that the same users may read as the dependent, so that sizes reveal nothing across
+// permissions. Uncommitted changes are not compressed.
 //
-// Type revisionWriter counts the rows that need each base, and keeps a base
-// that compaction drops for as long as they exist. If such bases take more space than they save, a commit stores
-// their dependents plain (releaseBases). A defragmentation and an import encode every value again.
+// Type revisionWriter counts the dependents of each base. If a compaction drops a base that still
+// has dependents, the base is kept until they are gone too. If such bases take more space than they
+// save, a commit stores their dependents uncompressed, which frees the bases (releaseBases). A
+// defragmentation and an import encode every value again.
 //
-// A compressed value that has changed on disk is lost, and so are those that depend on it. After an operator has accepted
-// such data, Lost lists them until a compaction drops them, and an import stores a deletion in place of each.
+// A compressed value that has changed on disk cannot be decoded, and neither can its dependents. If
+// an operator accepts the damaged database, Lost lists those values until a compaction drops them.
+// An import stores a deletion in place of each.
 //
 // # Memory map size
 //
-// bbolt can remap only when no read transaction is open, and here one always is: the one begun after the last
-// commit, which Readers share. The map therefore never moves and must be large from the start. Unused address
-// space costs nothing. A commit that would outgrow the map fails with a clear error, and the next Open maps
-// at least twice the file's size.
+// bbolt can enlarge its memory map only when no read transaction is open. Here one is always open:
+// the one begun after the last commit, which all Readers share. The map therefore never moves, and
+// must be large from the start. Unused address space costs nothing. A commit that would outgrow the
+// map fails with an error that says so, and the next Open maps at least twice the file's size.
 //
 // # Freelist
 //
-// Commits do not write the freelist, because bbolt would write all of it each time. A database
-// compacted from 8 GiB to 1 GiB has about two million free pages, or 14 MiB per commit. Instead,
-// it is derived from the pages in use at startup. The list is a map keyed by run length, which finds
-// a run of free pages without the linear search of bbolt's array type.
+// The freelist is bbolt's list of unused pages. Commits do not write it, because bbolt would write
+// all of it each time: a database that was compacted from 8 GiB to 1 GiB has about two million free
+// pages, which would add 14 MiB to each commit. Instead, Open derives the list from the pages that
+// are in use. In memory it has bbolt's map type, which finds a run of free pages by its length,
+// without the linear search of the array type.
 //
-// A file can still have a stored list, for example after a clean stop. Open compares it with the pages in
-// use, or with the checksum in the index file, and discards it if it differs.
+// A file can still contain a freelist, for example after a clean stop. Open compares that list with
+// the pages in use, or with its checksum in the index file (see below), and discards it if it
+// differs.
 //
 // # Startup
 //
-// A start needs checked pages, the freelist and the list of stored changes. For a small database each is a
-// separate pass. From Options.LargeBytes on there are two faster ways:
+// Open must check the pages, build the freelist, and list the stored revisions so that the caller
+// can build its index of keys. For a small database, each of these is a separate pass over the
+// file. A database of Options.LargeBytes or more has two faster ways:
 //
-//   - CloseWithIndex stores the freelist in the database and the list of changes in an index file. If the
-//     database was not written since, Open reads neither the pages nor the rows of the revision bucket. The
-//     caller then runs VerifySkipped in the background.
-//   - Otherwise, as after a crash, the page check also collects the changes and the free pages, so that each
-//     page is read once.
+//   - At a clean stop, CloseWithIndex stores the freelist in the database, and the list of
+//     revisions in a separate index file. If the database has not been written since, Open reads
+//     neither the pages nor the rows of the revision bucket. The caller must then run VerifySkipped
+//     in the background.
+//   - Otherwise, as after a crash, the page check also collects the revisions and the free pages,
+//     so that each page is read only once.
 //
-// The index file matters most after a reboot, when the page cache is empty. The second way must then read the
-// whole database from the disk, while the index file holds no values.
+// The index file matters most after a reboot, when the page cache is empty. The second way must
+// then read the whole database from the disk, while the index file is small because it holds no
+// values.
 //
 // # Online defragmentation
 //
-// The copy proceeds in rounds. Each round reads one transaction of the old file and writes small transactions
-// to the new one. Revisions only increase and do not change meanwhile, so each round simply resumes after the last
-// revision copied. The other buckets are small and are copied last. Commits record their changes to data
-// already copied: revisions deleted by compaction from the start, and rows of the other buckets from when
-// those are copied.
+// A defragmentation copies the database in rounds. Each round reads one transaction of the old
+// file, and writes small transactions to the new one. New revisions are always higher than the
+// stored ones, and stored revisions do not change, so each round resumes after the last revision
+// that was copied. The other buckets are small, and are copied last.
 //
-// Finally, commits are blocked while the remaining changes are copied, the file is synced and
+// Commits continue meanwhile, and record the changes that they make to data that may already be
+// copied. From the start of the copy, they record the revisions that a compaction deletes. Once the
+// copy reaches the other buckets, they also record changes to those.
+//
+// Finally, commits are blocked while the remaining changes are copied, the new file is synced and
 // renamed, and its directory is synced. New Readers then use the new file. Apply does not wait for
-// this; changes applied meanwhile are committed to the new file.
+// any of this; changes that it makes meanwhile are committed to the new file.
 //
 // # Reading uncommitted changes
 //
-// Revisions only increase, so uncommitted changes form two sorted, append-only slices: one that the
-// committer is writing and one that Apply is filling. Apply publishes the slice headers and the
-// shared bbolt transaction through an atomic pointer. A Reader holds these headers, so later
-// appends are beyond its length. After a commit, a new transaction is published without the
-// committed slice. The old transaction closes with its last Reader.
+// Revisions only increase, so the uncommitted changes form two sorted, append-only slices: one that
+// the committer is writing, and one that Apply is filling. Apply publishes both slice headers and
+// the shared bbolt transaction through an atomic pointer. A Reader copies those headers, so it
+// never sees later appends, which lie beyond the lengths that it holds. After a commit, a new
+// transaction is published without the committed slice. The old transaction closes when its last
+// Reader does.
 package store
