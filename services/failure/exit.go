@@ -12,7 +12,8 @@ const (
 
 // ExitCode returns the exit code for the error that ended a process, or ExitOK for nil. The most
 // severe kind anywhere in the error tree decides, so that wrapping cannot hide a storage failure
-// from a supervisor.
+// from a supervisor. Otherwise an error with a method ExitStatus() int chooses the code, which is for
+// client commands whose result is a code, such as diff.
 func ExitCode(err error) int {
 	switch {
 	case err == nil:
@@ -21,6 +22,12 @@ func ExitCode(err error) int {
 		return ExitStorage
 	case errors.Is(err, New(Removed, "")):
 		return ExitRemoved
+	}
+	if own, ok := errors.AsType[interface {
+		error
+		ExitStatus() int
+	}](err); ok {
+		return own.ExitStatus()
 	}
 	return ExitInput
 }

@@ -25,7 +25,7 @@ func Main(name string, stderr io.Writer, run func(ctx context.Context) error) in
 	// process.
 	context.AfterFunc(ctx, stop)
 	err := run(ctx)
-	if err != nil {
+	if err != nil && err.Error() != "" { // an error without text only sets the exit code
 		fmt.Fprintf(stderr, "%s: %s\n", name, config.Redact(oneLine(strings.TrimPrefix(err.Error(), name+": "))))
 	}
 	return failure.ExitCode(err)

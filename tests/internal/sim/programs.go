@@ -49,7 +49,7 @@ func holdfastMain(ctx context.Context, src config.Source, stdout, stderr io.Writ
 
 // exitCode prints an error as lifecycle.Main does, which cannot run here because it handles real signals.
 func exitCode(name string, call world.Call, err error) int {
-	if err != nil {
+	if err != nil && err.Error() != "" {
 		fmt.Fprintf(call.Stderr, "%s: %s\n", name, strings.ReplaceAll(strings.TrimSpace(strings.TrimPrefix(err.Error(), name+": ")), "\n", "; "))
 	}
 	return failure.ExitCode(err)
