@@ -169,7 +169,13 @@ func TestFindInspectAndUndo(t *testing.T) {
 		require.EqualValues(t, 6, fileState(t, restore(t, bucket, "--time", last.Format(layout))).Revision, layout)
 	}
 	require.Contains(t, refusedRestore(t, bucket, "--time=2001-01-31 09:30:00+00:00"), "the backup begins after 2001-01-31T09:30:00.000Z")
-	require.Contains(t, refusedRestore(t, bucket, "--time=2001-01-31 09:30:00"), "with its time zone")
+	local := time.Date(2001, 1, 31, 9, 30, 0, 0, time.Local).UTC().Format("2006-01-02T15:04:05.000Z")
+	inOurZone := command(bounded(t), t, "restore", "--from", bucket, "--output", filepath.Join(t.TempDir(), "db"), "--time=2001-01-31 09:30")
+	if zone, set := os.LookupEnv("TZ"); set {
+		inOurZone.Env = append(inOurZone.Env, "TZ="+zone)
+	}
+	refusal, _ := inOurZone.CombinedOutput()
+	require.Contains(t, string(refusal), "the backup begins after "+local)
 }
 
 func TestS3WithAPrivateCAAndAnAbandonedUpload(t *testing.T) {

@@ -39,7 +39,7 @@ func TestReportsReachAFarCluster(t *testing.T) {
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()
 
-	flags := &runFlags{cluster: &connect.Flags{Endpoints: []string{listener.Addr().String()}}, to: &location{}}
+	flags := &runFlags{cluster: &connect.Flags{Endpoints: []string{listener.Addr().String()}}, to: &Location{}}
 	require.NoError(t, flags.announcer(t.Context(), func() time.Duration { return 0 }).Run(ctx))
 	require.ErrorIs(t, ctx.Err(), context.Canceled, "no report was accepted")
 }

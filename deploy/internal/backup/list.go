@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -32,10 +33,10 @@ type listedRange struct {
 	Problem string `json:"problem"`
 }
 
-func declareList(f *pflag.FlagSet) action {
-	from, format := declareLocation(f, "from"), config.NewChoice("table", "json")
+func declareList(f *pflag.FlagSet) subcommand.Action {
+	from, format := DeclareLocation(f, "from"), config.NewChoice("table", "json")
 	f.VarP(format, "write-out", "w", "Output format.")
-	return func(ctx context.Context, c console) error {
+	return func(ctx context.Context, c subcommand.Console) error {
 		a, err := from.open()
 		if err != nil {
 			return err
@@ -45,9 +46,9 @@ func declareList(f *pflag.FlagSet) action {
 			return err
 		}
 		if format.String() == "table" {
-			return writeTable(c.stdout, ranges)
+			return writeTable(c.Stdout, ranges)
 		}
-		encoder := json.NewEncoder(c.stdout)
+		encoder := json.NewEncoder(c.Stdout)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(map[string]any{"ranges": ranges})
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -28,17 +29,17 @@ type loggedChange struct {
 	Key      []byte `json:"key"`
 }
 
-func declareLog(f *pflag.FlagSet) action {
-	from, format := declareLocation(f, "from"), config.NewChoice("table", "json")
+func declareLog(f *pflag.FlagSet) subcommand.Action {
+	from, format := DeclareLocation(f, "from"), config.NewChoice("table", "json")
 	prefix := f.String("prefix", "", "List only the keys with this prefix.")
 	timeline := f.Uint32("timeline", 0, "List only this timeline, as numbered by backup list.")
 	f.VarP(format, "write-out", "w", "Output format. json prints one object per line, with the key in base64.")
-	return func(ctx context.Context, c console) error {
-		replayer, err := from.replayer(c)
+	return func(ctx context.Context, c subcommand.Console) error {
+		replayer, err := from.Replayer(c)
 		if err != nil {
 			return err
 		}
-		out := bufio.NewWriter(c.stdout)
+		out := bufio.NewWriter(c.Stdout)
 		write := tableWriter(out)
 		if format.String() == "json" {
 			write = func(change loggedChange) error { return json.NewEncoder(out).Encode(change) }

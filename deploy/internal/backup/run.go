@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/export"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -28,15 +29,15 @@ import (
 // runFlags are the flags of "backup run".
 type runFlags struct {
 	cluster     *connect.Flags
-	to          *location
+	to          *Location
 	tempDir     *string
 	metricsURLs *config.URLs
 	export.Settings
 }
 
-func declareRun(f *pflag.FlagSet) action {
+func declareRun(f *pflag.FlagSet) subcommand.Action {
 	r := &runFlags{
-		cluster: connect.Declare(f, "", "127.0.0.1:2379"), to: declareLocation(f, "to"), tempDir: declareTempDir(f),
+		cluster: connect.Declare(f, "", "127.0.0.1:2379"), to: DeclareLocation(f, "to"), tempDir: declareTempDir(f),
 		metricsURLs: config.NewURLs(config.Listen),
 	}
 	f.Var(r.metricsURLs, "listen-metrics-urls", "http or unix URLs to serve /metrics and /health on.")
@@ -52,14 +53,14 @@ func (r *runFlags) check() error {
 	const flushesPerTimeoutMin = 3
 	switch {
 	case r.FlushInterval <= 0 || r.SnapshotInterval <= 0:
-		return badInput("--flush-interval and --snapshot-interval must be positive")
+		return subcommand.BadInput("--flush-interval and --snapshot-interval must be positive")
 	case r.Retention < 0:
-		return badInput("--retention is %v: must not be negative", r.Retention)
+		return subcommand.BadInput("--retention is %v: must not be negative", r.Retention)
 	case r.TakeoverTimeout/flushesPerTimeoutMin < r.FlushInterval:
-		return badInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
+		return subcommand.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
 	}
 	if err := checkTempDir(*r.tempDir); err != nil {
-		return badInput("--temp-dir: %v", err)
+		return subcommand.BadInput("--temp-dir: %v", err)
 	}
 	return nil
 }
@@ -73,7 +74,7 @@ func checkTempDir(dir string) error {
 	return errors.Join(probe.Close(), os.Remove(probe.Name()))
 }
 
-func (r *runFlags) run(ctx context.Context, c console) (err error) {
+func (r *runFlags) run(ctx context.Context, c subcommand.Console) (err error) {
 	a, err := r.to.open()
 	if err != nil {
 		return err
@@ -81,16 +82,16 @@ func (r *runFlags) run(ctx context.Context, c console) (err error) {
 	if err := r.check(); err != nil {
 		return err
 	}
-	client, err := r.cluster.Connect(c.logger)
+	client, err := r.cluster.Connect(c.Logger)
 	if err != nil {
 		return err
 	}
-	listening := network.New(c.logger)
+	listening := network.New(c.Logger)
 	defer func() { err = errors.Join(err, client.Close(), listening.Close()) }()
 	registry := telemetry.NewRegistry("backup")
 	exporter := &export.Exporter{
-		Settings: r.Settings, Archive: a, Source: &follow.Source{Client: client, Logger: c.logger, TempDir: *r.tempDir},
-		Logger: c.logger, Reporter: c.reporter, Metrics: export.NewMetrics(registry),
+		Settings: r.Settings, Archive: a, Source: &follow.Source{Client: client, Logger: c.Logger, TempDir: *r.tempDir},
+		Logger: c.Logger, Reporter: c.Reporter, Metrics: export.NewMetrics(registry),
 	}
 	listeners, err := listening.ListenMetrics(ctx, r.metricsURLs)
 	if err != nil {
@@ -101,9 +102,9 @@ func (r *runFlags) run(ctx context.Context, c console) (err error) {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", telemetry.MetricsHandler(registry))
 		mux.Handle("GET /health", health.Handler(func() error { return r.healthy(exporter.Metrics.Lag()) }))
-		parts = append(parts, listening.Serve(grpcserver.Config{Logger: c.logger, HTTP: mux}, listeners...).Part("metrics"))
+		parts = append(parts, listening.Serve(grpcserver.Config{Logger: c.Logger, HTTP: mux}, listeners...).Part("metrics"))
 	}
-	return lifecycle.NewGroup(c.logger, export.StopWithin, append(parts, lifecycle.Part{Name: "backup", Run: func(ctx context.Context) error {
+	return lifecycle.NewGroup(c.Logger, export.StopWithin, append(parts, lifecycle.Part{Name: "backup", Run: func(ctx context.Context) error {
 		return explain(exporter.Run(ctx))
 	}})...).Run(ctx)
 }

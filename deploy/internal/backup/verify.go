@@ -9,13 +9,14 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
 )
 
-func declareVerify(f *pflag.FlagSet) action {
-	from, cluster, tempDir := declareLocation(f, "from"), connect.Declare(f, ""), declareTempDir(f)
+func declareVerify(f *pflag.FlagSet) subcommand.Action {
+	from, cluster, tempDir := DeclareLocation(f, "from"), connect.Declare(f, ""), declareTempDir(f)
 	f.Lookup("endpoints").Usage = "Client URLs of a cluster with which to compare the end of the backup. Fails if the backup has stopped. Optional."
-	return func(ctx context.Context, c console) error {
-		replayer, err := from.replayer(c)
+	return func(ctx context.Context, c subcommand.Console) error {
+		replayer, err := from.Replayer(c)
 		if err != nil {
 			return err
 		}
@@ -24,7 +25,7 @@ func declareVerify(f *pflag.FlagSet) action {
 			return err
 		}
 		for _, v := range report.Ranges {
-			fmt.Fprintf(c.stdout, "Timeline %d, revisions %d-%d: %d segments replayed, %d later snapshots match, %d keys, hash %016x.\n",
+			fmt.Fprintf(c.Stdout, "Timeline %d, revisions %d-%d: %d segments replayed, %d later snapshots match, %d keys, hash %016x.\n",
 				v.Timeline, v.FirstRevision, v.LastRevision, v.Segments, v.Compared, v.Keys, v.Hash)
 		}
 		if len(cluster.Endpoints) > 0 && len(report.Ranges) > 0 {
@@ -33,13 +34,13 @@ func declareVerify(f *pflag.FlagSet) action {
 		if err := errors.Join(report.Problems...); err != nil {
 			return err
 		}
-		_, err = fmt.Fprintln(c.stdout, "The backup is intact.")
+		_, err = fmt.Fprintln(c.Stdout, "The backup is intact.")
 		return err
 	}
 }
 
-func compare(ctx context.Context, c console, replayer *replay.Replayer, cluster *connect.Flags, last replay.Verified) (err error) {
-	client, err := cluster.Connect(c.logger)
+func compare(ctx context.Context, c subcommand.Console, replayer *replay.Replayer, cluster *connect.Flags, last replay.Verified) (err error) {
+	client, err := cluster.Connect(c.Logger)
 	if err != nil {
 		return err
 	}
@@ -49,11 +50,11 @@ func compare(ctx context.Context, c console, replayer *replay.Replayer, cluster 
 	}
 	newerAuth, differs := replayer.Compare(ctx, client, last)
 	if differs == nil {
-		fmt.Fprintf(c.stdout, "The cluster has the same hash at revision %d.\n", last.LastRevision)
+		fmt.Fprintf(c.Stdout, "The cluster has the same hash at revision %d.\n", last.LastRevision)
 	}
 	lag, err := replayer.Lag(ctx, client, newerAuth)
 	if err == nil && differs == nil {
-		_, err = fmt.Fprintf(c.stdout, "The backup is %s.\n", lag)
+		_, err = fmt.Fprintf(c.Stdout, "The backup is %s.\n", lag)
 	}
 	return errors.Join(differs, err)
 }

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,6 +15,18 @@ import (
 func (d *Dialer) Login(ctx context.Context, conn grpc.ClientConnInterface) (context.Context, error) {
 	token, err := d.token(ctx, conn)
 	return withToken(ctx, token), err
+}
+
+// User returns the name that the client logs in with, or else the common name of its certificate, or "".
+func (c *Client) User() string {
+	certificate := c.dialer.store.ClientConfig().GetClientCertificate
+	if c.dialer.user != "" || certificate == nil {
+		return c.dialer.user
+	}
+	if own, err := certificate(&tls.CertificateRequestInfo{}); err == nil && own.Leaf != nil {
+		return own.Leaf.Subject.CommonName
+	}
+	return ""
 }
 
 // token logs in. It returns an empty token if there is no user or auth is disabled.

@@ -9,6 +9,7 @@ import (
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup"
+	"github.com/holdfastdb/holdfast/deploy/internal/history/cli"
 	"github.com/holdfastdb/holdfast/deploy/internal/migrate"
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
 	"github.com/holdfastdb/holdfast/deploy/internal/status"
@@ -22,6 +23,8 @@ const examples = `  holdfast                                 Run one member for 
   holdfast status                          See whether the cluster works, and what to do if not
   holdfast status --events                 See what has happened to it
   holdfast top                             See who causes the load
+  holdfast history --prefix /app/          See what has changed
+  holdfast undo last --prefix /app/        Take back the last change
   holdfast backup run --to /mnt/backup     Back up every change
   holdfast COMMAND --help                  See a command's flags; those of a member follow below
 `
@@ -31,8 +34,8 @@ func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra
 	return standalone.Serve(func(prog process.Program) error {
 		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
 		prog.Examples = examples
-		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, []process.Command{top.Command(), backup.Command()},
-			migrate.Extend(consensus.Commands(prog.Name)))
+		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
+			[]process.Command{top.Command(), backup.Command()}, migrate.Extend(consensus.Commands(prog.Name)))
 		return prog.Main(ctx, src, stdout, stderr)
 	})
 }

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -24,10 +24,11 @@ func (r *Replayer) Compare(ctx context.Context, client *connect.Client, v Verifi
 	task := r.Reporter.Start("reading the cluster", progress.Keys, int64(v.Keys))
 	defer task.End()
 	live := newKeyspace()
-	err := scan(ctx, r.Logger, pb.NewKVClient(client), nil, v.LastRevision, func(kv *mvccpb.KeyValue) error {
+	cluster := &history.Cluster{Client: client, Logger: r.Logger}
+	err := cluster.Scan(ctx, history.Prefix(""), v.LastRevision, func(kv *mvccpb.KeyValue) bool {
 		live.set(&mvccpb.Event{Kv: kv})
 		task.Add(1)
-		return nil
+		return true
 	})
 	if errors.Is(err, rpctypes.ErrGRPCFutureRev) {
 		return false, fmt.Errorf("the cluster has not reached revision %d: it is another cluster, or was restored or emptied", v.LastRevision)

@@ -1,5 +1,5 @@
-// Package replay rebuilds past states of a cluster from an archive: as a snapshot file, as keys put back
-// into a running cluster, or as hashes that verify the archive.
+// Package replay rebuilds past states of a cluster from an archive: as a snapshot file, as a source
+// for package history, or as hashes that verify the archive.
 package replay
 
 import (

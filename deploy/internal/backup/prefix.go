@@ -1,0 +1,119 @@
+package backup
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
+	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+)
+
+// putBack runs "backup restore --prefix". That is "undo --prefix --from" with other defaults and other output.
+func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replayer *replay.Replayer) (err error) {
+	client, err := r.cluster.Connect(c.Logger)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, client.Close()) }()
+	if err := client.Check(ctx); err != nil {
+		return err
+	}
+	plan := history.NewPlan(&history.Cluster{Client: client, Logger: c.Logger}, c.Reporter, *r.tempDir)
+	defer plan.Close()
+	var result replay.Result
+	var now history.Point
+	err = replayer.View(ctx, r.target, history.Prefix(r.prefix), *r.tempDir, func(then *replay.State) (err error) {
+		result = then.Result
+		r.explain(c, result)
+		now, err = plan.AddRestore(ctx, then, history.Restore{Prefix: r.prefix, To: cmp.Or(r.toPrefix, r.prefix), KeepExtra: !r.deleteExtra})
+		return err
+	})
+	if deleted := plan.Counts[history.Delete]; err == nil && !r.dryRun && deleted > 0 && now.ClusterID != result.ClusterID {
+		err = r.confirm(ctx, c, result.ClusterID, now.ClusterID, deleted)
+	}
+	switch {
+	case err != nil:
+	case r.dryRun:
+		err = listWrites(c.Stdout, plan)
+	default:
+		err = apply(ctx, plan)
+	}
+	if err != nil {
+		return err
+	}
+	return r.summarize(c.Stdout, result, plan.Counts)
+}
+
+// confirm asks before keys are deleted in another cluster than the backup's.
+func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup, cluster uint64, extra int64) error {
+	if r.yes {
+		return nil
+	}
+	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup is of cluster %x", extra, cluster, backup)
+	switch confirmed, err := progress.Confirm(ctx, c.Stderr, warning+". Continue?"); {
+	case err != nil:
+		return subcommand.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning)
+	case !confirmed:
+		return errors.New("the restore was not confirmed; nothing was changed")
+	}
+	return nil
+}
+
+// listWrites writes a line for each put, and then for each deletion.
+func listWrites(w io.Writer, plan *history.Plan) error {
+	out := bufio.NewWriter(w)
+	verbs := map[history.Action]string{history.Recreate: "put", history.Revert: "put", history.Delete: "delete"}
+	for _, verb := range []string{"put", "delete"} {
+		for step, err := range plan.Steps() {
+			if err != nil {
+				return err
+			} else if verbs[step.Action] == verb {
+				fmt.Fprintf(out, "%s %q\n", verb, step.Key)
+			}
+		}
+	}
+	return out.Flush()
+}
+
+// apply makes the plan's writes, and returns an error that names the keys that it could not write.
+func apply(ctx context.Context, plan *history.Plan) error {
+	skipped := map[history.Action][]string{}
+	_, err := plan.Apply(ctx, history.ApplyOptions{
+		PutLargestAlone: true,
+		Skipped:         func(s history.Step) { skipped[s.Action] = append(skipped[s.Action], string(s.Key)) },
+	})
+	if err != nil {
+		return fmt.Errorf("the prefix may be partly restored; run the command again after fixing this: %w", err)
+	}
+	if keys := skipped[history.SkipTooLarge]; keys != nil {
+		err = fmt.Errorf("the other keys were restored, but these are too large for the cluster's --max-request-bytes: %q", keys)
+	}
+	if keys := skipped[history.SkipConcurrent]; keys != nil {
+		err = errors.Join(err, fmt.Errorf("the other keys were restored, but a client wrote these meanwhile; run the command again to overwrite them: %q", keys))
+	}
+	return err
+}
+
+func (r *restoreFlags) summarize(w io.Writer, result replay.Result, counts history.Counts) error {
+	verb, extra, place := "Restored", "kept", ""
+	if r.dryRun {
+		verb = "Would restore"
+	}
+	if r.toPrefix != "" {
+		place = fmt.Sprintf(" as %q", r.toPrefix)
+	}
+	if r.deleteExtra {
+		extra = "deleted"
+	}
+	_, err := fmt.Fprintf(w, "%s prefix %q%s from %s: %d keys written, %d unchanged, %d extra keys %s, %d keys skipped because they have a new lease.\n"+
+		"At that revision the cluster had %s.\n",
+		verb, r.prefix, place, describe(result), counts[history.Recreate]+counts[history.Revert], counts[history.Unchanged],
+		counts[history.Delete]+counts[history.Kept], extra, counts[history.SkipLease], contents(result))
+	return err
+}

@@ -1,0 +1,237 @@
+package history
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+)
+
+const (
+	// A plan up to wholeBytesMax is first tried as one transaction, because the cluster's limits are unknown.
+	wholeBytesMax = 10 << 20
+	// Otherwise a transaction stays below etcd's default limits, and shrinks if the cluster's are lower.
+	txnOpsMax   = 128
+	txnBytesMax = 512 << 10
+)
+
+// ApplyOptions are the settings of [Plan.Apply].
+type ApplyOptions struct {
+	// Skipped is called for each write that is not made, with the reason as its action.
+	Skipped func(Step)
+	// PutLargestAlone sends a value that fits into a request, but not into a transaction, as a plain put.
+	// That put overwrites a concurrent change.
+	PutLargestAlone bool
+}
+
+// Outcome is what [Plan.Apply] has done.
+type Outcome struct {
+	// Counts has the writes that are known to be made, and those that were skipped.
+	Counts Counts
+	// First and Last are the revisions of the first and last acknowledged transaction, or 0.
+	First, Last int64
+	// Granted is the number of ended leases that were granted again, and Estimated the number of those
+	// whose TTL was unknown and is now follow.EstimatedTTL.
+	Granted, Estimated int64
+}
+
+// Apply makes the plan's writes, one transaction at a time so that other clients are not held up. The outcome
+// is valid after an error too, although the last transaction may then have taken effect without being counted.
+func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error) {
+	w := &writer{cluster: p.cluster, options: options, opsMax: txnOpsMax}
+	reporter, bytesMax := p.reporter, txnBytesMax
+	if p.writeBytes <= wholeBytesMax {
+		w.opsMax, bytesMax = math.MaxInt, wholeBytesMax
+	}
+	if p.Counts.Writes() <= txnOpsMax {
+		reporter = nil
+	}
+	w.task = reporter.Start("writing", progress.Keys, p.Counts.Writes())
+	defer w.task.End()
+	var batch []Step
+	size := 0
+	for step, err := range p.Steps() {
+		if err != nil {
+			return w.outcome, err
+		} else if !step.Action.Writes() {
+			continue
+		}
+		if len(batch) >= w.opsMax || size+step.bytes() > bytesMax {
+			if err := w.write(ctx, batch); err != nil {
+				return w.outcome, err
+			}
+			batch, size = batch[:0], 0
+		}
+		batch, size = append(batch, step), size+step.bytes()
+	}
+	err := w.write(ctx, batch)
+	return w.outcome, err
+}
+
+type writer struct {
+	cluster *Cluster
+	options ApplyOptions
+	task    *progress.Task
+	outcome Outcome
+	// opsMax is the most writes that the cluster may accept in a transaction.
+	opsMax int
+}
+
+// write makes the writes in one transaction, or in several if the cluster refuses that.
+func (w *writer) write(ctx context.Context, batch []Step) error {
+	const grantsMax = 3 // a short lease may end again before the transaction arrives
+	for grants := 0; len(batch) > 0; {
+		if len(batch) > w.opsMax {
+			return w.writeInParts(ctx, batch, w.opsMax)
+		}
+		response, err := call(ctx, w.cluster, "write keys", pb.NewKVClient(w.cluster.Client).Txn, transaction(batch))
+		switch tooLarge := errors.Is(err, rpctypes.ErrGRPCRequestTooLarge); {
+		case response.GetSucceeded():
+			w.wrote(response.GetHeader().GetRevision(), batch...)
+			return nil
+		case err == nil:
+			batch, err = w.dropChanged(ctx, batch)
+		case errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) && grants < grantsMax:
+			err, grants = w.grant(ctx, batch), grants+1
+		case exceedsLimit(err) && len(batch) > txnOpsMax:
+			err, w.opsMax = nil, txnOpsMax
+		case tooLarge && len(batch) > 1:
+			return w.writeInParts(ctx, batch, (len(batch)+1)/2)
+		case tooLarge:
+			return w.writeLargest(ctx, batch[0])
+		case exceedsLimit(err) && len(batch) > 1:
+			err, w.opsMax = nil, len(batch)/2
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *writer) writeInParts(ctx context.Context, batch []Step, size int) error {
+	for part := range slices.Chunk(batch, size) {
+		if err := w.write(ctx, part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// transaction returns a request that makes all of the writes if none of their keys has changed. That also makes
+// it safe to repeat.
+func transaction(batch []Step) *pb.TxnRequest {
+	txn := &pb.TxnRequest{}
+	for _, step := range batch {
+		txn.Compare = append(txn.Compare, &pb.Compare{
+			Key: step.Key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: step.ModRevision},
+		})
+		op := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: step.put()}}
+		if step.Action == Delete {
+			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: step.Key}}
+		}
+		txn.Success = append(txn.Success, op)
+	}
+	return txn
+}
+
+func (s Step) put() *pb.PutRequest { return &pb.PutRequest{Key: s.Key, Value: s.Value, Lease: s.Lease} }
+
+// holds reports whether a key is in the state that the step would give it.
+func (s Step) holds(now *mvccpb.KeyValue) bool {
+	return (now == nil) == (s.Action == Delete) && bytes.Equal(now.GetValue(), s.Value) && now.GetLease() == s.Lease
+}
+
+// dropChanged returns the steps whose keys have not changed since the plan was made.
+func (w *writer) dropChanged(ctx context.Context, batch []Step) (rest []Step, _ error) {
+	keys := make([][]byte, len(batch))
+	for i, step := range batch {
+		keys[i] = step.Key
+	}
+	now, err := w.cluster.get(ctx, keys, 0)
+	if err != nil {
+		return nil, err
+	}
+	for i, step := range batch {
+		switch {
+		case now[i].GetModRevision() == step.ModRevision:
+			rest = append(rest, step)
+		case step.holds(now[i]): // usually by an attempt whose response was lost
+			w.wrote(now[i].GetModRevision(), step)
+		default:
+			w.skip(step, SkipConcurrent)
+		}
+	}
+	return rest, nil
+}
+
+// writeLargest handles a write that is too large for a transaction of its own.
+func (w *writer) writeLargest(ctx context.Context, step Step) error {
+	if !w.options.PutLargestAlone || step.Action == Delete {
+		w.skip(step, SkipTooLarge)
+		return nil
+	}
+	rest, err := w.dropChanged(ctx, []Step{step})
+	if err != nil || len(rest) == 0 {
+		return err
+	}
+	if err := w.grant(ctx, rest); err != nil {
+		return err
+	}
+	response, err := call(ctx, w.cluster, "write keys", pb.NewKVClient(w.cluster.Client).Put, step.put())
+	if exceedsLimit(err) {
+		w.skip(step, SkipTooLarge)
+		return nil
+	} else if err == nil {
+		w.wrote(response.GetHeader().GetRevision(), step)
+	}
+	return err
+}
+
+// grant grants those leases of a batch that have ended, with their old IDs.
+func (w *writer) grant(ctx context.Context, batch []Step) error {
+	done := map[int64]bool{0: true}
+	for _, step := range batch {
+		if done[step.Lease] {
+			continue
+		}
+		done[step.Lease] = true
+		request := &pb.LeaseGrantRequest{ID: step.Lease, TTL: cmp.Or(step.LeaseTTL, follow.EstimatedTTL)}
+		if _, err := call(ctx, w.cluster, "grant a lease", pb.NewLeaseClient(w.cluster.Client).LeaseGrant, request); errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		if w.outcome.Granted++; step.LeaseTTL == 0 {
+			w.outcome.Estimated++
+		}
+	}
+	return nil
+}
+
+// wrote records writes that were made at a revision, which is 0 if it is unknown.
+func (w *writer) wrote(revision int64, steps ...Step) {
+	if revision != 0 {
+		w.outcome.First, w.outcome.Last = min(cmp.Or(w.outcome.First, revision), revision), max(w.outcome.Last, revision)
+	}
+	for _, step := range steps {
+		w.outcome.Counts[step.Action]++
+	}
+	w.task.Add(int64(len(steps)))
+}
+
+func (w *writer) skip(step Step, reason Action) {
+	step.Action = reason
+	w.outcome.Counts[reason]++
+	w.options.Skipped(step)
+	w.task.Add(1)
+}

@@ -1,0 +1,122 @@
+package history
+
+import (
+	"bytes"
+	"iter"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// Change summarizes what one revision did to the keys of a query.
+type Change struct {
+	Revision int64
+	Time     Stamp
+	// Created, Updated and Deleted are numbers of keys.
+	Created, Updated, Deleted int64
+	// Key is the key if there is only one, and otherwise the longest common prefix of the keys.
+	Key []byte
+	// ValueBytes is the total size of the values that were written.
+	ValueBytes int64
+}
+
+// Keys returns the number of keys that changed.
+func (c Change) Keys() int64 { return c.Created + c.Updated + c.Deleted }
+
+// Stamp says when a revision was written. Each of its times is zero if it is unknown.
+type Stamp struct {
+	At time.Time
+	// Earliest and Latest are the bounds of an unknown At.
+	Earliest, Latest time.Time
+}
+
+// Summary turns events, oldest first, into changes, newest first.
+type Summary struct {
+	// Limit is the number of newest changes that must be kept, or 0 for all.
+	Limit   int
+	changes []Change
+}
+
+// Add adds the next event, which happened at the given time.
+func (s *Summary) Add(event *mvccpb.Event, at Stamp) {
+	kv := event.GetKv()
+	if n := len(s.changes); n == 0 || s.changes[n-1].Revision != kv.GetModRevision() {
+		if s.Limit > 0 && n/2 >= s.Limit {
+			s.changes = slices.Delete(s.changes, 0, n-s.Limit)
+		}
+		s.changes = append(s.changes, Change{Revision: kv.GetModRevision(), Time: at, Key: bytes.Clone(kv.GetKey())})
+	}
+	c := &s.changes[len(s.changes)-1]
+	for !bytes.HasPrefix(kv.GetKey(), c.Key) {
+		c.Key = c.Key[:len(c.Key)-1]
+	}
+	switch c.ValueBytes += int64(len(kv.GetValue())); {
+	case event.GetType() == mvccpb.Event_DELETE:
+		c.Deleted++
+	case kv.GetVersion() == 1:
+		c.Created++
+	default:
+		c.Updated++
+	}
+}
+
+// Emit passes the changes to emit, newest first, and reports whether it wants more.
+func (s *Summary) Emit(emit func(Change) bool) bool {
+	for _, c := range slices.Backward(s.changes) {
+		if !emit(c) {
+			return false
+		}
+	}
+	return true
+}
+
+// Difference is a key in two states. One of them is nil if the key does not exist there.
+type Difference struct{ Then, Now *mvccpb.KeyValue }
+
+// Key returns the key.
+func (d Difference) Key() []byte {
+	if d.Then != nil {
+		return d.Then.GetKey()
+	}
+	return d.Now.GetKey()
+}
+
+// None reports whether the key has the same value and lease in both states, or exists in neither.
+func (d Difference) None() bool {
+	return (d.Then == nil) == (d.Now == nil) && bytes.Equal(d.Then.GetValue(), d.Now.GetValue()) && d.Then.GetLease() == d.Now.GetLease()
+}
+
+// Compare pairs the keys of two scans, in order. It includes the keys that do not differ.
+func Compare(then, now iter.Seq2[*mvccpb.KeyValue, error]) iter.Seq2[Difference, error] {
+	return Sequence(func(emit func(Difference) bool) error {
+		next, stop := iter.Pull2(now)
+		defer stop()
+		current, err, _ := next()
+		for old, thenErr := range then {
+			if thenErr != nil {
+				return thenErr
+			}
+			for ; current != nil && bytes.Compare(current.GetKey(), old.GetKey()) < 0; current, err, _ = next() {
+				if !emit(Difference{Now: current}) {
+					return nil
+				}
+			}
+			if err != nil {
+				return err
+			}
+			d := Difference{Then: old}
+			if current != nil && bytes.Equal(current.GetKey(), old.GetKey()) {
+				d.Now = current
+				current, err, _ = next()
+			}
+			if !emit(d) {
+				return nil
+			}
+		}
+		for current != nil && emit(Difference{Now: current}) {
+			current, err, _ = next()
+		}
+		return err
+	})
+}

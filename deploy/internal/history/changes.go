@@ -1,0 +1,115 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
+)
+
+// Changes implements [Source].
+func (c *Cluster) Changes(ctx context.Context, q Query) iter.Seq2[Change, error] {
+	return Sequence(func(emit func(Change) bool) error {
+		q, err := c.bound(ctx, q)
+		if err != nil || q.Since >= q.Until {
+			return err
+		}
+		err = c.listChanges(ctx, q, func(change Change) bool {
+			q.Until = change.Revision - 1 // the next page may come from a member of an earlier release
+			return emit(change)
+		})
+		if status.Code(err) == codes.Unimplemented {
+			return c.replayChanges(ctx, q, emit)
+		}
+		return err
+	})
+}
+
+// bound fills in the query's Until, and checks that the cluster has reached it.
+func (c *Cluster) bound(ctx context.Context, q Query) (Query, error) {
+	head, err := c.head(ctx, q.Keys)
+	if q.Until = cmp.Or(q.Until, head.GetRevision()); err == nil && q.Until > head.GetRevision() {
+		err = futureRevision(q.Until, head.GetRevision())
+	}
+	return q, err
+}
+
+// listChanges asks Holdfast for the changes, which it finds in its index.
+func (c *Cluster) listChanges(ctx context.Context, q Query, emit func(Change) bool) error {
+	const pageChanges = 1000
+	request := &historyv1.ListChangesRequest{
+		Key: []byte(q.Keys.Key), RangeEnd: []byte(q.Keys.End), MinRevision: q.Since + 1, MaxRevision: q.Until, Limit: int64(cmp.Or(q.Limit, pageChanges)),
+	}
+	for {
+		page, err := call(ctx, c, "list changes", historyv1.NewHistoryClient(c.Client).ListChanges, request)
+		if err != nil {
+			return err
+		}
+		for _, listed := range page.GetChanges() {
+			if !emit(Change{
+				Revision: listed.GetRevision(), Time: stampOf(listed.GetTime()), Key: listed.GetKey(), ValueBytes: listed.GetValueBytes(),
+				Created: listed.GetCreated(), Updated: listed.GetUpdated(), Deleted: listed.GetDeleted(),
+			}) {
+				return nil
+			}
+		}
+		if request.MaxRevision = page.GetNextRevision(); request.GetMaxRevision() == 0 {
+			return q.CutAt(page.GetCompactRevision(), 0)
+		}
+	}
+}
+
+// CutAt returns a *CutError if the query reaches back before the oldest state of a source, and otherwise nil.
+// Revision 1 is the empty store, so nothing precedes it.
+func (q Query) CutAt(oldest int64, timeline uint32) error {
+	if oldest <= max(q.Since, 1) {
+		return nil
+	}
+	return &CutError{Oldest: oldest, Timeline: timeline}
+}
+
+func stampOf(t *historyv1.Time) Stamp {
+	known := func(ms int64) time.Time {
+		if ms == 0 {
+			return time.Time{}
+		}
+		return time.UnixMilli(ms)
+	}
+	if t.GetUncertain() {
+		return Stamp{Earliest: known(t.GetEarliestUnixMs()), Latest: known(t.GetLatestUnixMs())}
+	}
+	return Stamp{At: known(t.GetUnixMs())}
+}
+
+// replayChanges finds the changes with watches, which etcd has too. A watch goes only forwards, so it
+// replays growing intervals of revisions, the newest first.
+func (c *Cluster) replayChanges(ctx context.Context, q Query, emit func(Change) bool) error {
+	const revisionsFirst, revisionsMax, growth = 1 << 10, 1 << 18, 4
+	oldest := max(q.Since, 1)
+	for length, until := int64(revisionsFirst), q.Until; until > oldest; {
+		since, summary := max(until-length, oldest), Summary{Limit: q.Limit}
+		// The watch starts one revision early, so that it fails unless the state before each change can be read.
+		err := c.replay(ctx, Query{Keys: q.Keys, Since: since - 1, Until: until}, func(event *mvccpb.Event) bool {
+			if event.GetKv().GetModRevision() > since {
+				summary.Add(event, Stamp{})
+			}
+			return true
+		})
+		if cut, ok := errors.AsType[*CutError](err); ok {
+			oldest = cut.Oldest
+			continue
+		}
+		if err != nil || !summary.Emit(emit) {
+			return err
+		}
+		length, until = min(growth*length, revisionsMax), since
+	}
+	return q.CutAt(oldest, 0)
+}

@@ -1,0 +1,191 @@
+// Package cli implements `holdfast history`, `holdfast diff` and `holdfast undo` with package history.
+//
+// Keys and values are untrusted. They reach the output only through showKey and the renderers of values, which
+// let no control character through.
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/backup"
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
+	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// Commands returns the three commands.
+func Commands() []process.Command {
+	return []process.Command{
+		subcommand.Spec{
+			Path: "history", Argument: "KEY", Declare: declareHistory, Details: historyDetails + whenDetails,
+			Summary: "List the changes of a key or prefix, newest first.",
+		}.Command(),
+		withDiffExitCodes(subcommand.Spec{
+			Path: "diff", Argument: "KEY", Declare: declareDiff, Details: diffDetails + whenDetails,
+			Summary: "Show how a key or prefix has changed since a revision or time.",
+		}.Command()),
+		subcommand.Spec{
+			Path: "undo", Argument: "REVISION", Declare: declareUndo, Details: undoDetails + whenDetails,
+			Summary: "Revert one revision, or return a prefix to an earlier revision or time.",
+		}.Command(),
+	}
+}
+
+const whenDetails = `
+
+WHEN is a revision, a duration such as 10m, or a time such as 14:05, "yesterday 14:05" or "2026-01-31 14:05".
+A time without a zone is local. etcd records no times, so there WHEN must be a revision, unless you pass --from.`
+
+// defaultTimeout allows for an election, and for the retries after it.
+const defaultTimeout = 30 * time.Second
+
+// options are the flags that the commands share.
+type options struct {
+	set                    *pflag.FlagSet
+	connection             *connect.Flags
+	from                   *backup.Location
+	timeline               uint32
+	timeout                time.Duration
+	prefix, since, tempDir string
+}
+
+func declareOptions(f *pflag.FlagSet, sinceUsage string) *options {
+	o := &options{set: f, connection: connect.Declare(f, "", "127.0.0.1:2379"), from: backup.DeclareLocation(f, "from")}
+	f.Lookup("from").Usage = "Read the past from this `backup`, a directory or s3:// URL, instead of from the cluster. It has what the cluster has compacted."
+	f.StringVar(&o.prefix, "prefix", "", "Select the keys that start with this `prefix`.")
+	f.StringVar(&o.since, "since", "", sinceUsage)
+	f.Uint32Var(&o.timeline, "timeline", 0, "With --from, the timeline to read, as numbered by backup list.")
+	f.StringVar(&o.tempDir, "temp-dir", "", "Existing `directory` for temporary files. Defaults to TMPDIR or /tmp.")
+	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout, "Time to wait for each response of the cluster, including retries.")
+	return o
+}
+
+// keys returns the keys that the argument or --prefix selects, or all keys if there is neither.
+func (o *options) keys() (access.Range, error) {
+	switch {
+	case o.set.NArg() == 0:
+		return history.Prefix(o.prefix), nil
+	case o.set.Changed("prefix"):
+		return access.Range{}, subcommand.BadInput("pass either a key or --prefix PREFIX")
+	case o.set.Arg(0) == "":
+		return access.Range{}, subcommand.BadInput("the key is empty")
+	}
+	return access.Range{Key: o.set.Arg(0)}, nil
+}
+
+// when parses a flag, and returns the present if it was not given.
+func (o *options) when(flag string) (history.When, error) {
+	if !o.set.Changed(flag) {
+		return history.When{}, nil
+	}
+	text := o.set.Lookup(flag).Value.String()
+	at, err := history.ParseWhen(text, host.Now())
+	if err != nil {
+		return at, subcommand.BadInput("--%s is %q: %v", flag, text, err)
+	}
+	return at, nil
+}
+
+// session has the source of the past, and the cluster if it is needed.
+type session struct {
+	subcommand.Console
+
+	source  history.Source
+	cluster *history.Cluster
+}
+
+// open calls use with a session. Unless needsCluster is set, a command that reads a backup does not connect.
+func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster bool, use func(session) error) error {
+	s := session{Console: c}
+	switch {
+	case o.timeout <= 0:
+		return subcommand.BadInput("--command-timeout is %v: must be positive", o.timeout)
+	case o.set.Changed("from"):
+		replayer, err := o.from.Replayer(c)
+		if err != nil {
+			return err
+		}
+		s.source = replay.Source{Replayer: replayer, Timeline: o.timeline, TempDir: o.tempDir}
+	case o.set.Changed("timeline"), o.set.Changed("encryption-key-file"):
+		return subcommand.BadInput("--timeline and --encryption-key-file need --from")
+	}
+	if s.source == nil || needsCluster {
+		client, err := o.connection.Connect(c.Logger)
+		if err != nil {
+			return err
+		}
+		defer client.Close() //nolint:errcheck // the command's work is done
+		checking, cancel := context.WithTimeout(ctx, o.timeout)
+		defer cancel()
+		if err := client.Check(checking); err != nil {
+			return err
+		}
+		s.cluster = &history.Cluster{Client: client, Logger: c.Logger, Timeout: o.timeout}
+	}
+	if s.source == nil {
+		s.source = s.cluster
+	}
+	return advise(use(s))
+}
+
+// view is Source.View, and says what a time was understood to mean.
+func (s session) view(ctx context.Context, at history.When, keys access.Range, use func(history.State) error) error {
+	return s.source.View(ctx, at, keys, func(state history.State) error {
+		if text := state.Point().Explain(); text != "" {
+			fmt.Fprintln(s.Stderr, text)
+		}
+		return use(state)
+	})
+}
+
+// advise adds the remedy to an error.
+func advise(err error) error {
+	if cut, ok := errors.AsType[*history.CutError](err); ok {
+		return fmt.Errorf("%w; %s", err, remedy(cut))
+	}
+	switch {
+	case denied(err):
+		return fmt.Errorf("%w; name only keys that this user has permission for, with a key or --prefix", plain(err))
+	case errors.Is(err, context.Canceled):
+		return errors.New("interrupted")
+	}
+	return plain(err)
+}
+
+func remedy(cut *history.CutError) string {
+	if cut.Timeline != 0 {
+		return `"holdfast backup list" shows whether another --timeline has older revisions`
+	}
+	return "a backup can have older revisions: pass it with --from"
+}
+
+func denied(err error) bool { return errors.Is(err, rpctypes.ErrGRPCPermissionDenied) }
+
+// plain removes gRPC's wrapping from the text of an error that a call returned.
+func plain(err error) error {
+	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok { //nolint:errorlint // a wrapped status has text of its own
+		return cluster.Cause(err)
+	}
+	return err
+}
+
+// exit is an error that sets the exit code; see failure.ExitCode. Nothing is printed for an empty text.
+type exit struct {
+	code int
+	text string
+}
+
+func (e exit) Error() string   { return e.text }
+func (e exit) ExitStatus() int { return e.code }

@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+)
+
+// exitSkipped is the exit code of an undo that left keys out. Codes 2 and 3 have other meanings in all programs.
+const exitSkipped = 4
+
+// previewWrites is the number of writes that are listed before the question.
+const previewWrites = 10
+
+// proposal is a planned undo, which it shows, has confirmed and applies.
+type proposal struct {
+	session
+
+	plan *history.Plan
+	// heading has the sentences that say what is undone.
+	heading []string
+	// repeat names the same undo by its revision, because "last" and "10m" mean something else later.
+	repeat string
+}
+
+func (p *proposal) noteClusters(source, destination uint64) {
+	if source != 0 && source != destination {
+		p.heading = append(p.heading, fmt.Sprintf("Warning: the backup is of cluster %x, but this is cluster %x.", source, destination))
+	}
+}
+
+func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
+	if err := p.preview(dryRun); err != nil {
+		return err
+	}
+	skipped := p.plan.Counts.Skips()
+	if p.plan.Counts.Writes() > 0 && !dryRun {
+		if err := p.confirm(ctx, yes); err != nil {
+			return err
+		}
+		outcome, err := p.plan.Apply(ctx, history.ApplyOptions{Skipped: func(s history.Step) { writeStep(p.Stdout, s) }})
+		if err != nil {
+			return p.stopped(outcome, err)
+		}
+		p.report(outcome)
+		skipped += outcome.Counts.Skips()
+	}
+	switch {
+	case skipped == 0:
+		return nil
+	case dryRun:
+		return exit{exitSkipped, "the undo would skip " + count(skipped, "key")}
+	}
+	return exit{exitSkipped, "the undo skipped " + count(skipped, "key")}
+}
+
+// preview lists every key that is skipped, and the first writes or all of them.
+func (p *proposal) preview(all bool) error {
+	out, counts := bufio.NewWriter(p.Stdout), p.plan.Counts
+	for _, sentence := range p.heading {
+		fmt.Fprintln(out, sentence)
+	}
+	var writes, skips int64
+	for step, err := range p.plan.Steps() {
+		if err != nil {
+			return err
+		}
+		if !step.Action.Writes() {
+			skips++
+			writeStep(out, step)
+		} else if all || writes < previewWrites {
+			writes++
+			writeStep(out, step)
+		} else if skips == counts.Skips() {
+			break
+		}
+	}
+	if more := counts.Writes() - writes; more > 0 {
+		fmt.Fprintf(out, "  and %s, which --dry-run lists\n", count(more, "more key"))
+	}
+	verb := "will"
+	if all {
+		verb = "would"
+	}
+	switch {
+	case counts.Writes() > 0:
+		fmt.Fprintf(out, "The undo %s %s.\n", verb, enumerate(term{"restore", counts[history.Recreate]}, term{"revert", counts[history.Revert]},
+			term{"delete", counts[history.Delete]}, term{"skip", counts.Skips()}))
+	case counts.Skips() == 0:
+		fmt.Fprintln(out, "There is nothing to undo: the keys are already in that state.")
+	}
+	if p.plan.Leased > 0 {
+		fmt.Fprintf(out, "Leases are restored too, for %s. An ended lease is granted again, and expires unless a client renews it.\n", count(p.plan.Leased, "key"))
+	}
+	return out.Flush()
+}
+
+var stepFormats = map[history.Action]string{
+	history.Recreate:       "  restore  %s\n",
+	history.Revert:         "  revert   %s\n",
+	history.Delete:         "  delete   %s\n",
+	history.SkipChanged:    "  skip     %s (a later revision changed it)\n",
+	history.SkipLease:      "  skip     %s (it has a new lease; delete it first to restore it)\n",
+	history.SkipConcurrent: "  skip     %s (a client wrote it during the undo)\n",
+	history.SkipTooLarge:   "  skip     %s (too large for a transaction; raise the cluster's --max-request-bytes)\n",
+}
+
+func writeStep(w io.Writer, s history.Step) { fmt.Fprintf(w, stepFormats[s.Action], showKey(s.Key)) }
+
+func (p *proposal) confirm(ctx context.Context, yes bool) error {
+	if yes {
+		return nil
+	}
+	switch confirmed, err := progress.Confirm(ctx, p.Stderr, "Continue?"); {
+	case err != nil:
+		return subcommand.BadInput("nothing was changed: %v, so confirm the undo with --yes", err)
+	case !confirmed:
+		return errors.New("the undo was not confirmed; nothing was changed")
+	}
+	return nil
+}
+
+func (p *proposal) report(o history.Outcome) {
+	switch changed := count(o.Counts.Writes(), "key"); {
+	case o.First == 0:
+		fmt.Fprintf(p.Stdout, "Changed %s.\n", changed)
+	case o.First == o.Last:
+		fmt.Fprintf(p.Stdout, "Changed %s in revision %d. To take that back, undo revision %[2]d.\n", changed, o.First)
+	default:
+		fmt.Fprintf(p.Stdout, "Changed %s in revisions %d to %d. To take that back, undo their prefix with --since %d.\n", changed, o.First, o.Last, o.First-1)
+	}
+	if o.Estimated > 0 {
+		fmt.Fprintf(p.Stdout, "Granted %s again for %d s, because only a backup records the TTL.\n", count(o.Estimated, "ended lease"), follow.EstimatedTTL)
+	} else if o.Granted > 0 {
+		fmt.Fprintf(p.Stdout, "Granted %s again with the old TTL.\n", count(o.Granted, "ended lease"))
+	}
+}
+
+// stopped returns the error for an undo that did not finish.
+func (p *proposal) stopped(o history.Outcome, cause error) error {
+	reason := plain(cause).Error()
+	if errors.Is(cause, context.Canceled) {
+		reason = "interrupted"
+	}
+	left := p.plan.Counts.Writes() - o.Counts.Writes() - o.Counts.Skips()
+	return fmt.Errorf("%s; the undo has changed %s, and has at most %s left; to finish it, run the command again %s",
+		reason, count(o.Counts.Writes(), "key"), count(left, "key"), p.repeat)
+}

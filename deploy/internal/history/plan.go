@@ -1,0 +1,184 @@
+package history
+
+import (
+	"context"
+	"iter"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+)
+
+// Action is what an undo does with a key.
+type Action uint8
+
+// The actions. The first three are writes.
+const (
+	// Recreate puts back a key that does not exist now.
+	Recreate Action = iota
+	// Revert gives a key its earlier value and lease.
+	Revert
+	// Delete deletes a key that did not exist then.
+	Delete
+	// SkipChanged leaves a key that has changed after the revision that is undone.
+	SkipChanged
+	// SkipLease leaves a key that had a lease and has another one now. Its client renews only the new one.
+	SkipLease
+	// SkipConcurrent leaves a key that was written after the plan was made.
+	SkipConcurrent
+	// SkipTooLarge leaves a key whose write exceeds the cluster's request limit.
+	SkipTooLarge
+	// Unchanged is a key that already has the wanted state. It has no step.
+	Unchanged
+	// Kept is a key that Restore.KeepExtra saved from deletion. It has no step.
+	Kept
+
+	actions
+)
+
+// Writes reports whether the action changes the key.
+func (a Action) Writes() bool { return a <= Delete }
+
+// Counts has the number of keys for each action.
+type Counts [actions]int64
+
+// Writes returns the number of keys that are changed.
+func (c Counts) Writes() int64 { return c[Recreate] + c[Revert] + c[Delete] }
+
+// Skips returns the number of keys that are skipped.
+func (c Counts) Skips() int64 {
+	return c[SkipChanged] + c[SkipLease] + c[SkipConcurrent] + c[SkipTooLarge]
+}
+
+// Step is the action for one key.
+type Step struct {
+	Action     Action
+	Key, Value []byte
+	// LeaseTTL is the TTL of Lease in seconds, or 0 if it is unknown.
+	Lease, LeaseTTL int64
+	// ModRevision is that of the key when the plan was made, or 0 if it did not exist.
+	ModRevision int64
+}
+
+// bytes estimates the memory that a step needs in a transaction, which is more than its share of the request.
+func (s Step) bytes() int {
+	const overheadBytes = 256
+	return 2*len(s.Key) + len(s.Value) + overheadBytes
+}
+
+// Plan is a list of steps that return keys of a cluster to an earlier state. Making it changes nothing.
+type Plan struct {
+	Counts Counts
+	// Leased is the number of writes that attach a lease.
+	Leased int64
+
+	cluster  *Cluster
+	reporter *progress.Reporter
+	spool    spool
+	// compared counts the keys, and writeBytes sums Step.bytes over the writes.
+	compared, writeBytes int64
+	task                 *progress.Task
+}
+
+// NewPlan returns an empty plan for a cluster, which the caller must close. tempDir is where a large plan is
+// kept; empty means the system's directory.
+func NewPlan(c *Cluster, reporter *progress.Reporter, tempDir string) *Plan {
+	return &Plan{cluster: c, reporter: reporter, spool: spool{dir: tempDir}}
+}
+
+// Close frees the plan's temporary file.
+func (p *Plan) Close() { p.spool.close() }
+
+// Steps returns the writes and the skipped keys.
+func (p *Plan) Steps() iter.Seq2[Step, error] { return p.spool.steps() }
+
+// Restore describes the return of a prefix to an earlier state.
+type Restore struct {
+	// The keys are written with To in place of Prefix, and without their leases if the two differ.
+	Prefix, To string
+	// KeepExtra keeps the keys that did not exist then.
+	KeepExtra bool
+}
+
+// AddRestore adds the steps that give a prefix the state then, which must be a view of that prefix. It returns
+// the point at which it read the cluster.
+func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (point Point, err error) {
+	defer p.endProgress()
+	err = p.cluster.View(ctx, When{}, Prefix(r.To), func(now State) error {
+		point = now.Point()
+		for d, err := range Compare(r.move(then.Scan(ctx)), now.Scan(ctx)) {
+			if err != nil {
+				return err
+			}
+			action := decide(d)
+			if action == Delete && r.KeepExtra {
+				action = Kept
+			}
+			if err := p.add(action, d, then); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return point, err
+}
+
+func (r Restore) move(keys iter.Seq2[*mvccpb.KeyValue, error]) iter.Seq2[*mvccpb.KeyValue, error] {
+	if r.To == r.Prefix {
+		return keys
+	}
+	return func(yield func(*mvccpb.KeyValue, error) bool) {
+		for kv, err := range keys {
+			if err == nil {
+				kv = &mvccpb.KeyValue{Key: append([]byte(r.To), kv.GetKey()[len(r.Prefix):]...), Value: kv.GetValue()}
+			}
+			if !yield(kv, err) {
+				return
+			}
+		}
+	}
+}
+
+// decide returns the action that removes a difference.
+func decide(d Difference) Action {
+	switch {
+	case d.None():
+		return Unchanged
+	case d.Then == nil:
+		return Delete
+	case d.Now == nil:
+		return Recreate
+	case d.Then.GetLease() != 0 && d.Now.GetLease() != 0 && d.Then.GetLease() != d.Now.GetLease():
+		// The old lease may still exist: it has not expired yet, or an earlier run has granted it again.
+		return SkipLease
+	}
+	return Revert
+}
+
+func (p *Plan) add(action Action, d Difference, then State) error {
+	const quietKeys = 20_000 // fewer are compared too quickly for a progress bar
+	if p.compared++; p.task == nil && p.compared > quietKeys {
+		p.task = p.reporter.Start("comparing", progress.Keys, 0)
+	}
+	if p.task != nil {
+		p.task.Set(p.compared, 0)
+	}
+	if p.Counts[action]++; action == Unchanged || action == Kept {
+		return nil
+	}
+	step := Step{Action: action, Key: d.Key(), ModRevision: d.Now.GetModRevision()}
+	if action.Writes() {
+		step.Value, step.Lease, step.LeaseTTL = d.Then.GetValue(), d.Then.GetLease(), then.LeaseTTL(d.Then.GetLease())
+		if p.writeBytes += int64(step.bytes()); step.Lease != 0 {
+			p.Leased++
+		}
+	}
+	return p.spool.add(step)
+}
+
+func (p *Plan) endProgress() {
+	if p.task != nil {
+		p.task.End()
+		p.task = nil
+	}
+}

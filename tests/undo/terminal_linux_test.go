@@ -1,0 +1,69 @@
+package undo
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
+)
+
+// onTerminal runs a command on a terminal, and returns what that showed. If the command asks a question, it
+// gets the result of answer.
+func (s store) onTerminal(code int, answer func() string, args ...string) string {
+	t := s.t
+	t.Helper()
+	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	require.NoError(t, err)
+	defer screen.Close()
+	require.NoError(t, unix.IoctlSetPointerInt(int(screen.Fd()), unix.TIOCSPTLCK, 0))
+	number, err := unix.IoctlGetInt(int(screen.Fd()), unix.TIOCGPTN)
+	require.NoError(t, err)
+	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	require.NoError(t, err)
+	cmd := s.command(args...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	require.NoError(t, cmd.Start())
+	defer cmd.Process.Kill()
+	defer time.AfterFunc(timeout, func() { cmd.Process.Kill() }).Stop()
+	require.NoError(t, terminal.Close())
+	var shown strings.Builder
+	for err == nil { // EIO once the process has exited
+		if _, err = io.CopyN(&shown, screen, 1); err == nil && strings.HasSuffix(shown.String(), "[y/N] ") {
+			_, err = fmt.Fprintln(screen, answer())
+		}
+	}
+	require.Equal(t, code, launch.ExitCode(cmd.Wait()), shown.String())
+	return shown.String()
+}
+
+func TestWritesAndACompactionWhileTheUndoAsks(t *testing.T) {
+	t.Parallel()
+	s := standalone(t)
+	s.fill("/app/", 600, 10_000) // the plan does not fit in memory
+	since, want := fmt.Sprint("--since=", s.revision()), s.contents()
+	s.deletePrefix("/app/")
+	last := s.do(clientv3.OpPut("/app/0500", "before"), clientv3.OpPut("/app/extra", "before"))
+	require.Contains(t, s.onTerminal(differs, nil, "diff", "/app/extra", since), "\x1b[32m+before\x1b[0m")
+	require.Contains(t, s.onTerminal(failed, func() string { return "" }, "undo", "--prefix=/app/", since), "not confirmed")
+	require.Equal(t, last, s.revision())
+
+	shown := s.onTerminal(skipped, func() string {
+		for _, key := range []string{"/app/0200", "/app/0500", "/app/extra"} {
+			want[key] = "during"
+			s.compact(s.put(key, "during"))
+		}
+		return "y"
+	}, "undo", "--prefix=/app/", since)
+	require.Equal(t, 3, strings.Count(shown, "(a client wrote it during the undo)"), shown)
+	require.Contains(t, shown, "writing [====================] 100% 601/601 keys")
+	require.Contains(t, shown, "Changed 598 keys in revisions")
+	require.Equal(t, want, s.contents())
+}
