@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -161,6 +162,15 @@ func (s *backupStore) restore(ctx context.Context, st *stage, revisions int) (pe
 	}
 	defer os.RemoveAll(dir)
 	cmd, output := s.command(ctx, st, "restore", "--from", s.url, "--output", filepath.Join(dir, "db"), fmt.Sprint("--revision=", 1+revisions))
+	took, megabytes, err := runMeasured(cmd)
+	if err != nil || !strings.Contains(output.String(), fmt.Sprintf(" %d revisions replayed", revisions)) {
+		return 0, 0, errors.Join(err, fmt.Errorf("backup restore did not replay %d revisions: %s", revisions, output))
+	}
+	return float64(revisions) / took.Seconds(), megabytes, nil
+}
+
+// runMeasured runs a command, and returns its duration and its peak memory in MB.
+func runMeasured(cmd *exec.Cmd) (took time.Duration, megabytes float64, _ error) {
 	began := time.Now()
 	if err := cmd.Start(); err != nil {
 		return 0, 0, err
@@ -175,10 +185,7 @@ func (s *backupStore) restore(ctx context.Context, st *stage, revisions int) (pe
 				megabytes = max(megabytes, float64(now.peakBytes)/1e6)
 			}
 		case err := <-exited:
-			if err != nil || !strings.Contains(output.String(), fmt.Sprintf(" %d revisions replayed", revisions)) {
-				return 0, 0, errors.Join(err, fmt.Errorf("backup restore did not replay %d revisions: %s", revisions, output))
-			}
-			return float64(revisions) / time.Since(began).Seconds(), megabytes, nil
+			return time.Since(began), megabytes, err
 		}
 	}
 }

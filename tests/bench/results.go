@@ -53,6 +53,7 @@ type result struct {
 	StartMs   float64 `json:"start_ms,omitempty"`
 	StartedMB float64 `json:"started_mb,omitempty"`
 	backupFigures
+	commandFigures
 	largeFigures
 	storedFigures
 	trafficFigures
@@ -92,6 +93,7 @@ func (r *result) maintenanceFigures(st *stage) {
 		r.XQuiet = r.P99Ms / r.QuietP99Ms
 		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
+	r.commandFigures = st.command
 	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
 	r.faultFigures, r.linkFigures, r.lightFigures, r.storedFigures = st.fault, st.links, st.light, st.stored
 	if st.restarted.start > 0 {
@@ -129,6 +131,7 @@ func (r result) String() string {
 	if r.StartMs > 0 {
 		line += fmt.Sprintf("  loaded %.0f MB, started in %.0f ms with %.0f MB", r.LoadedMB, r.StartMs, r.StartedMB)
 	}
+	line += r.commandFigures.describe()
 	line += r.backupFigures.describe() + r.largeFigures.describe() + r.trafficFigures.describe() + r.linkFigures.describe() + r.faultFigures.describe()
 	line += r.lightFigures.describe() + r.storedFigures.describe()
 	if r.loadLimited() {

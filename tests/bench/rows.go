@@ -104,7 +104,7 @@ func rows() []row {
 	three = append(three, lightRows()...)
 	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)
-	three = append(three, backupRows()...)
+	three = append(append(three, backupRows()...), undoRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
 	three = append(three, usageRows()...)
