@@ -198,10 +198,15 @@ type Claim struct {
 	// One more than that of the previous claim. The first is 1.
 	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Random and not 0. It distinguishes two claims that were attempted with the same generation.
-	Token         uint64  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	Purpose       Purpose `protobuf:"varint,3,opt,name=purpose,proto3,enum=holdfast.migration.v1.Purpose" json:"purpose,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Token   uint64  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Purpose Purpose `protobuf:"varint,3,opt,name=purpose,proto3,enum=holdfast.migration.v1.Purpose" json:"purpose,omitempty"`
+	// The revision of the first snapshot of the source, which each claim copies from the previous one. Below it, the
+	// cluster has only an old or partial state of the source. Migrators of older releases send 0.
+	//
+	// It is part of the claim because every release stores a claim as it is, including fields that it does not know.
+	SnapshotRevision int64 `protobuf:"varint,4,opt,name=snapshot_revision,json=snapshotRevision,proto3" json:"snapshot_revision,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Claim) Reset() {
@@ -253,6 +258,13 @@ func (x *Claim) GetPurpose() Purpose {
 		return x.Purpose
 	}
 	return Purpose_PURPOSE_UNSPECIFIED
+}
+
+func (x *Claim) GetSnapshotRevision() int64 {
+	if x != nil {
+		return x.SnapshotRevision
+	}
+	return 0
 }
 
 // Take claims the exclusive right to import. The first claim needs an empty cluster, which then refuses
@@ -1089,13 +1101,14 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x04take\x18\x03 \x01(\v2\x1b.holdfast.migration.v1.TakeH\x00R\x04take\x121\n" +
 	"\x04part\x18\x04 \x01(\v2\x1b.holdfast.migration.v1.PartH\x00R\x04part\x127\n" +
 	"\x06finish\x18\x05 \x01(\v2\x1d.holdfast.migration.v1.FinishH\x00R\x06finishB\x06\n" +
-	"\x04step\"w\n" +
+	"\x04step\"\xa4\x01\n" +
 	"\x05Claim\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x128\n" +
-	"\apurpose\x18\x03 \x01(\x0e2\x1e.holdfast.migration.v1.PurposeR\apurpose\"J\n" +
+	"\apurpose\x18\x03 \x01(\x0e2\x1e.holdfast.migration.v1.PurposeR\apurpose\x12+\n" +
+	"\x11snapshot_revision\x18\x04 \x01(\x03R\x10snapshotRevision\"J\n" +
 	"\x04Take\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\x04R\x0fsourceClusterId\x12\x16\n" +
 	"\x06reopen\x18\x02 \x01(\bR\x06reopen\"D\n" +

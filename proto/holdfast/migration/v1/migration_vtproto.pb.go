@@ -162,6 +162,11 @@ func (m *Claim) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SnapshotRevision != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SnapshotRevision))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Purpose != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Purpose))
 		i--
@@ -983,6 +988,9 @@ func (m *Claim) SizeVT() (n int) {
 	if m.Purpose != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Purpose))
 	}
+	if m.SnapshotRevision != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SnapshotRevision))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1579,6 +1587,25 @@ func (m *Claim) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Purpose |= Purpose(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SnapshotRevision", wireType)
+			}
+			m.SnapshotRevision = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SnapshotRevision |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -3632,6 +3659,25 @@ func (m *Claim) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Purpose |= Purpose(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SnapshotRevision", wireType)
+			}
+			m.SnapshotRevision = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SnapshotRevision |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

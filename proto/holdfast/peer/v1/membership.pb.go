@@ -209,7 +209,9 @@ func (x *LocateResponse) GetFound() []*InspectResponse {
 type InspectRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The caller's peer URLs, if it has the data of a cluster. An empty process must then not bootstrap another.
-	PeerUrls      []string `protobuf:"bytes,1,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	PeerUrls []string `protobuf:"bytes,1,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// If set, the response has operators_learner for this member name.
+	Name          string `protobuf:"bytes,30,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,13 @@ func (x *InspectRequest) GetPeerUrls() []string {
 	return nil
 }
 
+func (x *InspectRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 type InspectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A random number that identifies a waiting process's data directory, or one run of a member.
@@ -274,7 +283,12 @@ type InspectResponse struct {
 	// The member's revision. Older members omit it.
 	Revision int64 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`
 	// See Hello.predecessor.
-	Predecessor   *uint64 `protobuf:"varint,13,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
+	Predecessor *uint64 `protobuf:"varint,13,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
+	// Whether the member with the requested name, or else the last removed one, is a learner that an operator added.
+	// Unset if no such member is known, and in older releases.
+	OperatorsLearner *bool `protobuf:"varint,30,opt,name=operators_learner,json=operatorsLearner,proto3,oneof" json:"operators_learner,omitempty"`
+	// The member is a learner whose database exceeds its quota, so as a voter it would stop writes that succeed now.
+	OverQuota     bool `protobuf:"varint,31,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -405,6 +419,20 @@ func (x *InspectResponse) GetPredecessor() uint64 {
 		return *x.Predecessor
 	}
 	return 0
+}
+
+func (x *InspectResponse) GetOperatorsLearner() bool {
+	if x != nil && x.OperatorsLearner != nil {
+		return *x.OperatorsLearner
+	}
+	return false
+}
+
+func (x *InspectResponse) GetOverQuota() bool {
+	if x != nil {
+		return x.OverQuota
+	}
+	return false
 }
 
 type ReconcileRequest struct {
@@ -587,9 +615,10 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"generation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1b\n" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x127\n" +
-	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"-\n" +
+	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"A\n" +
 	"\x0eInspectRequest\x12\x1b\n" +
-	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\"\xb5\x03\n" +
+	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\x12\x12\n" +
+	"\x04name\x18\x1e \x01(\tR\x04name\"\x9c\x04\n" +
 	"\x0fInspectResponse\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x14\n" +
@@ -609,8 +638,12 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	" \x01(\bR\x06faulty\x120\n" +
 	"\x06origin\x18\v \x01(\x0e2\x18.holdfast.peer.v1.OriginR\x06origin\x12\x1a\n" +
 	"\brevision\x18\f \x01(\x03R\brevision\x12%\n" +
-	"\vpredecessor\x18\r \x01(\x04H\x00R\vpredecessor\x88\x01\x01B\x0e\n" +
-	"\f_predecessor\"\x9f\x02\n" +
+	"\vpredecessor\x18\r \x01(\x04H\x00R\vpredecessor\x88\x01\x01\x120\n" +
+	"\x11operators_learner\x18\x1e \x01(\bH\x01R\x10operatorsLearner\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"over_quota\x18\x1f \x01(\bR\toverQuotaB\x0e\n" +
+	"\f_predecessorB\x14\n" +
+	"\x12_operators_learner\"\x9f\x02\n" +
 	"\x10ReconcileRequest\x123\n" +
 	"\x04goal\x18\x01 \x01(\x0e2\x1f.holdfast.peer.v1.ReconcileGoalR\x04goal\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x12\n" +

@@ -271,7 +271,7 @@ func (x *OverviewRequest) GetDetails() bool {
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	AgeMs uint64                 `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	// One of "start", "leader", "member", "degraded", "alarm", "compaction" and "defragmentation".
+	// One of "start", "process", "leader", "member", "degraded", "alarm", "compaction" and "defragmentation".
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// All members use the same text for one event.
 	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
@@ -961,7 +961,10 @@ type DescribeResponse struct {
 	UptimeMs *uint64 `protobuf:"varint,25,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
 	Disk     *Disk   `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
 	// Older releases omit it.
-	Compression   *Compression `protobuf:"bytes,30,opt,name=compression,proto3" json:"compression,omitempty"`
+	Compression *Compression `protobuf:"bytes,30,opt,name=compression,proto3" json:"compression,omitempty"`
+	// A compaction would free almost nothing, because nearly all stored revisions are current. It is checked only while
+	// half of the quota is in use.
+	NoHistory     bool `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1141,6 +1144,13 @@ func (x *DescribeResponse) GetCompression() *Compression {
 		return x.Compression
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetNoHistory() bool {
+	if x != nil {
+		return x.NoHistory
+	}
+	return false
 }
 
 // Disk is the state of a member's storage.
@@ -1681,7 +1691,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
 	"raftStatus\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\bR\x06events\"\xe1\a\n" +
+	"\x06events\x18\x02 \x01(\bR\x06events\"\x80\b\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1706,7 +1716,9 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x06events\x18\x14 \x03(\v2\x19.holdfast.status.v1.EventR\x06events\x12 \n" +
 	"\tuptime_ms\x18\x19 \x01(\x04H\x02R\buptimeMs\x88\x01\x01\x12,\n" +
 	"\x04disk\x18\x1a \x01(\v2\x18.holdfast.status.v1.DiskR\x04disk\x12A\n" +
-	"\vcompression\x18\x1e \x01(\v2\x1f.holdfast.status.v1.CompressionR\vcompression\x1a>\n" +
+	"\vcompression\x18\x1e \x01(\v2\x1f.holdfast.status.v1.CompressionR\vcompression\x12\x1d\n" +
+	"\n" +
+	"no_history\x182 \x01(\bR\tnoHistory\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
