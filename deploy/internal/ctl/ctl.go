@@ -1,4 +1,5 @@
-// Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package.
+// Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
+// without a --command-timeout has an implementation of its own.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
 // streams, and exits. Only package command may import this one.
@@ -29,11 +30,14 @@ func Command() process.Command {
 	}
 }
 
-func run(ctx context.Context, src config.Source, _, _ io.Writer) error {
+func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 	signal.Reset(os.Interrupt, syscall.SIGTERM) // etcdctl does not follow the context that these cancel
 	cobra.EnablePrefixMatching = true
 	os.Args = append([]string{os.Args[0]}, src.Args...)
 	go noteRefused(context.WithoutCancel(ctx), src, os.Stderr)
+	if d := parseDefrag(src); d != nil {
+		return d.run(ctx, stdout, stderr)
+	}
 	ctlv3.MustStart()
 	return nil
 }
