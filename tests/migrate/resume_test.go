@@ -54,6 +54,43 @@ func TestPhaseOfAnEmptyTarget(t *testing.T) {
 	require.Equal(t, "following", r.Phase)
 }
 
+// The source has never been compacted, so each of its revisions is a complete state, but an old one.
+func TestATargetBehindTheFirstSnapshotIsStillCopying(t *testing.T) {
+	t.Parallel()
+	for name, partsMax := range map[string]int32{"empty": 0, "old state": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := simple(t)
+			m.source.fill(t, "k/", 1000, 1000)
+			var parts atomic.Int32
+			held := make(chan struct{})
+			hold := sync.OnceFunc(func() { close(held) })
+			run := m.through(m.source.Endpoints()[0], relay(t, m.target, func(ctx context.Context, p passage) error {
+				keys := p.response == nil && len(decode(p.request, &migrationv1.ImportRequest{}).GetPart().GetData()) > 1000
+				if keys && parts.Add(1) > partsMax {
+					hold()
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			})).start(t, "run")
+			awaitClosed(t, held)
+			run.Kill()
+			phase := func() string {
+				return startProgram(t, "holdfast", "migrate", "status", "--command-timeout=60s", "--to", m.target.Endpoints()[0]).succeeds(t)
+			}
+			restore := func() *process {
+				return startProgram(t, "holdfast", "snapshot", "restore", m.target.save(t), "--data-dir", filepath.Join(t.TempDir(), "data"))
+			}
+			require.Contains(t, phase(), "copying")
+			restore().fails(t, "still copying keys")
+
+			m.follow(t)
+			require.Contains(t, phase(), "following")
+			restore().succeeds(t)
+		})
+	}
+}
+
 // The migrator and the target die during the first copy. Meanwhile the source deletes keys that were
 // copied and keys that were not, and compacts.
 func TestResumeDuringTheCopy(t *testing.T) {

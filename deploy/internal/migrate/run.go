@@ -84,7 +84,11 @@ func (m *migrator) claimAndCopy(ctx context.Context, source *pb.ResponseHeader, 
 	if err != nil {
 		return err
 	}
-	claim, err := m.target.take(ctx, target.GetState(), migrationv1.Purpose_PURPOSE_FOLLOW, &migrationv1.Take{SourceClusterId: source.GetClusterId()})
+	seen := target.GetState()
+	if seen == nil { // the first claim
+		seen = &migrationv1.State{Claim: &migrationv1.Claim{SnapshotRevision: snapshot.Revision}}
+	}
+	claim, err := m.target.take(ctx, seen, migrationv1.Purpose_PURPOSE_FOLLOW, &migrationv1.Take{SourceClusterId: source.GetClusterId()})
 	if err != nil {
 		return err
 	}

@@ -48,9 +48,9 @@ func phaseOf(source *sourceReport, target *migrationv1.ImportResponse) string {
 		return "finished"
 	case state.GetClaim().GetPurpose() == migrationv1.Purpose_PURPOSE_CUTOVER:
 		return "cutover"
-	case target.GetRevision() < state.GetBaseRevision():
+	case target.GetRevision() < max(state.GetBaseRevision(), state.GetClaim().GetSnapshotRevision()):
 		return "copying"
-	case target.GetRevision() == 1 && source != nil && source.Revision > 1: // the base revision arrives with the first keys
+	case target.GetRevision() == 1 && source != nil && source.Revision > 1: // the first snapshot was empty, or an older release took it
 		return "copying"
 	}
 	return "following"

@@ -95,7 +95,10 @@ type claim struct {
 func (t *target) take(ctx context.Context, seen *migrationv1.State, purpose migrationv1.Purpose, take *migrationv1.Take) (*claim, error) {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // it never fails
-	own := &migrationv1.Claim{Generation: seen.GetClaim().GetGeneration() + 1, Token: max(binary.BigEndian.Uint64(random[:]), 1), Purpose: purpose}
+	own := &migrationv1.Claim{
+		Generation: seen.GetClaim().GetGeneration() + 1, Token: max(binary.BigEndian.Uint64(random[:]), 1), Purpose: purpose,
+		SnapshotRevision: seen.GetClaim().GetSnapshotRevision(),
+	}
 	last, err := t.step(ctx, &migrationv1.ImportRequest{Claim: own, Step: &migrationv1.ImportRequest_Take{Take: take}})
 	if err != nil {
 		return nil, err

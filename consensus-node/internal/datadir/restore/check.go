@@ -106,14 +106,21 @@ func checkContent(path string, source *store.Foreign) error {
 	return nil
 }
 
-// checkImport rejects a snapshot that was saved while a live migration was still copying keys. A restore ends
-// the migration, so the cluster would serve a part of the source's keys as if it were all.
+// checkImport rejects a snapshot that was saved before a live migration had copied the source's first snapshot. A
+// restore ends the migration, so the cluster would serve an old state of the source, or a part of its keys.
 func checkImport(path string, source *store.Foreign) error {
-	row, err := source.Get(migration.Bucket, migration.IncompleteKey)
-	switch {
+	row, rowErr := source.Get(migration.Bucket, migration.IncompleteKey)
+	imported, err := migration.Restore(source.Rows)
+	behind := false
+	if err == nil && imported.Active() {
+		var revision int64
+		revision, err = source.Revision()
+		behind = revision < imported.State().GetClaim().GetSnapshotRevision()
+	}
+	switch err = errors.Join(rowErr, err); {
 	case err != nil:
 		return unreadable(path, err)
-	case row != nil:
+	case row != nil, behind:
 		return refuse("snapshot %s was saved while \"holdfast migrate run\" was still copying keys, and lacks some: "+
 			"restore a later snapshot, or a snapshot of the source cluster", path)
 	}
