@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
@@ -62,13 +63,20 @@ func (n *Node) buildAutoMembership() {
 	}
 	n.admission = &membership.Auto{
 		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),
-		Election: c.election(), Client: n.client, Describe: n.keeper.Describe,
+		Election: c.election(), Client: n.client, Describe: n.keeper.Describe, OverQuota: n.overQuota,
 	}
+	n.server.Manager.Inspect = n.client.Inspect
 	n.admission.ListedURLs = map[string][]string{}
 	for _, name := range n.admission.Names {
 		n.admission.ListedURLs[name] = n.keeper.Listed.Strings(name)
 	}
 	n.keeper.Reconcile = n.admission.Serve
+}
+
+// overQuota returns the value of InspectResponse.OverQuota. While writes are refused anyway, a promotion makes nothing
+// worse, and restores the cluster's redundancy.
+func (n *Node) overQuota() bool {
+	return n.isLearner() && n.space.Full() && !n.machine.Alarms().Has(pb.AlarmType_NOSPACE)
 }
 
 func (n *Node) recordRole(learner bool) error {

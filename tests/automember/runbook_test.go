@@ -133,7 +133,55 @@ func TestARemovedLearnerRejoinsByItselfOnlyIfItWasPromoted(t *testing.T) {
 	})
 }
 
-// A leader that runs 159de185 does not know the rule, and no leader knows the role of a removed member.
+func TestARemovedLearnerWithoutARecordOfItsRoleDoesNotBecomeAVoter(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b")
+		a, b := all[:1].found()[0], all[1]
+		id := a.addMember(b, true)
+		b.start(all, stateExisting, auto+"=false").await("ready to serve client requests")
+		a.removeMember(id)
+		b.exits(3, "was removed")
+		b.start(all, stateExisting).exits(3, "was removed", `"member add --learner" before`)
+
+		a.stop(syscall.SIGTERM).start(all[:1]).await("ready to serve client requests")
+		all[1:].wipe()
+		b.start(all, stateExisting).waits("is a learner that an operator added")
+		require.NotContains(t, a.output(), "member list changed automatically")
+
+		// Once the name has been a voter's, it is replaced like any other.
+		id = a.addMember(b, false)
+		require.Equal(t, id, all.whole()["b"])
+		a.removeMember(id)
+		all[1:].wipe()
+		b.start(all, stateExisting)
+		require.NotEqual(t, id, all.whole()["b"])
+	})
+}
+
+func TestAPromotedLearnerThatIsRolledBackReplacesItself(t *testing.T) {
+	t.Parallel()
+	for name, removed := range map[string]bool{"listed": false, "removed": true} {
+		sim.Run(t, name, func(t *testing.T) {
+			all := newMembers(t, "a", "b", "c")
+			a, c := all[:2].found()[0], all[2]
+			id := a.addMember(c, true)
+			c.start(all, stateExisting).await("ready to serve client requests")
+			image := all[2:].stopAll().diskImages()
+			c.start(all, stateExisting).await("ready to serve client requests")
+			a.promote(id)
+			a.put("later", "value")
+			require.Len(t, c.keys(), 2)
+			all[2:].stopAll().useDisks(image)
+			if removed {
+				a.removeMember(id)
+			}
+			c.start(all, stateExisting).await("old data was moved aside")
+			require.NotEqual(t, id, all.whole()["c"])
+		})
+	}
+}
+
+// A leader that runs 159de185 knows neither the rule nor the role of a removed member.
 func TestAWipedLearnerRemembersItsRole(t *testing.T) {
 	t.Parallel()
 	all := newMembers(t, "a", "b")

@@ -50,11 +50,28 @@ func TestAReplicaAboveTheQuotaStopsNoWrites(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, alarms.Alarms)
 
-		// The quota applies again once it votes.
-		harness.Promote(t, client, id)
+		// As a voter it would stop writes, so it is promoted only with a higher quota.
 		require.EventuallyWithT(t, func(collect *assert.CollectT) {
-			_, err := client.Put(bounded(t), "k", "v")
+			_, err = client.MemberPromote(bounded(t), id)
+			require.NotErrorIs(collect, err, rpctypes.ErrMemberLearnerNotReady)
+		}, timeout, poll)
+		require.ErrorContains(t, err, "exceeds its quota")
+		c.Kill(t, "s2", syscall.SIGTERM)
+		c.Wait(t, "s2")
+		c.Redefine("s2", func(p *runner.Process) { p.Args = append(p.Args, fmt.Sprint("--quota-backend-bytes=", 8*quota)) })
+		c.Launch(t, "s2")
+		grow(5 * quota)
+		harness.Promote(t, client, id)
+
+		// The quota applies again once it votes.
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			written++
+			_, err := client.Put(bounded(t), fmt.Sprint("k", written), strings.Repeat("v", valueBytes))
 			require.ErrorIs(collect, err, rpctypes.ErrNoSpace)
 		}, timeout, poll)
+		alarms, err = client.AlarmList(bounded(t))
+		require.NoError(t, err)
+		require.Len(t, alarms.Alarms, 1)
+		require.Equal(t, id, alarms.Alarms[0].MemberID)
 	})
 }

@@ -67,6 +67,23 @@ func (c Client) inspect(ctx context.Context, url string) automember.Report {
 	return automember.Report{Problem: url + ": " + status.Convert(err).Message()}
 }
 
+// RoleOf returns InspectResponse.OperatorsLearner for a name from the member at peerURLs, or an error if that member does
+// not answer. It takes at most QueryTimeout.
+func (c Client) RoleOf(ctx context.Context, peerURLs []string, name string) (operatorsLearner *bool, _ error) {
+	ctx, cancel := c.Within(ctx, QueryTimeout)
+	defer cancel()
+	response, err := dial(c, peerURLs, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
+		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{PeerUrls: c.PeerURLs, Name: name})
+	})
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		return nil, nil //nolint:nilnil // the role is unknown
+	case err != nil:
+		return nil, err
+	}
+	return response.OperatorsLearner, nil //nolint:protogetter // nil means unknown
+}
+
 // inspectReleased describes a member of a release without the Membership service.
 func (c Client) inspectReleased(ctx context.Context, url string) (*peerv1.InspectResponse, error) {
 	t, err := c.Topology(ctx, url)

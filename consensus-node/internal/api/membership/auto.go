@@ -34,13 +34,20 @@ type Auto struct {
 	Client     peers.Client
 	// Describe returns this member's answer to Inspect.
 	Describe func() *peerv1.InspectResponse
+	// OverQuota returns the value of InspectResponse.OverQuota.
+	OverQuota func() bool
 
 	outages outages
 }
 
 // Inspect implements peerv1.MembershipServer.
-func (a *Auto) Inspect(context.Context, *peerv1.InspectRequest) (*peerv1.InspectResponse, error) {
-	return a.Describe(), nil
+func (a *Auto) Inspect(_ context.Context, request *peerv1.InspectRequest) (*peerv1.InspectResponse, error) {
+	response := a.Describe()
+	response.OverQuota = a.OverQuota()
+	if state := a.Manager.backend.Node.State(); state != nil {
+		response.OperatorsLearner = automember.RoleOf(request.GetName(), state.Members)
+	}
+	return response, nil
 }
 
 // Reconcile implements peerv1.MembershipServer.

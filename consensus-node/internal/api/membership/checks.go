@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
@@ -26,6 +28,11 @@ func (m *Manager) checkChange(ctx context.Context, change *Change) error {
 	if change.kind == member.Promote {
 		if err := m.checkLearner(ctx, change.context.GetMemberId()); err != nil {
 			return err
+		}
+		if learner, _ := list.Get(change.context.GetMemberId()); learner.Learner {
+			if err := m.checkQuota(ctx, learner); err != nil {
+				return err
+			}
 		}
 	}
 	if m.backend.Limits.StrictReconfig {
@@ -110,6 +117,18 @@ func (m *Manager) checkLearner(ctx context.Context, id uint64) error {
 	const readyShare = 0.9
 	if float64(learner.Match) < readyShare*float64(peers[m.backend.MemberID].Match) {
 		return rpctypes.ErrGRPCLearnerNotReady
+	}
+	return nil
+}
+
+// checkQuota rejects the promotion of a learner that would raise the NOSPACE alarm as soon as it votes. As in etcd, a
+// learner that does not answer can be promoted.
+func (m *Manager) checkQuota(ctx context.Context, learner member.Member) error {
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2) // leave time for the change
+	defer cancel()
+	if reason := m.Inspect(ctx, learner.PeerURLs).OverQuota(learner); reason != "" {
+		return status.Error(codes.FailedPrecondition, "holdfast: "+reason)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
@@ -24,6 +25,9 @@ import (
 
 // Manager changes the member list, and implements the SetMember call of the Consensus service.
 type Manager struct {
+	// Inspect queries other members. It must be set before the first change.
+	Inspect func(ctx context.Context, peerURLs []string) automember.Reports
+
 	backend     *backend.Backend
 	activeSince func(id uint64) time.Time
 	level       func() feature.Level

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/grpc/status"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
@@ -47,8 +49,11 @@ func (e *entrant) findAdded(ctx context.Context, reports automember.Reports) (_ 
 	return nil, ""
 }
 
-// keepRole returns a reason to wait if the process would replace an operator's learner. The leader refuses that too, but
-// not if it runs an earlier release or has removed the learner.
+// keepRole keeps the process from replacing a learner that an operator added. It returns a reason to wait, or an error if
+// the process has that learner's data. The leader refuses such a join too, unless it runs an earlier release or the
+// cluster has been restored since.
+//
+// The leader's knowledge of the role takes precedence over the directory's, which may be a copy from before a promotion.
 func (e *entrant) keepRole(ctx context.Context, leader *automember.Report) (wait string, _ error) {
 	if e.Auto.Replica {
 		return "", nil
@@ -57,7 +62,21 @@ func (e *entrant) keepRole(ctx context.Context, leader *automember.Report) (wait
 	for _, roster := range e.rosters(ctx, leader.GetLeaderUrls()) {
 		members = roster.List.Members()
 	}
-	learner, err := e.ticket.role(e.Name, members)
+	known, err := e.client.RoleOf(ctx, leader.GetLeaderUrls(), e.Name)
+	if err != nil {
+		return "the request to the leader failed: " + status.Convert(err).Message(), nil
+	}
+	role := func(recorded bool) bool {
+		if known != nil {
+			return *known
+		}
+		return automember.WasOperatorsLearner(e.Name, members, recorded)
+	}
+	if e.ranAsLearner = e.ranAsLearner && role(true); e.ranAsLearner {
+		return "", fmt.Errorf(`%w; this member last ran as a learner that an operator added, which --auto-membership does not `+
+			`replace: to keep that role, run "member add --learner" before you start it on an empty directory`, e.unusable.Cause)
+	}
+	learner, err := e.ticket.updateRole(role)
 	if !learner {
 		return "", err
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/audit"
@@ -95,6 +97,8 @@ type entrant struct {
 	unusable *UnusableError // nil once the directory is empty
 	core     *automember.Newcomer
 	result   Result // what the cluster has said about itself
+	// ranAsLearner is set while the unusable data is that of an operator's learner, and no leader has said otherwise.
+	ranAsLearner bool
 }
 
 // enter waits until this process may bootstrap or has been admitted, and creates its Raft log.
@@ -112,16 +116,19 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 		}
 		stored := d.readStored()
 		ticket, _ := d.Dir.ReadTicket() // takeTicket reports an error
-		if !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, stored.members, ticket.Learner) {
-			return Result{}, fmt.Errorf(`%w; this member last ran as a learner that an operator added, which --auto-membership does not `+
-				`replace: to keep that role, run "member add --learner" before you start it on an empty directory`, e.unusable.Cause)
-		}
+		former, _ := member.ReadFormer(func(bucket string, fn func(key, value []byte) error) error {
+			return store.ReadRows(d.Dir.DatabasePath(), bucket, fn) // the database may be damaged
+		})
+		e.ranAsLearner = !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, slices.Concat(stored.members, former), ticket.Learner)
 		e.urls = append(e.urls, e.unusable.Others...)
 		// Its data may be the only real data, so the others must not start empty, nor release it if they have.
 		e.client.PeerURLs = d.PeerURLs.Strings()
 		e.unusable.Generation = cmp.Or(e.unusable.Generation, stored.generation)
-		d.log.Warn("this member cannot use its data: it sets the data aside and rejoins without manual repair "+
-			"once the others are a healthy quorum", "cause", e.unusable)
+		plan := "it sets the data aside and rejoins without manual repair once the others are a healthy quorum"
+		if e.ranAsLearner {
+			plan = "it is a learner's data, so the member rejoins by itself only if the leader reports that it was promoted"
+		}
+		d.log.Warn("this member cannot use its data: "+plan, "cause", e.unusable)
 	}
 	var stop func()
 	if e.waiter, stop, err = d.listen(ctx); err != nil {

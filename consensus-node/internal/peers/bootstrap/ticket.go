@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -136,12 +135,12 @@ func (f *ticketFile) forgetEmpty(reports automember.Reports) (automember.Callers
 	return remaining, f.write()
 }
 
-// role updates Ticket.Learner from the leader's member list, and returns it.
-func (f *ticketFile) role(name string, members []member.Member) (learner bool, err error) {
+// updateRole replaces Ticket.Learner with the result of update, and returns it.
+func (f *ticketFile) updateRole(update func(learner bool) bool) (learner bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.learner
-	if f.learner = automember.WasOperatorsLearner(name, members, before); f.learner != before && f.writable {
+	if f.learner = update(before); f.learner != before && f.writable {
 		err = f.write()
 	}
 	return f.learner, err

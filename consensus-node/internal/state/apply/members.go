@@ -92,6 +92,9 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 	if kind == member.Remove {
 		s.res.Batch.Remove(member.Bucket, member.RowKey(mb.ID))
 		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedValue))
+		if s.m.members, err = list.RecordFormer(mb, &s.res.Batch); err != nil {
+			return err
+		}
 	} else if err := s.putMember(mb); err != nil {
 		return err
 	}

@@ -156,7 +156,11 @@ func (m *Machine) restoreMembers(l Loader) error {
 	if err != nil {
 		return fmt.Errorf("apply: restoring the cluster version: %w", err)
 	}
-	m.members = member.NewList(members, removed, version)
+	former, err := member.ReadFormer(l.Rows)
+	if err != nil {
+		return fmt.Errorf("apply: restoring the former members: %w", err)
+	}
+	m.members = member.NewList(members, removed, version).WithFormer(former)
 	return nil
 }
 

@@ -139,8 +139,19 @@ func (c *Cluster) promote(m member.Member) Decision {
 		return remove(m, "its name is retired")
 	case !c.healthy(m):
 		return waitf("learner %x has not caught up with the leader", m.ID)
+	case c.Reports.OverQuota(m) != "":
+		return Decision{Wait: c.Reports.OverQuota(m)}
 	}
 	return Decision{Kind: member.Promote, Member: &journalv1.MemberContext{MemberId: m.ID, Name: m.Name}, Why: "it has caught up"}
+}
+
+// OverQuota returns why a learner must not be promoted if it has reported InspectResponse.OverQuota, or else "".
+func (r Reports) OverQuota(m member.Member) string {
+	if report := r.best(m.PeerURLs); report.GetMemberId() != m.ID || !report.GetOverQuota() {
+		return ""
+	}
+	return fmt.Sprintf("the database of learner %x exceeds its quota, so as a voter it would stop all writes: restart it with a higher "+
+		"--quota-backend-bytes, or with the voters' --compress-values and defragment it", m.ID)
 }
 
 func (c *Cluster) move(m member.Member, r *peerv1.ReconcileRequest) Decision {

@@ -33,6 +33,8 @@ func (c *Cluster) join(r *peerv1.ReconcileRequest) Decision {
 		return decision
 	case len(replaced) > 0:
 		return remove(replaced[0], "it is gone, and a process without its data has its name")
+	case !ReplicaID(r.GetTicket()) && WasOperatorsLearner(r.GetName(), c.List.Former(), false): // no listed member has the name
+		return LeaveToOperator(r.GetName(), nil)
 	case r.GetGoal() == Release:
 		return Decision{}
 	}
@@ -80,6 +82,16 @@ func WasOperatorsLearner(name string, members []member.Member, before bool) bool
 	return before
 }
 
+// RoleOf returns the value of InspectResponse.OperatorsLearner for a name.
+func RoleOf(name string, list *member.List) (operatorsLearner *bool) {
+	for _, m := range slices.Concat(list.Members(), list.Former()) {
+		if m.Started() && m.Name == name {
+			return new(OperatorsLearner(m))
+		}
+	}
+	return nil
+}
+
 // LeaveToOperator returns the advice for the named [OperatorsLearner], which may have been removed from members.
 func LeaveToOperator(name string, members []member.Member) Decision {
 	remove := ""
@@ -87,7 +99,7 @@ func LeaveToOperator(name string, members []member.Member) Decision {
 		remove = fmt.Sprintf(`run "member remove %x", `, members[i].ID)
 	}
 	return waitf(`%s is a learner that an operator added, and an automatic join would make it a voter: stop it, `+
-		`%smove its data directory away and add it again with "member add --learner"; or start it with --replica`, name, remove)
+		`%smove its data directory away and add it again with "member add", and --learner to keep that role; or start it with --replica`, name, remove)
 }
 
 // checkRoom returns a reason to wait unless a learner can be added to the members.

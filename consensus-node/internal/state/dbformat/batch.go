@@ -37,8 +37,8 @@ type Row struct {
 	Delete     bool
 }
 
-// HistoryPrefix begins the keys in the bucket holdfast_meta that record which entries a member has applied, and
-// their times. They can differ between members with the same state.
+// HistoryPrefix begins the keys in the bucket holdfast_meta that record which entries a member has applied,
+// their times, and the members that they removed. They can differ between members with the same state.
 const HistoryPrefix = "history"
 
 // Put appends a Row that sets key.

@@ -40,21 +40,35 @@ type List struct {
 	members []Member // sorted by ID
 	removed []uint64 // ascending
 	version Version
+	former  []Member // see Former
 }
 
 // NewList builds a list from stored state. It takes ownership of members and removed, which may be
 // in any order.
 func NewList(members []Member, removed []uint64, version Version) *List {
-	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(members, byID)
 	slices.Sort(removed)
 	return &List{members: members, removed: removed, version: version}
 }
+
+func byID(a, b Member) int { return cmp.Compare(a.ID, b.ID) }
 
 // Members returns the members sorted by ID. The slice is shared.
 func (l *List) Members() []Member { return l.members }
 
 // Removed returns the removed IDs in ascending order. The slice is shared.
 func (l *List) Removed() []uint64 { return l.removed }
+
+// Former returns the last removed member of each name, with only its ID, name and role. The slice is shared.
+//
+// Releases before 0.5 do not record former members, so the result can differ between members that have applied
+// the same log. Apply must never depend on it.
+func (l *List) Former() []Member { return l.former }
+
+// WithFormer returns a list with the given former members, and takes ownership of the slice.
+func (l *List) WithFormer(former []Member) *List {
+	return &List{members: l.members, removed: l.removed, version: l.version, former: former}
+}
 
 // ClusterVersion returns the version that all members support, or zero until one is agreed on.
 func (l *List) ClusterVersion() Version { return l.version }
@@ -113,7 +127,7 @@ func (l *List) with(m Member) *List {
 	} else {
 		members = slices.Insert(members, i, m)
 	}
-	return &List{members: members, removed: l.removed, version: l.version}
+	return &List{members: members, removed: l.removed, version: l.version, former: l.former}
 }
 
 // without returns a copy of the list in which id is marked as removed.
@@ -124,6 +138,7 @@ func (l *List) without(id uint64) *List {
 		members: slices.Delete(slices.Clone(l.members), i, i+1),
 		removed: slices.Insert(slices.Clone(l.removed), j, id),
 		version: l.version,
+		former:  l.former,
 	}
 }
 
@@ -144,5 +159,5 @@ func (l *List) WithClusterVersion(v Version) (*List, error) {
 	if v.less(l.version) {
 		return nil, ErrDowngrade
 	}
-	return &List{members: l.members, removed: l.removed, version: v}, nil
+	return &List{members: l.members, removed: l.removed, version: v, former: l.former}, nil
 }

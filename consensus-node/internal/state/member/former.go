@@ -1,0 +1,55 @@
+package member
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/services/schema"
+)
+
+const (
+	// FormerBucket holds a row for each member of [List.Former], among others.
+	FormerBucket = schema.OwnMeta
+	// formerPrefix precedes the RowKey. Releases since 0.4 leave keys that begin with dbformat.HistoryPrefix out of
+	// their hash of the database.
+	formerPrefix = dbformat.HistoryPrefix + "_member_"
+)
+
+// RecordFormer returns a list in which the removed member m is the former member of its name, and adds the rows
+// that store this to b. It ignores a member that never started, which has no name.
+func (l *List) RecordFormer(m Member, b *dbformat.Batch) (*List, error) {
+	if !m.Started() {
+		return l, nil
+	}
+	m = Member{ID: m.ID, Name: m.Name, Learner: m.Learner}
+	key, value, err := Row(m)
+	if err != nil {
+		return nil, err
+	}
+	b.Put(FormerBucket, append([]byte(formerPrefix), key...), value)
+	former := slices.Clone(l.former)
+	if i := slices.IndexFunc(former, func(other Member) bool { return other.Name == m.Name }); i >= 0 {
+		b.Remove(FormerBucket, append([]byte(formerPrefix), RowKey(former[i].ID)...))
+		former = slices.Delete(former, i, i+1)
+	}
+	former = append(former, m)
+	slices.SortFunc(former, byID)
+	return l.WithFormer(former), nil
+}
+
+// ReadFormer returns the former members in a database, sorted by ID. rows calls fn for each row of a bucket. It
+// returns the error of rows, or ErrRow, wrapped.
+func ReadFormer(rows func(bucket string, fn func(key, value []byte) error) error) (former []Member, err error) {
+	err = rows(FormerBucket, func(key, value []byte) error {
+		key, found := bytes.CutPrefix(key, []byte(formerPrefix))
+		if !found {
+			return nil
+		}
+		m, err := ParseRow(key, value)
+		former = append(former, m)
+		return err
+	})
+	slices.SortFunc(former, byID)
+	return former, err
+}
