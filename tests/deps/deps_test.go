@@ -128,7 +128,9 @@ func TestLibraries(t *testing.T) {
 				Import: "go.etcd.io/bbolt", TestsMay: true,
 				Because: "the consensus node alone is durable; backup and migration work on snapshot files, and tests damage what it stored",
 			})
-			only([]string{"tests", "deploy/embed/embedtest", "proxy/internal/edge/locks", "consensus-node/internal/peers/initialcluster"}, deptest.Rule{
+			only([]string{
+				"tests", "deploy/embed/embedtest", "deploy/internal/ctl", "proxy/internal/edge/locks", "consensus-node/internal/peers/initialcluster",
+			}, deptest.Rule{
 				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
 				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election and to register with a discovery service",
 			})
