@@ -112,7 +112,7 @@ $(RELEASES):
 run: bin/holdfast bin/etcdctl bin/cluster
 	@echo 'holdfast: the console will be at http://127.0.0.1:2400'
 	@exec bin/cluster standalone -- --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
-	--listen-console-urls http://127.0.0.1:2400
+	--listen-console-urls http://127.0.0.1:2400 --console-writes
 
 ## cluster: Run the split system as local processes, with clients on ports 2379 and 22379; Ctrl-C stops it
 .PHONY: cluster

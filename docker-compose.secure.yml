@@ -97,6 +97,7 @@ services:
       <<: [*peer-tls, *client-tls, *endpoints]
       ETCD_LISTEN_CLIENT_URLS: https://0.0.0.0:2379
       HOLDFAST_LISTEN_CONSOLE_URLS: https://0.0.0.0:2400
+      HOLDFAST_CONSOLE_WRITES: "false"
       HOLDFAST_CONSOLE_JAEGER_URL: ""
       HOLDFAST_TRUSTED_FORWARDERS: "" # HAProxy cannot set a header inside TLS
       HOLDFAST_NATS_URL: "" # a proxy does not use NATS

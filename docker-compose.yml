@@ -174,6 +174,7 @@ services:
       ETCD_ADVERTISE_CLIENT_URLS: "${HOLDFAST_ADVERTISE_CLIENT_URLS:-http://haproxy:2379}"
       ETCD_METRICS: extensive
       HOLDFAST_LISTEN_CONSOLE_URLS: http://0.0.0.0:2400
+      HOLDFAST_CONSOLE_WRITES: "true"
       HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
       # HAProxy names the client. Docker takes its address from one of these networks.
       HOLDFAST_TRUSTED_FORWARDERS: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16

@@ -93,7 +93,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	}
 	layout := runner.Split(runner.Config{
 		Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp,
-		Extra: map[string][]string{"proxy1": {"--listen-console-urls", console}},
+		Extra: map[string][]string{"proxy1": {"--listen-console-urls", console, "--console-writes"}},
 	})
 	fmt.Fprintln(stdout, "holdfast: the console will be at", console)
 	return serve(ctx, layout, runner.Options{

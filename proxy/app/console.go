@@ -19,12 +19,15 @@ import (
 type consoleConfig struct {
 	urls          *config.URLs
 	hosts, jaeger string
+	writes        bool
 }
 
 func (c *consoleConfig) declare(set *config.Set) {
 	c.urls = config.NewURLs(config.Listen)
 	set.Group("Console", func(f *pflag.FlagSet) {
-		f.Var(c.urls, "listen-console-urls", "URLs to serve the read-only web console on; https uses the client TLS settings. Off if empty.")
+		f.Var(c.urls, "listen-console-urls", "URLs to serve the web console on; https uses the client TLS settings. Off if empty.")
+		f.BoolVar(&c.writes, "console-writes", false,
+			"Let the console create, edit, delete and restore keys and undo revisions, with the permissions of the user who is logged in.")
 		f.StringVar(&c.hosts, "console-hosts", "",
 			"Comma-separated host names under which the console may be opened, besides localhost, IP addresses and those of --advertise-client-urls.")
 		f.StringVar(&c.jaeger, "console-jaeger-url", "", "URL at which browsers reach Jaeger's UI. The console links slow requests to their traces there.")
@@ -59,7 +62,7 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 			p.edge.AuditRefusal(ctx, "Console", err)
 			return console.Viewer(rights), err
 		},
-		Watches: &p.consoleWatches, Timing: p.topology.Timing,
+		Watches: &p.consoleWatches, Timing: p.topology.Timing, Writes: c.writes,
 		Refused: func(ctx context.Context, err error) { p.edge.AuditRefusal(ctx, "Console", err) },
 	})
 	p.console = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)
@@ -72,5 +75,5 @@ func (p *Proxy) logConsole() {
 		p.log.Info("the web console is off: set --listen-console-urls to serve it")
 		return
 	}
-	p.log.Info("serving the web console", "urls", p.config.console.urls.String())
+	p.log.Info("serving the web console", "urls", p.config.console.urls.String(), "writes", p.config.console.writes)
 }

@@ -263,6 +263,7 @@ func browseKeys(b tab) {
 	b.await(`location.hash = "#key?key=%s"`, id("/team/a/config"))
 	b.awaitText("#value", "of 3600 s left")
 	b.await(`[...document.querySelectorAll(".added, .removed")].map(e => e.textContent.replace(/\W*replicas\W*/, e.className)).join("") == "removed2,added3,removed1,added2,"`)
+	b.await(`!document.querySelector("#modify, #remove, .restore")`)
 	b.look("key")
 }
 
@@ -349,7 +350,7 @@ func logIn(b tab) {
 	b.awaitText("#keys tbody", "/team/1")
 	b.click("#view")
 	b.awaitText("#keys tbody", "/team/a/config")
-	b.await(`document.querySelectorAll("#keys tbody tr").length == 1 && document.querySelector("nav").textContent == "KeysLeases"`)
+	b.await(`document.querySelectorAll("#keys tbody tr").length == 1 && document.querySelector("nav").textContent == "KeysTimelineLeases"`)
 	b.await(`location.hash = "#key?key=%s"`, id("/team/b/secret"))
 	b.awaitText("#error", "permission denied")
 	b.await(`!document.body.textContent.includes("hidden")`)

@@ -1,7 +1,8 @@
-// Package console serves the read-only web console: static files from the binary, and a JSON API for them.
+// Package console serves the web console: static files from the binary, and a JSON API for them.
 //
-// The API calls the proxy's own API with the browser's credentials, so it can show nothing that the user
-// could not read with etcdctl. The page holds its token itself and sends it in a header; there are no
+// The API calls the proxy's own API with the browser's credentials, so it can show and change nothing
+// that the user could not with etcdctl. It changes keys only if Config.Writes is set, and each write compares the
+// revision at which its key was read. The page holds its token itself and sends it in a header; there are no
 // cookies. The page inserts all data as text, and the Content-Security-Policy forbids anything else.
 package console
 
@@ -29,11 +30,12 @@ import (
 var static embed.FS
 
 const (
-	// requestTimeout limits an API request other than the streaming /api/tail, and writeTimeout each write to
-	// the browser.
+	// requestTimeout limits an API request that does not stream, and each step of an undo. writeTimeout limits
+	// each write to the browser.
 	requestTimeout = 30 * time.Second
 	writeTimeout   = 10 * time.Second
-	loginBytesMax  = 16 << 10
+	// bodyBytesMax fits the largest value that can be edited, even if JSON needs six bytes for each of its bytes.
+	bodyBytesMax = 8 * valueBytesMax
 )
 
 // Viewer is what a caller may see.
@@ -61,6 +63,8 @@ type Config struct {
 	Hosts []string
 	// JaegerURL is the base URL of Jaeger's UI, or empty.
 	JaegerURL string
+	// Writes lets the console change keys.
+	Writes bool
 }
 
 type console struct{ Config }
@@ -74,16 +78,19 @@ func New(config Config) http.Handler {
 	files, _ := fs.Sub(static, "static") // fails only for an invalid directory name
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /api/tail", c.tail)
+	mux.HandleFunc("GET /api/undo", c.undo)
+	mux.HandleFunc("POST /api/undo", c.undo)
 	for pattern, serve := range map[string]endpoint{
 		"POST /api/login": c.login, "GET /api/session": c.session,
 		"GET /api/overview": c.overview, "GET /api/load": c.load, "GET /api/storage": c.storage, "GET /api/member": c.member,
 		"GET /api/keys": c.keys, "GET /api/tree": c.tree, "GET /api/history": c.history, "GET /api/leases": c.leases,
+		"GET /api/timeline": c.timeline, "GET /api/revision": c.revision, "GET /api/draft": c.draft, "POST /api/edit": c.edit,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(c.AsClient(r.Context(), r), requestTimeout)
 			defer cancel()
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout + writeTimeout)) // net/http's writers always support deadlines
-			r.Body = http.MaxBytesReader(w, r.Body, loginBytesMax)
+			r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
 			response, err := serve(ctx, r)
 			if err != nil {
 				writeError(w, err)
@@ -157,5 +164,5 @@ func (c console) login(ctx context.Context, r *http.Request) (any, error) {
 
 func (c console) session(ctx context.Context, _ *http.Request) (any, error) {
 	viewer, err := c.Viewer(ctx)
-	return map[string]any{"auth": viewer.AuthEnabled, "user": viewer.User, "root": viewer.Root, "jaeger": c.JaegerURL}, err
+	return map[string]any{"auth": viewer.AuthEnabled, "user": viewer.User, "root": viewer.Root, "jaeger": c.JaegerURL, "writes": c.Writes}, err
 }

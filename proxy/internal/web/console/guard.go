@@ -17,7 +17,8 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 // guard keeps other web sites away from the console. The Host check stops DNS rebinding, and the
-// Origin check stops cross-site requests.
+// Origin check stops cross-site requests. A write must also have the type JSON, which a browser sends to
+// another origin only after a preflight request that the console never grants.
 func (c console) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for name, value := range map[string]string{
@@ -31,6 +32,10 @@ func (c console) guard(next http.Handler) http.Handler {
 			c.refuse(w, r, "holdfast: this host name is not listed in --console-hosts", http.StatusMisdirectedRequest)
 		case foreign(r):
 			c.refuse(w, r, "holdfast: the console refuses requests from other origins", http.StatusForbidden)
+		case writes(r) && !c.Writes:
+			c.refuse(w, r, "holdfast: the console is read-only: start it with --console-writes to change keys", http.StatusForbidden)
+		case writes(r) && r.Header.Get("Content-Type") != "application/json":
+			c.refuse(w, r, "holdfast: a change needs the Content-Type application/json", http.StatusUnsupportedMediaType)
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -40,6 +45,11 @@ func (c console) guard(next http.Handler) http.Handler {
 func (c console) refuse(w http.ResponseWriter, r *http.Request, text string, code int) {
 	c.Refused(c.AsClient(r.Context(), r), status.Error(codes.PermissionDenied, text))
 	http.Error(w, text, code)
+}
+
+// writes reports whether a request may change keys. Any POST to the API but a login may, so a new route is guarded too.
+func writes(r *http.Request) bool {
+	return r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/api/") && r.URL.Path != "/api/login"
 }
 
 func knownHost(hosts []string, name string) bool {

@@ -54,6 +54,7 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 		for _, kv := range response.GetKvs() {
 			e := entryOf(kv)
 			e.Value = new(showValue(kv.GetValue(), r.URL.Query().Has("reveal")))
+			e.Editable = c.Writes && whyNotEditable(kv.GetValue()) == ""
 			if revision <= 0 && kv.GetLease() != 0 {
 				page.Lease = new(c.lease(ctx, kv.GetLease(), false))
 			}

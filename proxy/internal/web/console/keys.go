@@ -23,6 +23,7 @@ type entry struct {
 	Version  int64  `json:"version"`
 	Lease    string `json:"lease,omitempty"`
 	Deleted  bool   `json:"deleted,omitempty"`
+	Editable bool   `json:"editable,omitempty"`
 }
 
 func entryOf(kv *mvccpb.KeyValue) entry {

@@ -2,9 +2,11 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"net/http"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -119,4 +121,13 @@ func keyParameter(r *http.Request, name string) ([]byte, error) {
 		return nil, status.Errorf(codes.InvalidArgument, "query parameter %s must be hexadecimal", name)
 	}
 	return key, nil
+}
+
+// numberParameter decodes a query parameter that holds a number. A missing one is 0.
+func numberParameter(r *http.Request, name string) (int64, error) {
+	number, err := strconv.ParseInt(cmp.Or(r.URL.Query().Get(name), "0"), 10, 64)
+	if err != nil || number < 0 {
+		return 0, status.Errorf(codes.InvalidArgument, "query parameter %s must be a number that is not negative", name)
+	}
+	return number, nil
 }

@@ -4,7 +4,7 @@
 /**
  * A Page is one visit of an address. Its signal fires when the user moves on.
  * @typedef {{parameters: URLSearchParams, signal: AbortSignal, session: Session, main: Element}} Page
- * @typedef {{auth: boolean, user: string, root: boolean, jaeger: string}} Session
+ * @typedef {{auth: boolean, user: string, root: boolean, jaeger: string, writes: boolean}} Session
  */
 
 export class LoginNeeded extends Error {}
@@ -12,7 +12,7 @@ export class LoginNeeded extends Error {}
 /** @type {(path: string, options: RequestInit) => Promise<Response>} */
 export async function request(path, options) {
   const token = sessionStorage.getItem('token');
-  const response = await fetch(`api/${path}`, {...options, headers: token ? {Authorization: token} : {}});
+  const response = await fetch(`api/${path}`, {...options, headers: {'Content-Type': 'application/json', ...token && {Authorization: token}}});
   if (response.ok) return response;
   const {error} = await response.json().catch(() => ({error: `HTTP status ${response.status}`}));
   throw response.status === 401 ? new LoginNeeded(error) : new Error(error);
@@ -23,6 +23,28 @@ export async function get({signal}, path, query = {}) {
   const result = await (await request(`${path}?${new URLSearchParams(query)}`, {signal})).json();
   signal.throwIfAborted();
   return result;
+}
+
+/** @type {(page: Page, path: string, body: object) => Promise<any>} */
+export async function post({signal}, path, body) {
+  const result = await (await request(path, {signal, method: 'POST', body: JSON.stringify(body)})).json();
+  signal.throwIfAborted();
+  return result;
+}
+
+/**
+ * lines yields the JSON lines of a streamed response.
+ * @type {(page: Page, path: string, query: Record<string, string>, method?: string) => AsyncGenerator<any>}
+ */
+export async function* lines({signal}, path, query, method = 'GET') {
+  const response = await request(`${path}?${new URLSearchParams(query)}`, {signal, method});
+  const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
+  for (let rest = '', part; !(part = await reader.read()).done;) {
+    signal.throwIfAborted();
+    const complete = (rest + part.value).split('\n');
+    rest = complete.pop() ?? '';
+    yield* complete.map(line => JSON.parse(line));
+  }
 }
 
 /**

@@ -7,10 +7,11 @@ const cellsMax = 4_000_000;
 
 /**
  * diff compares two texts by their longest common subsequence of lines. Of long unchanged runs it keeps three lines
- * next to each change.
- * @type {(before: string, after: string) => Line[]}
+ * next to each change. If a text is missing, all lines of the other are added or removed.
+ * @type {(before?: string, after?: string) => Line[]}
  */
 export function diff(before, after) {
+  if (before === undefined || after === undefined) return marked(after === undefined ? '-' : '+', (before ?? after ?? '').replace(/\n$/, '').split('\n'));
   const [a, b] = [before.split('\n'), after.split('\n')];
   let head = 0, tail = 0;
   while (head < Math.min(a.length, b.length) && a[head] === b[head]) head++;

@@ -29,6 +29,12 @@ export function h(tag, attributes, ...children) {
 /** @type {(...children: Child[]) => Element} */
 export const dim = (...children) => h('span', {class: 'dim'}, children);
 
+/**
+ * actions returns a row of buttons and links.
+ * @type {(...children: Child[]) => Element}
+ */
+export const actions = (...children) => h('div', {class: 'actions'}, children);
+
 /** @type {(id: string, title: Child | Child[], note: Child, ...children: (Child | Child[])[]) => Element} */
 export const card = (id, title, note, ...children) => h('section', {id}, h('h2', {}, h('span', {}, title), note && dim(note)), ...children);
 
@@ -65,6 +71,9 @@ export const prefixLink = prefix => h('a', {href: address('keys', {prefix: prefi
 
 /** @type {(n: number) => string} */
 export const number = n => n.toLocaleString('en', {maximumFractionDigits: n >= 100 ? 0 : n >= 1 ? 1 : 2});
+
+/** @type {(n: number, noun: string) => string} */
+export const count = (n, noun) => `${number(n)} ${noun}${n === 1 ? '' : 's'}`;
 
 /** @type {(n: number) => string} */
 export function bytes(n) {

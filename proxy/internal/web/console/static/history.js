@@ -3,23 +3,18 @@
 
 import {address} from './address.js';
 import {get, report} from './api.js';
-import {diff} from './diff.js';
-import {bytes, card, dim, h, text} from './dom.js';
+import {difference, identity} from './changes.js';
+import {actions, bytes, card, dim, h, text} from './dom.js';
 import {breadcrumbs} from './paths.js';
 
 /**
  * @typedef {import('./api.js').Page} Page
  * @typedef {import('./dom.js').Shown} Shown
  * @typedef {import('./keys.js').Entry} Entry
- * @typedef {{kind?: string, namespace?: string, name?: string, encryption?: {provider: string, name: string}}} KubernetesObject
- * @typedef {Shown & {kubernetes?: KubernetesObject, hidden?: boolean}} Value
+ * @typedef {import('./changes.js').Value} Value
  * @typedef {{key: Shown, revisions: Entry[], compacted: boolean, more: boolean, lease?: import('./keys.js').Lease,
  *   deleted?: string, searchError?: string}} History
  */
-
-/** @type {(object: KubernetesObject) => Element} */
-export const identity = ({kind, namespace, name, encryption}) => h('span', {class: 'key'}, h('span', {class: 'tag'}, kind ?? 'encrypted'),
-  encryption ? `provider ${encryption.provider}, name ${encryption.name}` : [namespace, name].filter(Boolean).join('/'));
 
 /**
  * key fetches the contents of a Secret only with reveal, which is not part of the address, so that no link shows them.
@@ -29,17 +24,18 @@ export async function key(page, reveal = false) {
   const [id, revision] = ['key', 'revision'].map(name => page.parameters.get(name) ?? '');
   /** @type {History} */
   const history = await get(page, 'history', {key: id, revision, ...reveal && {reveal: '1'}});
-  const {revisions, deleted} = history, [newest] = revisions;
+  const {revisions, deleted} = history, [newest] = revisions, {writes} = page.session, current = !revision && !deleted;
   const toggle = (reveal || revisions.some(e => e.value.hidden)) &&
     h('button', {id: 'reveal', click: () => key(page, !reveal).catch(report)}, reveal ? 'Hide the Secret' : 'Show the Secret');
   page.main.replaceChildren(breadcrumbs(id), card('value', text(history.key), revision && h('a', {href: address('key', {key: id})}, 'Current value'),
     deleted && h('p', {class: 'bad'}, `Deleted at revision ${deleted}. ${newest ? 'This was its last value.' : 'Its values were compacted.'}`),
-    newest ? value(newest, history) : !deleted && absent(history), toggle));
+    newest ? value(newest, history) : !deleted && absent(history),
+    actions(toggle, ...writes && newest ? changeButtons(id, newest, current) : [])));
   if (!newest) return;
   page.main.append(
     card('history', 'History', history.more && h('a', {href: address('key', {key: id, revision: revisions.at(-1)?.revision ?? ''})}, 'Older revisions'),
       deleted && h('p', {}, h('b', {}, `Revision ${deleted}`), dim(' deleted')),
-      revisions.slice(0, history.more ? -1 : undefined).map((e, i) => change(e, revisions[i + 1])),
+      revisions.slice(0, history.more ? -1 : undefined).map((e, i) => change(e, revisions[i + 1], writes && i > 0)),
       history.compacted && h('p', {class: 'dim'}, 'Older revisions were compacted.')));
 }
 
@@ -62,15 +58,14 @@ function value(entry, {lease}) {
 /** @type {(value: Value) => Element} */
 const content = value => value.hidden ? h('p', {class: 'dim'}, 'The contents are hidden.') : h('pre', {}, value.text);
 
-/** @type {(entry: Entry, previous?: Entry) => Element} */
-const change = (entry, previous) => h('div', {}, h('b', {}, `Revision ${entry.revision}`),
-  dim(` version ${entry.version}${entry.version === 1 ? ', created' : ''}`), difference(entry.value, previous?.value));
+/** @type {(entry: Entry, previous: Entry | undefined, restorable: boolean) => Element} */
+const change = (entry, previous, restorable) => h('div', {}, h('b', {}, `Revision ${entry.revision}`),
+  dim(` version ${entry.version}${entry.version === 1 ? ', created' : ''} `),
+  restorable && h('a', {class: 'restore', href: address('edit', {key: entry.key.id ?? '', restore: entry.revision})}, 'Restore this version…'),
+  previous || entry.value.kubernetes?.encryption ? difference(previous?.value, entry.value) : content(entry.value));
 
-/** @type {(after: Value, before?: Value) => Element} */
-function difference(after, before) {
-  const kinds = {' ': '', '+': 'added', '-': 'removed'};
-  if (after.kubernetes?.encryption) return h('p', {}, identity(after.kubernetes));
-  if (!before || after.hidden || before.hidden || before.kubernetes?.encryption) return content(after);
-  if (before.text === after.text) return h('p', {class: 'dim'}, after.cut || after.kubernetes ? 'The part that is shown did not change.' : 'The content did not change.');
-  return h('pre', {}, diff(before.text, after.text).map(([mark, line]) => h('span', {class: kinds[mark]}, `${mark} ${line}`)));
-}
+/** @type {(key: string, entry: Entry, current: boolean) => Element[]} */
+const changeButtons = (key, {revision, editable}, current) => current ? [
+  ...editable ? [h('a', {id: 'modify', class: 'button', href: address('edit', {key})}, 'Edit')] : [],
+  h('a', {id: 'remove', class: 'button', href: address('edit', {key, delete: '1'})}, 'Delete…'),
+] : [h('a', {id: 'restore', class: 'button', href: address('edit', {key, restore: revision})}, 'Restore this version…')];

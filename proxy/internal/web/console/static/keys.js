@@ -1,17 +1,18 @@
 // @ts-check
 // The pages that list keys and leases.
 
-import {address, fromHex, toHex} from './address.js';
-import {get, report, request} from './api.js';
+import {address} from './address.js';
+import {get, lines, report} from './api.js';
+import {identity} from './changes.js';
 import {bytes, card, dim, h, keyLink, number, redraw, table, text} from './dom.js';
-import {identity} from './history.js';
 import {stored} from './overview.js';
-import {breadcrumbs} from './paths.js';
+import {breadcrumbs, prefixForm} from './paths.js';
 
 /**
  * @typedef {import('./api.js').Page} Page
  * @typedef {import('./dom.js').Shown} Shown
- * @typedef {{key: Shown, value: import('./history.js').Value, revision: string, created: string, version: number, lease?: string, deleted?: boolean}} Entry
+ * @typedef {{key: Shown, value: import('./changes.js').Value, revision: string, created: string, version: number, lease?: string, deleted?: boolean,
+ *   editable?: boolean}} Entry
  * @typedef {{id: string, granted: number, remaining: number, keys: Shown[], count: number, error?: string}} Lease
  * @typedef {import('./dom.js').Child} Child
  * @typedef {(page: Page, query: Record<string, string>) =>
@@ -23,27 +24,17 @@ const tailMax = 100;
 /** @param {Page} page */
 export async function keys(page) {
   const [prefix, from] = ['prefix', 'from'].map(name => page.parameters.get(name) ?? '');
-  const typed = fromHex(prefix);
-  const submit = (/** @type {SubmitEvent | Event} */ event) => {
-    event.preventDefault();
-    const form = new FormData(/** @type {HTMLFormElement} */ (event.target)), value = String(form.get('prefix'));
-    const target = address('keys', {
-      prefix: form.has('hex') ? value : toHex(value), ...'submitter' in event && event.submitter?.id === 'follow' && {tail: '1'},
-    });
-    if (location.hash === target) dispatchEvent(new Event('hashchange'));
-    else location.hash = target;
-  };
+  const target = (/** @type {string} */ prefix, button = '') => address(button === 'changes' ? 'timeline' : 'keys', {prefix, ...button === 'follow' && {tail: '1'}});
   const result = h('div', {class: 'row'});
-  page.main.append(h('form', {submit},
-    h('input', {name: 'prefix', value: typed ?? prefix, placeholder: 'Prefix, such as /registry/', 'aria-label': 'Prefix', autocapitalize: 'none'}),
-    h('label', {}, h('input', {type: 'checkbox', name: 'hex', ...typed === null && {checked: ''}}), ' hex'),
-    h('button', {id: 'browse'}, 'Browse'), h('button', {id: 'follow'}, 'Live tail')), breadcrumbs(prefix), result);
+  page.main.append(prefixForm(prefix, target, h('button', {id: 'browse'}, 'Browse'), h('button', {id: 'follow'}, 'Live tail'), h('button', {id: 'changes'}, 'Timeline')),
+    breadcrumbs(prefix), result);
   if (page.parameters.has('tail')) return tail(page, prefix, result);
 
   const flat = page.parameters.has('flat'), view = {prefix, ...flat && {flat: '1'}};
   const {count, next, titles, rows} = await (flat ? list : tree)(page, {prefix, from});
   result.append(card('keys', `${number(count)} ${count === 1 ? 'key' : 'keys'}${from ? ' from here on' : ''}`,
-    h('span', {class: 'links'}, h('a', {id: 'view', href: address('keys', {prefix, ...!flat && {flat: '1'}})}, flat ? 'Show folders' : 'Show as a list'),
+    h('span', {class: 'links'}, page.session.writes && h('a', {id: 'create', href: address('create', {prefix})}, 'New key'),
+      h('a', {id: 'view', href: address('keys', {prefix, ...!flat && {flat: '1'}})}, flat ? 'Show folders' : 'Show as a list'),
       from && h('a', {href: address('keys', view)}, 'First page'), next && h('a', {id: 'next', href: address('keys', {...view, from: next})}, 'Next page')),
     table(titles, rows, page.session.root ? 'No key has this prefix.' : 'No key that you may read has this prefix.'),
     !count && prefix && h('a', {id: 'deleted', href: address('key', {key: prefix})}, 'Look for a deleted key of this name')));
@@ -82,16 +73,10 @@ async function tail(page, prefix, result) {
         e.value.kubernetes ? identity(e.value.kubernetes) : text(e.value)]),
     'Waiting for a change.')));
   };
-  const response = await request(`tail?${new URLSearchParams({prefix})}`, {signal: page.signal});
-  const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
   try {
-    for (let rest = '', part; !(part = await reader.read()).done;) {
-      const lines = (rest + part.value).split('\n');
-      rest = lines.pop() ?? '';
-      for (const message of lines.map(line => JSON.parse(line))) {
-        if (message.error) report(new Error(message.error));
-        else changes = [...message.changes.reverse(), ...changes].slice(0, tailMax);
-      }
+    for await (const message of lines(page, 'tail', {prefix})) {
+      if (message.error) report(new Error(message.error));
+      else changes = [...message.changes.reverse(), ...changes].slice(0, tailMax);
       if (!drawing) setTimeout(draw, 200);
       drawing = true;
     }

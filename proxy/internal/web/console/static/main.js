@@ -4,16 +4,23 @@
 import {parse} from './address.js';
 import {LoginNeeded, get, report, request} from './api.js';
 import {card, h} from './dom.js';
+import {create, edit} from './edit.js';
 import {key} from './history.js';
 import {keys, leases} from './keys.js';
 import {member} from './member.js';
 import {events, overview, slow, watches} from './overview.js';
+import {timeline} from './timeline.js';
+import {undo} from './undo.js';
 
 const pages = new Map([
   ['overview', {show: overview, title: 'Overview', root: true}],
   ['member', {show: member, title: '', root: true}],
   ['keys', {show: keys, title: 'Keys', root: false}],
   ['key', {show: key, title: '', root: false}],
+  ['create', {show: create, title: '', root: false, writes: true}],
+  ['edit', {show: edit, title: '', root: false, writes: true}],
+  ['timeline', {show: timeline, title: 'Timeline', root: false}],
+  ['undo', {show: undo, title: '', root: false, writes: true}],
   ['leases', {show: leases, title: 'Leases', root: false}],
   ['watches', {show: watches, title: 'Watches', root: true}],
   ['events', {show: events, title: 'Events', root: true}],
@@ -28,7 +35,7 @@ async function route() {
   try {
     /** @type {import('./api.js').Session} */
     const session = await get({signal}, 'session');
-    const allowed = new Map([...pages].filter(([, page]) => session.root || !page.root));
+    const allowed = new Map([...pages].filter(([, page]) => (session.root || !page.root) && (session.writes || !page.writes)));
     const {page: wanted, parameters} = parse(location.hash);
     const name = allowed.has(wanted) ? wanted : [...allowed.keys()][0];
     nav.replaceChildren(...[...allowed].filter(([, page]) => page.title).map(([id, page]) =>

@@ -1,0 +1,69 @@
+// @ts-check
+// The page that previews the undo of a revision, and then runs it.
+
+import {lines, report} from './api.js';
+import {comparison, secretToggle} from './changes.js';
+import {actions, card, count, h, keyLink, table} from './dom.js';
+import {leaseNote} from './edit.js';
+
+/**
+ * @typedef {import('./api.js').Page} Page
+ * @typedef {{restored: number, deleted: number, leased: number, unchanged: number, skipped: number, done?: boolean, error?: string,
+ *   skippedKeys?: {key: import('./dom.js').Shown, reason: string}[], changes?: import('./changes.js').Comparison[]}} Report
+ */
+
+/** @type {(page: Page, reveal?: boolean) => Promise<void>} */
+export async function undo(page, reveal = false) {
+  const plan = await run(page, 'GET', reveal, r => `Checking… ${count(r.restored + r.deleted + r.unchanged + r.skipped, 'key')} so far.`);
+  if (plan.error) return show(page, h('p', {class: 'bad'}, `This revision cannot be undone: ${plan.error}.`));
+  const writes = plan.restored + plan.deleted, changes = plan.changes ?? [];
+  show(page, h('p', {id: 'plan'}, writes ? `Nothing has been changed yet. The undo will ${effects(plan, 'restore', 'delete')}.` : 'There is nothing to undo.'),
+    !page.session.root && h('p', {class: 'dim'}, 'Only keys that you may read are included.'),
+    plan.leased > 0 && h('p', {class: 'dim'}, `Keys with a lease: ${plan.leased}. ${leaseNote}`), ...leftAlone(plan),
+    actions(writes > 0 && h('button', {id: 'confirm', class: 'primary', click: () => confirm(page).catch(report)}, 'Undo'),
+      secretToggle(changes, reveal, shown => undo(page, shown)), h('a', {href: '#timeline'}, 'Cancel')),
+    ...changes.map(comparison), writes > changes.length && h('p', {class: 'dim'}, `The changes of ${count(writes - changes.length, 'more key')} are not shown.`));
+}
+
+/** @param {Page} page */
+async function confirm(page) {
+  const done = (/** @type {Report} */ r) => effects(r, 'restored', 'deleted') || 'changed no key';
+  const result = await run(page, 'POST', false, r => `Keep this page open. So far the undo has ${done(r)}.`);
+  show(page, h('p', {id: 'outcome', class: result.error ? 'bad' : '', role: 'status'},
+    result.error ? `The undo stopped: ${result.error}. As far as is known, it has ${done(result)}.` : `The undo has ${done(result)}.`),
+  ...leftAlone(result),
+  actions(result.error && h('button', {click: () => undo(page).catch(report)}, 'Preview the rest'), h('a', {href: '#timeline'}, 'Timeline')));
+}
+
+/**
+ * run shows the progress of a preview or an undo, and returns its last report.
+ * @type {(page: Page, method: string, reveal: boolean, progress: (report: Report) => string) => Promise<Report>}
+ */
+async function run(page, method, reveal, progress) {
+  /** @type {Report} */
+  let last = {restored: 0, deleted: 0, leased: 0, unchanged: 0, skipped: 0};
+  const draw = () => show(page, h('p', {role: 'status'}, progress(last)));
+  draw();
+  try {
+    for await (last of lines(page, 'undo', {revision: page.parameters.get('revision') ?? '', ...reveal && {reveal: '1'}}, method)) draw();
+  } catch (error) {
+    page.signal.throwIfAborted();
+    report(error);
+    return {...last, error: error instanceof Error ? error.message : 'the request failed'};
+  }
+  return last.done || last.error ? last : {...last, error: 'the connection was lost'};
+}
+
+/** @type {(page: Page, ...content: import('./dom.js').Child[]) => void} */
+const show = (page, ...content) => page.main.replaceChildren(card('undo', `Undo revision ${page.parameters.get('revision')}`, '', content));
+
+/** @type {(report: Report, restore: string, remove: string) => string} */
+const effects = ({restored, deleted}, restore, remove) =>
+  [restored && `${restore} ${count(restored, 'key')}`, deleted && `${remove} ${count(deleted, 'key')}`].filter(Boolean).join(' and ');
+
+/** @type {(report: Report) => import('./dom.js').Child[]} */
+const leftAlone = ({unchanged, skipped, skippedKeys = []}) => [
+  unchanged > 0 && h('p', {class: 'dim'}, `Already as before: ${count(unchanged, 'key')}.`),
+  skipped > 0 && h('div', {id: 'skipped'}, h('p', {class: 'bad'}, `Skipped: ${count(skipped, 'key')}${skipped > skippedKeys.length ? ', of which the first are listed' : ''}.`),
+    table(['Key', 'Reason'], skippedKeys.map(s => [keyLink(s.key), s.reason]), '')),
+];

@@ -1,0 +1,106 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
+)
+
+const changesPerPage = 20
+
+// timelinePage is one page of the revisions that changed a prefix, newest first.
+type timelinePage struct {
+	Changes []summary `json:"changes"`
+	// Next is the parameter revision of the next page, or 0 on the last one.
+	Next      int64 `json:"next,string,omitempty"`
+	Compacted int64 `json:"compacted,string,omitempty"`
+}
+
+// summary is a historyv1.Change for the page. Times are Unix milliseconds, and 0 if unknown.
+type summary struct {
+	Revision  int64 `json:"revision,string"`
+	Key       shown `json:"key"`
+	Created   int64 `json:"created"`
+	Updated   int64 `json:"updated"`
+	Deleted   int64 `json:"deleted"`
+	Bytes     int64 `json:"bytes"`
+	Time      int64 `json:"time"`
+	Uncertain bool  `json:"uncertain,omitempty"`
+	Earliest  int64 `json:"earliest,omitempty"`
+	Latest    int64 `json:"latest,omitempty"`
+}
+
+func summaryOf(c *historyv1.Change) summary {
+	at := c.GetTime()
+	return summary{
+		Revision: c.GetRevision(), Key: showKey(c.GetKey()), Created: c.GetCreated(), Updated: c.GetUpdated(), Deleted: c.GetDeleted(),
+		Bytes: c.GetValueBytes(), Time: at.GetUnixMs(), Uncertain: at.GetUncertain(), Earliest: at.GetEarliestUnixMs(), Latest: at.GetLatestUnixMs(),
+	}
+}
+
+// timeline lists the changes to the readable keys of a prefix, from the parameter revision or the present back.
+func (c console) timeline(ctx context.Context, r *http.Request) (any, error) {
+	newest, err := numberParameter(r, "revision")
+	if err != nil {
+		return nil, err
+	}
+	parts, err := c.readable(ctx, r, nil)
+	if err != nil {
+		return nil, err
+	}
+	page, changes := timelinePage{Changes: []summary{}}, map[int64]*historyv1.Change{}
+	for _, part := range parts {
+		response, err := c.listChanges(ctx, &historyv1.ListChangesRequest{
+			Key: []byte(part.Key), RangeEnd: []byte(part.End), MaxRevision: newest, Limit: changesPerPage,
+		})
+		if err != nil {
+			return nil, err
+		}
+		if newest == 0 { // so that all parts end at one revision
+			newest = response.GetRevision()
+		}
+		page.Next, page.Compacted = max(page.Next, response.GetNextRevision()), response.GetCompactRevision()
+		for _, change := range response.GetChanges() {
+			changes[change.GetRevision()] = merge(change, changes[change.GetRevision()])
+		}
+	}
+	for _, revision := range slices.Backward(slices.Sorted(maps.Keys(changes))) {
+		if len(page.Changes) == changesPerPage || revision <= page.Next { // another part may have more of that revision
+			page.Next = max(page.Next, revision)
+			break
+		}
+		page.Changes = append(page.Changes, summaryOf(changes[revision]))
+	}
+	return page, nil
+}
+
+// merge adds to a change what its revision did to other keys, and returns it. other may be nil.
+func merge(change, other *historyv1.Change) *historyv1.Change {
+	if other == nil {
+		return change
+	}
+	common := 0
+	for common < min(len(change.GetKey()), len(other.GetKey())) && change.GetKey()[common] == other.GetKey()[common] {
+		common++
+	}
+	change.Key = change.GetKey()[:common]
+	change.Created += other.GetCreated()
+	change.Updated += other.GetUpdated()
+	change.Deleted += other.GetDeleted()
+	change.ValueBytes += other.GetValueBytes()
+	return change
+}
+
+func (c console) listChanges(ctx context.Context, request *historyv1.ListChangesRequest) (*historyv1.ListChangesResponse, error) {
+	response, err := historyv1.NewHistoryClient(c.Conn).ListChanges(ctx, request)
+	if status.Code(err) == codes.Unimplemented {
+		err = status.Error(codes.FailedPrecondition, "the leader runs Holdfast 0.4 or older, which cannot list changes: upgrade the members")
+	}
+	return response, err
+}
