@@ -127,13 +127,15 @@ func TestFromABackup(t *testing.T) {
 		require.NoError(t, backup.Signal(syscall.SIGTERM))
 		require.Zero(t, backup.ExitCode(t))
 		s.compact(last)
+		s.put("/app/old", "after the backup has stopped")
+		s.do(clientv3.OpDelete("/app/old"))
 
 		from := s.with("--from", bucket)
 		require.Regexp(t, `CHANGE\n6 +20.* created /app/changed\n5 .* deleted 3 keys under /app/\n4 .*\n3 .* created /app/leased\n`+
 			`The list ends here because timeline 1 of the backup begins at revision 2`, from.run(success, "history", "--prefix=/app/"))
 		require.Contains(t, from.run(differs, "diff", "--prefix=/app/", "--since", before.Format(time.RFC3339)), "-1\n+2\n")
 		require.Contains(t, from.run(failed, "undo", last+1, "--yes"), "is not in the backup")
-		require.Contains(t, from.run(skipped, "undo", deleted, "--yes"), "skip     /app/changed (a later revision changed it)")
+		require.Contains(t, from.run(skipped, "undo", deleted, "--yes"), "The undo will restore 1 key and skip 2 keys.")
 		ttl, err := s.client.TimeToLive(s.ctx(), lease, clientv3.WithAttachedKeys())
 		require.NoError(t, err)
 		require.Equal(t, []any{int64(900), 1}, []any{ttl.GrantedTTL, len(ttl.Keys)})
@@ -197,6 +199,7 @@ func TestBadInputChangesNothing(t *testing.T) {
 			"history /app/a --prefix=/app/":       "either a key or --prefix",
 			"history --limit=-1":                  "must not be negative",
 			"history --since=2 --until=1":         "--until is before --since",
+			"history --since=3":                   "revision 3 does not exist yet",
 			"history -w yaml":                     "yaml",
 			"diff --prefix=/app/":                 "--since is required",
 			"diff --prefix=/app/ --since=soon":    `--since is "soon"`,

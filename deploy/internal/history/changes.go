@@ -32,11 +32,11 @@ func (c *Cluster) Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
 	})
 }
 
-// bound fills in the query's Until, and checks that the cluster has reached it.
+// bound fills in the query's Until, and checks that the cluster has reached its revisions.
 func (c *Cluster) bound(ctx context.Context, q Query) (Query, error) {
 	head, err := c.head(ctx, q.Keys)
-	if q.Until = cmp.Or(q.Until, head.GetRevision()); err == nil && q.Until > head.GetRevision() {
-		err = futureRevision(q.Until, head.GetRevision())
+	if q.Until = cmp.Or(q.Until, head.GetRevision()); err == nil && max(q.Since, q.Until) > head.GetRevision() {
+		err = futureRevision(max(q.Since, q.Until), head.GetRevision())
 	}
 	return q, err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -22,7 +23,7 @@ func (p *Plan) AddRevert(ctx context.Context, source Source, keys access.Range, 
 			from, to = then.Point().ClusterID, now.Point().ClusterID
 			r := &reverter{plan: p, then: then, now: now, deletedLater: map[keyHash]struct{}{}}
 			if change.Deleted > 0 {
-				if err := r.findDeletions(ctx, source, Query{Keys: keys, Since: change.Revision, OnlyDeletions: true}); err != nil {
+				if err := r.findLaterDeletions(ctx, source, Query{Keys: keys, Since: change.Revision, OnlyDeletions: true}); err != nil {
 					return err
 				}
 			}
@@ -47,6 +48,22 @@ type keyHash [16]byte
 func hashOf(key []byte) keyHash {
 	sum := sha256.Sum256(key)
 	return keyHash(sum[:])
+}
+
+// findLaterDeletions fills deletedLater. A backup may have stopped, so the cluster adds what it still has.
+func (r *reverter) findLaterDeletions(ctx context.Context, source Source, q Query) error {
+	err := r.findDeletions(ctx, source, q)
+	if err != nil || source == Source(r.plan.cluster) || q.Since >= r.now.Point().Revision {
+		return err
+	}
+	for {
+		err := r.findDeletions(ctx, r.plan.cluster, q)
+		cut, ok := errors.AsType[*CutError](err)
+		if !ok {
+			return err
+		}
+		q.Since = cut.Oldest - 1
+	}
 }
 
 func (r *reverter) findDeletions(ctx context.Context, source Source, q Query) error {

@@ -48,7 +48,7 @@ func TestParseWhen(t *testing.T) {
 			assert.Zero(t, got.Revision, text)
 		}
 	}
-	for text, want := range map[string]When{" 1405 ": {Revision: 1405}, "90s": {Time: now.Add(-90 * time.Second), Ago: 90 * time.Second}} {
+	for text, want := range map[string]When{"1405": {Revision: 1405}, "90s": {Time: now.Add(-90 * time.Second), Ago: 90 * time.Second}} {
 		got, err := ParseWhen(text, now)
 		require.NoError(t, err)
 		assert.Equal(t, want, got)

@@ -175,7 +175,7 @@ func denied(err error) bool { return errors.Is(err, rpctypes.ErrGRPCPermissionDe
 
 // plain removes gRPC's wrapping from the text of an error that a call returned.
 func plain(err error) error {
-	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok { //nolint:errorlint // a wrapped status has text of its own
+	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // a wrapped status has text of its own
 		return cluster.Cause(err)
 	}
 	return err

@@ -128,10 +128,10 @@ func (p *proposal) confirm(ctx context.Context, yes bool) error {
 }
 
 func (p *proposal) report(o history.Outcome) {
-	switch changed := count(o.Counts.Writes(), "key"); {
-	case o.First == 0:
+	switch changed := count(o.Counts.Writes(), "key"); o.First {
+	case 0:
 		fmt.Fprintf(p.Stdout, "Changed %s.\n", changed)
-	case o.First == o.Last:
+	case o.Last:
 		fmt.Fprintf(p.Stdout, "Changed %s in revision %d. To take that back, undo revision %[2]d.\n", changed, o.First)
 	default:
 		fmt.Fprintf(p.Stdout, "Changed %s in revisions %d to %d. To take that back, undo their prefix with --since %d.\n", changed, o.First, o.Last, o.First-1)
