@@ -52,4 +52,6 @@ func given(args []setting, flag *pflag.Flag) bool {
 
 // askedFor reports whether a flag is accepted only on the command line. Container images often set
 // ETCD_VERSION to a version number, which must not be read as --version.
-func askedFor(name string) bool { return name == flagVersion || name == flagHelp }
+func askedFor(name string) bool {
+	return name == flagVersion || name == flagHelp || name == flagHelpAll
+}

@@ -41,7 +41,8 @@ func (s *Set) Parse(src Source) (Outcome, error) {
 	args := p.parseArgs(src.Args)
 	for _, a := range args {
 		if askedFor(a.flag.Name) && a.value == "true" && len(p.problems) == 0 {
-			return Outcome{Help: a.flag.Name == flagHelp, Version: a.flag.Name == flagVersion}, nil
+			s.helpAll = a.flag.Name == flagHelpAll
+			return Outcome{Help: a.flag.Name != flagVersion, Version: a.flag.Name == flagVersion}, nil
 		}
 	}
 	for _, set := range p.rename(p.gather(args, src)) {

@@ -15,6 +15,9 @@ const (
 	flagHelp       = "help"
 )
 
+// flagHelpAll exists in a Set that has CommonFlags.
+const flagHelpAll = "help-all"
+
 // Set holds the flags of one program. Declare flags with Group, call Parse once, then read the flag
 // variables.
 type Set struct {
@@ -24,10 +27,12 @@ type Set struct {
 	summary  string
 	examples string
 	commands []command
+	common   []string       // see CommonFlags
 	etcds    *pflag.FlagSet // all of etcd's flags; the service's own flags take precedence
 
 	configFile    string
 	help, version bool
+	helpAll       bool
 }
 
 // group is a section of the help text and its flags.

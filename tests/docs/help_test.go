@@ -33,3 +33,18 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		}
 	}
 }
+
+func TestTheHelpOfHoldfastFitsTwoScreens(t *testing.T) {
+	run := func(flag string) string {
+		out, err := exec.CommandContext(t.Context(), framework.Program(t, "holdfast"), flag).Output()
+		require.NoError(t, err)
+		return string(out)
+	}
+	short, full := run("--help"), run("--help-all")
+	require.LessOrEqual(t, strings.Count(short, "\n"), 80)
+	require.Contains(t, short, " --listen-client-urls ")
+	require.Contains(t, short, "holdfast --help-all")
+	require.NotContains(t, short, " --discovery-srv ")
+	require.Contains(t, full, " --discovery-srv ")
+	require.Contains(t, full, " --listen-client-urls ")
+}

@@ -27,6 +27,9 @@ func flagsOf(t *testing.T, program string) map[string]bool {
 		return names
 	}
 	help, err := launch.CombinedOutput(t.Context(), program, "--help")
+	if strings.Contains(help, "--help-all") {
+		help, err = launch.CombinedOutput(t.Context(), program, "--help-all")
+	}
 	require.NoError(t, err, "%s", help)
 	names := map[string]bool{}
 	for _, match := range regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?--([\w-]+)`).FindAllStringSubmatch(help, -1) {
@@ -71,6 +74,7 @@ func TestEveryFlagIsADimensionOrHasAReason(t *testing.T) {
 		maps.Copy(all, flagsOf(t, framework.Program(t, program)))
 	}
 	delete(all, "help")
+	delete(all, "help-all")
 	delete(all, "version")
 	patterns := slices.Collect(maps.Values(unvaried()))
 	for _, d := range dimensions() {

@@ -156,7 +156,11 @@ func checkVariables(t *testing.T, w workload) {
 		return
 	}
 	program, _, _ := strings.Cut(path.Base(c.Image), ":")
-	help, err := exec.Command("../../bin/"+program, append(slices.Clone(c.Args), "--help")...).CombinedOutput()
+	allFlags := "--help"
+	if program == "holdfast" && (len(c.Args) == 0 || strings.HasPrefix(c.Args[0], "-")) {
+		allFlags = "--help-all"
+	}
+	help, err := exec.Command("../../bin/"+program, append(slices.Clone(c.Args), allFlags)...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s --help: %v: %s", program, err, help)
 	}

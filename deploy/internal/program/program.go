@@ -29,11 +29,23 @@ const examples = `  holdfast                                 Run one member for 
   holdfast COMMAND --help                  See a command's flags; those of a member follow below
 `
 
+// commonFlags are the member's flags that --help lists.
+var commonFlags = []string{
+	"name", "data-dir", "listen-client-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls",
+	"initial-cluster", "auto-membership", "auto-compaction-retention", "quota-backend-bytes", "cert-file", "key-file",
+	"listen-console-urls", "log-level", "config-file",
+}
+
 // Run runs the subcommand that the arguments name, or else the server. extra are further subcommands.
 func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra ...process.Command) error {
 	return standalone.Serve(func(prog process.Program) error {
 		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
 		prog.Examples = examples
+		declare := prog.Declare
+		prog.Declare = func(set *config.Set) {
+			declare(set)
+			set.CommonFlags(commonFlags...)
+		}
 		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
 			[]process.Command{top.Command(), backup.Command()}, migrate.Extend(consensus.Commands(prog.Name)))
 		return prog.Main(ctx, src, stdout, stderr)

@@ -34,7 +34,7 @@ func withReference(page string, programs []command) (string, error) {
 	for _, program := range programs {
 		fmt.Fprintf(&b, "\n## %s\n\n| Flag | Variable | Default | Description |\n| --- | --- | --- | --- |\n", program.Use)
 		for _, f := range program.Flags {
-			if f.Name == "help" || f.Name == "version" { // not settings
+			if f.Name == "help" || f.Name == "help-all" || f.Name == "version" { // not settings
 				continue
 			}
 			value := ""
