@@ -3,6 +3,7 @@ package maintenance
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -38,14 +40,24 @@ func (s *Service) defragmentOnce(ctx context.Context) error {
 	before, start := s.backend.Store.Size(), time.Now()
 	if err := s.backend.Store.Defragment(ctx); err != nil {
 		s.backend.Logger.Warn("defragmentation failed", "error", err)
-		if errors.Is(err, store.ErrExpands) {
-			return status.Errorf(codes.FailedPrecondition, "holdfast: %v", err)
-		}
-		return err
+		return explainDefragmentation(err)
 	}
 	s.backend.Logger.Info("defragmentation finished",
 		"bytes_before", before, "bytes_after", s.backend.Store.Size(), "took", time.Since(start).String())
 	return nil
+}
+
+// explainDefragmentation returns the error for the caller of a failed defragmentation. It tells the causes that an operator can
+// remove, which the caller would otherwise get as an internal error.
+func explainDefragmentation(err error) error {
+	if errors.Is(err, store.ErrExpands) {
+		return status.Errorf(codes.FailedPrecondition, "holdfast: %v", err)
+	}
+	if cause, ok := errors.AsType[syscall.Errno](err); ok && failure.Is(err, failure.Internal) {
+		return status.Errorf(codes.FailedPrecondition,
+			"holdfast: the defragmentation cannot write its copy of the database: %v: check the member's data directory and its volume", cause)
+	}
+	return err
 }
 
 // finishCompaction waits for the deletions of the cluster's last compaction, so that a defragmentation copies nothing that
