@@ -31,7 +31,7 @@ type Method struct {
 	// apply to it.
 	LongRunning bool
 	// Polled is set if tools call the method continually, so the audit log records only the calls
-	// that are denied.
+	// that are denied, and the load statistics none.
 	Polled bool
 	// Access says who may call the method while auth is enabled.
 	Access Access

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/status"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -36,14 +37,21 @@ func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, e
 	if weight == 0 {
 		return
 	}
-	sample := &usage.Sample{
-		Bytes: bytes, Weight: weight, Method: methods.ByID(x.call.Method).Name, Took: took, Code: status.Code(err),
-	}
+	method := methods.ByID(x.call.Method)
+	sample := &usage.Sample{Bytes: bytes, Weight: weight, Method: method.Name, Took: took, Code: status.Code(err)}
 	sample.Key, sample.RangeEnd = rangeOf(&x.call)
+	if method.Polled || readsRevision(x.call.Method, sample) {
+		return // such calls would be all that an idle cluster with a backup shows
+	}
 	if span := trace.SpanContextFromContext(ctx); span.IsSampled() {
 		sample.Trace = span.TraceID()
 	}
 	e.record(ctx, sample)
+}
+
+// readsRevision reports whether a call reads only the lowest key, which is how backups and migrations poll the revision.
+func readsRevision(method consensusv1.Method, sample *usage.Sample) bool {
+	return method == consensusv1.Method_METHOD_RANGE && string(sample.Key) == usage.LowestKey && len(sample.RangeEnd) == 0
 }
 
 // sampleMessage adds a message that a stream is about to send to the load statistics, if it is sampled. key

@@ -32,6 +32,9 @@ const (
 	textBytesMax = 256
 )
 
+// LowestKey is the key at which a request for all keys begins. It stands for no prefix.
+const LowestKey = "\x00"
+
 // Client identifies a caller. Address is a host without the port, so that connections add up.
 type Client struct{ User, Certificate, Address string }
 
@@ -138,7 +141,7 @@ func (r *Recorder) Add(now time.Time, s Sample) {
 		r.every.Store(2 * r.every.Load())
 	}
 	r.current.clients.add(s.Client, load)
-	if len(s.Key) > 0 {
+	if len(s.Key) > 0 && string(s.Key) != LowestKey {
 		r.current.prefixes.add(string(keys.Prefix(s.Key, r.depth)), load)
 	}
 	if s.Method != "" {

@@ -24,7 +24,7 @@ type Watches interface {
 func groupWatches(watches Watches, depth int) []*statusv1.WatchGroup {
 	var groups watchGroups
 	watches.EachWatch(func(client Client, key string, lag uint64) {
-		if key == "\x00" { // how clients ask for all keys
+		if key == LowestKey {
 			key = ""
 		}
 		groups.add(client, keys.Prefix(key, depth), 1, lag)
