@@ -297,9 +297,9 @@ func (n *Node) buildAPI() {
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
-		QuotaBytes: n.space.QuotaBytes,
-		Warnings:   n.dir.RejectedWarnings,
-		RunID:      rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
+		QuotaBytes: n.space.QuotaBytes, ActiveSince: n.transport.ActiveSince,
+		Warnings: n.dir.RejectedWarnings,
+		RunID:    rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,

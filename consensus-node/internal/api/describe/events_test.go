@@ -63,3 +63,32 @@ func TestOneKindDoesNotDisplaceTheOthers(t *testing.T) {
 	require.Len(t, events.texts(), 1+eventsMax)
 	require.Equal(t, []string{"a was defragmented in 1s", "68"}, events.texts()[:2])
 }
+
+func TestProcessesThatGoDownAndComeBackAreEvents(t *testing.T) {
+	var events Events
+	known := processes{}
+	see := func(quorum bool, seen processes) {
+		events.compareProcesses(time.Now(), "a", known, sighting{processes: seen, quorum: quorum})
+	}
+	see(true, processes{"b": {presence: down}, "hub": {presence: up, run: 1}})
+	see(true, processes{"b": {presence: up}, "c": {presence: up}, "hub": {presence: up, run: 1}})
+	require.Empty(t, events.texts(), "processes connect one by one after a start")
+
+	see(true, processes{"b": {presence: down}, "c": {presence: up}, "hub": {presence: up, run: 2}})
+	see(false, processes{"b": {presence: down}, "c": {presence: down}, "hub": {presence: stopped, run: 2}})
+	see(false, processes{"b": {presence: down}, "c": {presence: down}})
+	see(true, processes{"b": {presence: up}, "c": {presence: up}, "hub": {presence: up, run: 3}})
+	require.Equal(t, []string{
+		"b went down or became unreachable", "hub restarted", "c went down, or a is cut off from it", "hub was stopped",
+		"b came back", "c came back, or a reaches it again", "hub came back",
+	}, events.texts())
+}
+
+func TestAPausedMemberDoesNotJudgeTheOthersAtOnce(t *testing.T) {
+	var own pauses
+	var settled []bool
+	for _, second := range []int64{0, 1, 60, 61, 62, 63} {
+		settled = append(settled, own.settled(time.Unix(second, 0), 3*time.Second))
+	}
+	require.Equal(t, []bool{true, true, false, false, false, true}, settled)
+}

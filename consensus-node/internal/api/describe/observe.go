@@ -17,6 +17,7 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 	ticker := clock.Boottime{}.NewTicker(observeInterval)
 	defer ticker.Stop()
 	var before observation
+	known, own := processes{}, pauses{}
 	for first := s.Backend.Raft.Status().Term; ctx.Err() == nil; {
 		_, changed := s.Backend.Raft.Leadership()
 		if before.members != nil || s.Backend.Node.Readable(ctx) == nil {
@@ -32,6 +33,9 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 			}
 			s.Events.compare(time.Now(), before, after)
 			before = after
+			if now := time.Now(); own.settled(now, s.Backend.Timing().Of(serviceSilence)) {
+				s.Events.compareProcesses(now, name, known, s.sight(now, after.members))
+			}
 		}
 		select {
 		case <-ticker.C():
@@ -40,6 +44,21 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 		}
 	}
 	return nil
+}
+
+// pauses detects pauses of this process, after which all other processes look silent for a moment.
+type pauses struct {
+	last, resumed time.Time
+}
+
+// settled records an observation, and reports whether the others have had time to be heard since the last pause that was
+// longer than half of silence.
+func (p *pauses) settled(now time.Time, silence time.Duration) bool {
+	if !p.last.IsZero() && now.Sub(p.last) > observeInterval+silence/2 {
+		p.resumed = now
+	}
+	p.last = now
+	return now.Sub(p.resumed) >= silence
 }
 
 // baseline returns what the first observation is compared with. Only an election that this node has won, or one

@@ -27,7 +27,10 @@ type Service struct {
 	statusv1.UnimplementedBackupsServer
 	Backend  *backend.Backend
 	Registry *discovery.Registry
-	Bus      bus.Bus // may be nil
+	// ActiveSince returns since when a member has been connected to this one, or zero if it is not.
+	ActiveSince func(id uint64) time.Time
+
+	Bus bus.Bus // may be nil
 	// InitialCluster is the value of --initial-cluster, or empty if the flag is not set.
 	InitialCluster string
 	AutoCompaction bool
@@ -82,6 +85,9 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	}
 	if s.Warnings != nil {
 		response.Warnings = append(response.Warnings, s.Warnings()...)
+	}
+	if inUse := s.Backend.Store.SizeInUse(); s.QuotaBytes > 0 && inUse >= s.QuotaBytes/2 {
+		response.NoHistory = noHistory(view.KV, view.Values.Row, inUse)
 	}
 	if s.Backend.Conflict != nil {
 		response.Conflict, _ = s.Backend.Conflict()
