@@ -80,7 +80,7 @@ func TestADegradedMemberGivesUpItsWork(t *testing.T) {
 		slow(slowSync)
 		harness.AwaitMetrics(t, c, "s1", `holdfast_member_degraded{cause="disk"} 1`, "etcd_server_is_leader 0", "holdfast_lease_owned 0", "holdfast_watch_hub_watchers 0")
 		awaitLog(t, c, `a member is degraded.*"cause":"disk","commit_delay":"[\d.]+m?s","others_commit_delay":`)
-		awaitVerdict(t, c.ClientURL("s2"), 0, works, `^degraded: Much slower .*: s1$`, `^s1 +follower .*\(degraded: disk\)$`)
+		awaitVerdict(t, c.ClientURL("s2"), 0, stillWorks, `^degraded: Much slower .*: s1$`, `^s1 +follower .*\(degraded: disk\)$`)
 		requireProbesPass(t, c, ill)
 		require.Contains(t, moveLeader(t, c, s1), rpctypes.ErrBadLeaderTransferee)
 

@@ -31,7 +31,7 @@ func side(t *testing.T, endpoint, details string) string {
 func awaitSides(t *testing.T, endpoints []string, sides ...string) {
 	t.Helper()
 	first := fmt.Sprintf(`\Afailed: The endpoints belong to %d %s.*\n  next: .*snapshot of each`, len(sides), disagree)
-	require.NotContains(t, awaitVerdict(t, strings.Join(endpoints, ","), 1, append(sides, first)...), "ok: ")
+	require.NotRegexp(t, "ok: |note: ", awaitVerdict(t, strings.Join(endpoints, ","), 1, append(sides, first)...))
 }
 
 func TestEndpointsOfDifferentClusters(t *testing.T) {

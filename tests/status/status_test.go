@@ -272,8 +272,8 @@ func TestStandaloneMemberFails(t *testing.T) {
 		c.Kill(t, "s3", syscall.SIGKILL)
 		set("s3", "down")
 		awaitStatus(t, c, want, 1)
-		awaitVerdict(t, c.ClientURL("s1"), 1, works,
-			`\Afailed: 1 of 3 Holdfast processes down: s3. That leaves 2 of 3 voters; one more failure stops writes\n  next: .*\nok: .*\n\n`)
+		awaitVerdict(t, c.ClientURL("s1"), 1, stillWorks,
+			`\Afailed: 1 of 3 Holdfast processes down: s3. That leaves 2 of 3 voters; one more failure stops writes\n  next: .*\nnote: .*\n\n`)
 		requireProbesPass(t, c, c.ClientURL("s1"))
 		requireSuccess(t, "holdfast", "health", "--listen-client-urls", c.ClientURL("s1"))
 		awaitStatusErrors(t, c, "^$") // as in etcd, a member reports only on itself

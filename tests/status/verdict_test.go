@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -18,7 +19,11 @@ import (
 )
 
 // works matches the finding that clients notice no problem.
-const works = `^ok: Reads, writes, watches and leases work$`
+// Below a worse verdict it is stillWorks.
+const (
+	works      = `^ok: Reads, writes, watches and leases work$`
+	stillWorks = `^note: Reads, writes, watches and leases work$`
+)
 
 // awaitVerdict waits until the output of `holdfast status` matches all patterns and it exits with the code.
 func awaitVerdict(t *testing.T, endpoint string, code int, patterns ...string) (output string) {
@@ -43,7 +48,9 @@ func TestQuotaFills(t *testing.T) {
 			_, err := client.Put(t.Context(), "k", strings.Repeat("v", 10_000))
 			require.NoError(t, err)
 		}
-		awaitVerdict(t, endpoint, 0, works, `^warning: The history grows without compaction: .* the quota is full in about \d`)
+		require.NotContains(t, awaitVerdict(t, endpoint, 0, works), "warning", "a burst is no trend")
+		time.Sleep(10 * time.Minute) // simulated
+		awaitVerdict(t, endpoint, 0, works, `^warning: The history grows without compaction: .* per hour, the quota is full in about \d`)
 
 		var err error
 		for err == nil {
@@ -72,7 +79,7 @@ func TestNATSAndBackup(t *testing.T) {
 		require.Zero(t, backup.ExitCode(t))
 
 		c.Kill(t, "nats", syscall.SIGKILL)
-		awaitVerdict(t, endpoint, 1, works, `^failed: NATS is down`, `^nats +nats .* down .*\n\z`) // the backup's row has gone
+		awaitVerdict(t, endpoint, 1, stillWorks, `^failed: NATS is down`, `^nats +nats .* down .*\n\z`) // the backup's row has gone
 		c.Start(t, "nats")
 		awaitVerdict(t, endpoint, 0, works, `^nats +nats .* healthy$`)
 	})

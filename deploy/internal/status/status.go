@@ -49,7 +49,7 @@ func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeo
 	return connect.Declare(f, "", "127.0.0.1:2379"),
 		f.StringP("write-out", "w", "table", "Output format: table or json."),
 		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response."),
-		f.Bool("events", false, "Also list recent leader changes, joins, removals, slow members, alarms, compactions and defragmentations.")
+		f.Bool("events", false, "Also list recent events, such as processes that went down or came back, leader changes and alarms.")
 }
 
 // Run runs the command with the arguments after "status". It prints the overview even if it returns
@@ -92,10 +92,16 @@ func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) er
 		return err
 	}
 	if err = failures(overview.GetVerdict()); err != nil && *format == "table" && sharedWithErrors(stdout) {
-		return failure.New(failure.Unavailable, "the status is failed") // the table begins with the cause
+		return reported{err}
 	}
 	return err
 }
+
+// reported is a failure that the table has shown. It has no text, so it only sets the exit code.
+type reported struct{ cause error }
+
+func (reported) Error() string   { return "" }
+func (r reported) Unwrap() error { return r.cause }
 
 // sharedWithErrors reports whether the reader of w also sees the standard error, as on a terminal.
 func sharedWithErrors(w io.Writer) bool {

@@ -67,7 +67,11 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 	findings := slices.Clone(overview.GetVerdict().GetFindings())
 	slices.SortStableFunc(findings, func(a, b *statusv1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
 	for _, f := range findings {
-		text = append(text, s.line("", newFinding(f).Severity, ": "+escape(f.GetText())))
+		word := newFinding(f).Severity
+		if f.GetSeverity() == statusv1.Severity_SEVERITY_OK && findings[0].GetSeverity() >= statusv1.Severity_SEVERITY_DEGRADED {
+			word = "note" // "ok" would contradict the verdict in the first line
+		}
+		text = append(text, s.line("", word, ": "+escape(f.GetText())))
 		if f.GetNextStep() != "" {
 			text = append(text, s.line("  ", "next", ": "+escape(f.GetNextStep())))
 		}

@@ -29,7 +29,7 @@ func TestTableOnATerminal(t *testing.T) {
   next: Restart it, or check its log and the
     network between the members.
 ~[33mwarning~[0m: Soon
-~[32mok~[0m: It works
+note: It works
 
 NAME  ROLE   ID  ADDRESS  VERSION  LAG  HEALTH
 a     voter  -   -        unknown  -    ~[1;31mdown~[0m

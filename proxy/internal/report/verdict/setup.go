@@ -16,7 +16,8 @@ func (c cluster) evenVoters() *statusv1.Finding {
 		return nil
 	}
 	step := "Add or remove one voter."
-	if learners := c.withRole(statusv1.Role_ROLE_LEARNER).running(); len(learners) > 0 {
+	promotable := func(m Instance) bool { return m.quotaShare() < 1 }
+	if learners := c.withRole(statusv1.Role_ROLE_LEARNER).running().where(promotable); len(learners) > 0 {
 		step = fmt.Sprintf("Promote the learner with `holdfast ctl member promote %x`, or remove one voter.", learners[0].GetMemberId())
 	}
 	return finding(warning, step, "The number of voters is even: %d tolerate no more failures than %d", n, n-1)

@@ -15,9 +15,11 @@ const (
 	quotaShareHigh = 0.8
 	// compactionOverdue is how long a client that compacts may pause. Kubernetes compacts every 5 minutes.
 	compactionOverdue = 30 * time.Minute
-	// Growth causes a warning from supersededMin superseded revisions, if it fills the quota within growthHorizon.
-	supersededMin = 100
-	growthHorizon = 90 * day
+	// A forecast needs supersededMin superseded revisions in a period of at least growthPeriodMin.
+	supersededMin   = 100
+	growthPeriodMin = 10 * time.Minute
+	// growthHorizon is how many times the observed period a forecast looks ahead: a week for the longest period, an hour.
+	growthHorizon = 7 * 24
 )
 
 // quotaShare returns the share of a member's quota that is in use, or 0 if it has none or did not answer. Free
@@ -71,16 +73,23 @@ func (c cluster) freeSpace(m Instance) string {
 	if known := m.Status.GetHeader().GetRevision(); known > 0 {
 		revision = strconv.FormatInt(known, 10)
 	}
-	compact := "the history with `holdfast ctl compact " + revision + "`."
+	compact, noHistory := "the history with `holdfast ctl compact "+revision+"`.", m.Description.GetNoHistory()
+	const deleteOrRaise = "delete keys and compact to the new revision, or raise --quota-backend-bytes."
 	if m.defragmentationFrees() {
 		verb := "Compress"
 		if !m.Description.GetCompression().GetActive() {
 			verb = "Once --compress-values is in effect, compress"
 		}
-		return verb + " the older values with `holdfast ctl defrag --cluster`. Only if that frees too little, drop " + compact
+		otherwise := "drop " + compact
+		if noHistory {
+			otherwise = deleteOrRaise
+		}
+		return verb + " the older values with `holdfast ctl defrag --cluster`. Only if that frees too little, " + otherwise
 	}
-	return "Drop " + compact + " If that frees too little, " +
-		"delete keys and compact to the new revision, or raise --quota-backend-bytes."
+	if noHistory {
+		return "The current keys use the space, so " + deleteOrRaise
+	}
+	return "Drop " + compact + " If that frees too little, " + deleteOrRaise
 }
 
 // nearQuota warns of the fullest voter or, if the voters have room, of a learner that would stop writes once it votes.
@@ -110,16 +119,17 @@ func (c cluster) uncompacted() *statusv1.Finding {
 	m, period := c.fullest(), milliseconds(growth.GetPeriodMs())
 	free := m.Status.GetDbSizeQuota() - m.Status.GetDbSizeInUse()
 	compacts := c.current().GetGrowth().GetAutoCompaction() || growth.GetCompacted() && period < compactionOverdue
-	if compacts || growth.GetSuperseded() < supersededMin || growth.GetBytes() <= 0 || free <= 0 || m.reports("NOSPACE") {
+	evident := period >= growthPeriodMin && growth.GetSuperseded() >= supersededMin && growth.GetBytes() > 0
+	if compacts || !evident || free <= 0 || m.reports("NOSPACE") {
 		return nil
 	}
-	left := float64(period) * float64(free) / float64(growth.GetBytes())
-	if left > float64(growthHorizon) {
+	periodsLeft := float64(free) / float64(growth.GetBytes())
+	if periodsLeft > growthHorizon {
 		return nil
 	}
 	return finding(warning, "Set --auto-compaction-retention, for example to 1h, unless a client compacts.",
-		"The history grows without compaction: at %s per %s, the quota is full in about %s",
-		size(growth.GetBytes()), roughly(period), roughly(time.Duration(left)))
+		"The history grows without compaction: at %s per hour, the quota is full in about %s",
+		size(int64(float64(growth.GetBytes())/period.Hours())), roughly(time.Duration(periodsLeft*float64(period))))
 }
 
 // size formats a number of bytes in decimal units.

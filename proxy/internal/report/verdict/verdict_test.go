@@ -150,7 +150,11 @@ func TestFindings(t *testing.T) {
 		{"a lagging backup", func(c cluster) { c.backup(n1, 1, 1).Problem = "behind" }, well + "DEGRADED .*: behind"},
 
 		{"a filling quota", func(c cluster) { c[n2].Status.DbSizeInUse = 17e6 }, well + "WARNING The quota is 85% full on n2"},
-		{"no compaction", func(c cluster) { c.grow(10) }, well + "WARNING .*at 1 MB per 10 min, the quota is full in about 3 h"},
+		{"no compaction", func(c cluster) { c.grow(10) }, well + "WARNING .*at 6 MB per hour, the quota is full in about 3 h"},
+		{"growth in the first minutes", func(c cluster) { c.grow(2) }, quiet},
+		{"a distant date", func(c cluster) { c.grow(60).Bytes = 50e3 }, quiet},
+		{"a date within a week", func(c cluster) { c.grow(60).Bytes = 150e3 }, well + "WARNING .*at 150 kB per hour, the quota is full in about 5 days"},
+		{"too little evidence for that date", func(c cluster) { c.grow(10).Bytes = 25e3 }, quiet},
 		{"a client that compacts", func(c cluster) { c.grow(10).Compacted = true }, quiet},
 		{"a client that stopped compacting", func(c cluster) { c.grow(60).Compacted = true }, well + "WARNING The history grows"},
 		{"automatic compaction", func(c cluster) { c.grow(60).AutoCompaction = true }, quiet},
@@ -197,6 +201,21 @@ func TestTheQuotaStepCompactsAfterDeleting(t *testing.T) {
 	c := split()
 	c[n1].Status.DbSizeInUse, c[n1].Status.Header = 21e6, &pb.ResponseHeader{Revision: 13}
 	require.Regexp(t, "compact 13`.*delete.*compact to the new revision.*alarm disarm", c.verdict().GetFindings()[0].GetNextStep())
+}
+
+func TestOnlyStepsThatCanWorkAreAdvised(t *testing.T) {
+	t.Parallel()
+	c := split()
+	c[n1].Status.DbSizeInUse, c[n1].Description.NoHistory = 21e6, true
+	step := c.verdict().GetFindings()[0].GetNextStep()
+	require.NotContains(t, step, "ctl compact")
+	require.Regexp(t, "delete keys.*raise --quota-backend-bytes.*alarm disarm", step)
+
+	c = split()
+	c[n3].Role = statusv1.Role_ROLE_LEARNER
+	require.Contains(t, c.evenVoters().GetNextStep(), "member promote")
+	c[n3].Status.DbSizeInUse = 21e6
+	require.NotContains(t, c.evenVoters().GetNextStep(), "member promote")
 }
 
 // Where only one member's settings fill its quota, dropping the history of all is the wrong remedy.
