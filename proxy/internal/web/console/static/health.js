@@ -22,9 +22,15 @@ const severities = ['failed', 'degraded', 'warning', 'ok'];
 /** @type {(findings: Finding[]) => Finding[]} */
 const worstFirst = findings => [...findings].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity));
 
+/**
+ * Returns the label of a finding. "ok" would contradict a worse verdict above it, as in `holdfast status`.
+ * @type {(finding: Finding, all: Finding[]) => string}
+ */
+const label = ({severity}, all) => severity == 'ok' && all.some(f => ['failed', 'degraded'].includes(f.severity)) ? 'note' : severity;
+
 /** @type {(findings: Finding[]) => Element} */
 export const verdict = findings => h('section', {id: 'verdict'}, worstFirst(findings).map(f =>
-  h('div', {class: `finding ${f.severity}`}, h('span', {class: 'tag'}, f.severity), h('div', {}, h('p', {}, f.text),
+  h('div', {class: `finding ${f.severity}`}, h('span', {class: 'tag'}, label(f, findings)), h('div', {}, h('p', {}, f.text),
     f.nextStep && h('p', {class: 'dim'}, f.nextStep.split(/`(holdfast [\w ]+)`/).map((part, i) => i % 2 ? h('code', {}, part) : part))))));
 
 /** @type {(cluster: string, all: Process[]) => Element} */
