@@ -55,9 +55,8 @@ func parseDefrag(src config.Source) *defrag {
 	user, password := f.String("user", "", ""), f.String("password", "", "")
 	domain, service := f.StringP("discovery-srv", "d", "", ""), f.String("discovery-srv-name", "", "")
 	insecureDiscovery := f.Bool("insecure-discovery", true, "")
-	const shortest = "def" // etcdctl accepts any abbreviation that no other command has
-	if f.Parse(src.Args) != nil || f.NArg() != 1 || len(f.Arg(0)) < len(shortest) || !strings.HasPrefix("defrag", f.Arg(0)) ||
-		!applyVariables(f, src.Env) {
+	names := []string{"def", "defr", "defra", "defrag"} // etcdctl accepts any abbreviation that no other command has
+	if f.Parse(src.Args) != nil || f.NArg() != 1 || !slices.Contains(names, f.Arg(0)) || !applyVariables(f, src.Env) {
 		return nil
 	}
 	if spec.Auth.Token == "" {
