@@ -19,7 +19,7 @@ func (d dialer) Dial(network, address string) (conn net.Conn, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ips, err := d.from.Resolver.LookupNetIP(context.Background(), "ip", name)
+	ips, err := d.from.LookUp(context.Background(), name)
 	for _, i := range rand.Perm(len(ips)) {
 		target := net.JoinHostPort(ips[i].Unmap().String(), port)
 		if conn, err = d.from.DialWithin(context.Background(), connectWithin/time.Duration(len(ips)), network, target); err == nil {

@@ -59,9 +59,8 @@ func sameURL(ctx context.Context, a, b string) (bool, error) {
 	if strings.EqualFold(x.Hostname(), y.Hostname()) {
 		return true, nil
 	}
-	resolver := host.Current().Resolver
-	ipsX, errX := resolver.LookupNetIP(ctx, "ip", x.Hostname())
-	ipsY, errY := resolver.LookupNetIP(ctx, "ip", y.Hostname())
+	ipsX, errX := host.Current().LookUp(ctx, x.Hostname())
+	ipsY, errY := host.Current().LookUp(ctx, y.Hostname())
 	return slices.ContainsFunc(ipsX, func(ip netip.Addr) bool {
 		return slices.ContainsFunc(ipsY, func(other netip.Addr) bool { return ip.Unmap() == other.Unmap() })
 	}), errors.Join(errX, errY)

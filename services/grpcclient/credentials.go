@@ -1,6 +1,7 @@
 package grpcclient
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -49,7 +50,7 @@ func socketOf(ctx context.Context) (config.Socket, error) {
 }
 
 func (c Config) dialer() grpc.DialOption {
-	from := host.Current()
+	from := cmp.Or(c.Host, host.Current())
 	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		socket, err := socketOf(ctx)
 		if err != nil {

@@ -42,6 +42,8 @@ type Host struct {
 	CPUTime func() time.Duration
 	// ProcDir is where Linux's proc file system is mounted. It need not exist.
 	ProcDir string
+
+	names names
 }
 
 // Resolver is the part of net.Resolver that Holdfast uses.
@@ -76,13 +78,6 @@ func Replace(current func() *Host) { replacement.Store(&current) }
 
 // Now reads the wall clock of the caller's host.
 func Now() time.Time { return Current().Now() }
-
-// DialWithin is like Dial, and gives up after timeout.
-func (h *Host) DialWithin(ctx context.Context, timeout time.Duration, network, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return h.Dial(ctx, network, address)
-}
 
 func cpuTime() time.Duration {
 	var u unix.Rusage

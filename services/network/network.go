@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Network holds the listeners of one process, the limit on their connections, and its TLS
@@ -25,6 +26,7 @@ import (
 // has no TLS. ConfigureTLS, the Listen methods, Serve and Close must not be called concurrently.
 type Network struct {
 	logger    *slog.Logger
+	host      *host.Host
 	files     *grpcserver.Files
 	listeners []net.Listener
 	servers   []*grpcserver.Server
@@ -39,7 +41,7 @@ type Network struct {
 
 // New returns the network of a process. It supports TLS once ConfigureTLS has been called.
 func New(logger *slog.Logger) *Network {
-	n := &Network{logger: logger, files: grpcserver.NewFiles(logger), stores: &stores{logger: logger}}
+	n := &Network{logger: logger, host: host.Current(), files: grpcserver.NewFiles(logger), stores: &stores{logger: logger}}
 	n.stores.polled = n.logGaps // a reloaded CA bundle can open one
 	n.client, n.peer = n.newRoles(config.TLS{}, "")
 	return n
@@ -160,6 +162,9 @@ func (n *Network) Serve(cfg grpcserver.Config, listeners ...net.Listener) *grpcs
 func (n *Network) Dial(cfg grpcclient.Config, endpoints ...string) (*grpc.ClientConn, error) {
 	if cfg.TLS == nil && n != nil && n.dialer != nil {
 		cfg.TLS = n.dialer.client
+	}
+	if cfg.Host == nil && n != nil {
+		cfg.Host = n.host
 	}
 	return grpcclient.Dial(cfg, endpoints...)
 }
