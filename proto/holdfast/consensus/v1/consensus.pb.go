@@ -538,7 +538,10 @@ type Call struct {
 	// With METHOD_FENCE: a routine check, which may wait for two of the leader's heartbeats. Older nodes ignore it.
 	Periodic bool `protobuf:"varint,16,opt,name=periodic,proto3" json:"periodic,omitempty"`
 	// If not 0, request is empty, and has this many bytes in CallBatch.compressed_requests.
-	RequestBytes  uint32 `protobuf:"varint,17,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
+	RequestBytes uint32 `protobuf:"varint,17,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
+	// With METHOD_DEFRAGMENT: succeed at once if a defragmentation has just finished and another would free nothing.
+	// Older nodes ignore it.
+	IfNeeded      bool `protobuf:"varint,25,opt,name=if_needed,json=ifNeeded,proto3" json:"if_needed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -690,6 +693,13 @@ func (x *Call) GetRequestBytes() uint32 {
 		return x.RequestBytes
 	}
 	return 0
+}
+
+func (x *Call) GetIfNeeded() bool {
+	if x != nil {
+		return x.IfNeeded
+	}
+	return false
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -1373,7 +1383,7 @@ type Announcement struct {
 	// Holdfast version of the process. A service that sets it also repeats its announcement every second and sets draining before it
 	// shuts down.
 	Version string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	// The member in whose process a proxy runs; 0 in the split system.
+	// The member in whose process the service runs; 0 in the split system. In older releases only proxies set it.
 	MemberId uint64 `protobuf:"varint,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Unset until the service has checked itself. Nodes omit it from Topology, where it would cause a broadcast for each change.
 	Health *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
@@ -1390,8 +1400,10 @@ type Announcement struct {
 	Zone string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`
 	// The service understands Topology.unchanged.
 	AcceptsUnchanged bool `protobuf:"varint,18,opt,name=accepts_unchanged,json=acceptsUnchanged,proto3" json:"accepts_unchanged,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Further addresses of a service in the split system, for callers that cannot connect to the first.
+	OtherAddresses []string `protobuf:"bytes,19,rep,name=other_addresses,json=otherAddresses,proto3" json:"other_addresses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Announcement) Reset() {
@@ -1513,6 +1525,13 @@ func (x *Announcement) GetAcceptsUnchanged() bool {
 		return x.AcceptsUnchanged
 	}
 	return false
+}
+
+func (x *Announcement) GetOtherAddresses() []string {
+	if x != nil {
+		return x.OtherAddresses
+	}
+	return nil
 }
 
 // ServiceHealth is the result of a service's check of itself.
@@ -1704,9 +1723,12 @@ type Topology struct {
 	RoundTripMs uint32 `protobuf:"varint,24,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
 	// The last topology on this stream still holds, and no other field is set. Only sent to a service that announces
 	// accepts_unchanged.
-	Unchanged     bool `protobuf:"varint,25,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Unchanged bool `protobuf:"varint,25,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// The peer URLs that the node was configured with: those of --initial-cluster, and of its member list when it
+	// started. They show which addresses the operator meant for this cluster. Older nodes omit them.
+	InitialPeerUrls []string `protobuf:"bytes,26,rep,name=initial_peer_urls,json=initialPeerUrls,proto3" json:"initial_peer_urls,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Topology) Reset() {
@@ -1893,6 +1915,13 @@ func (x *Topology) GetUnchanged() bool {
 	return false
 }
 
+func (x *Topology) GetInitialPeerUrls() []string {
+	if x != nil {
+		return x.InitialPeerUrls
+	}
+	return nil
+}
+
 type Member struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1902,7 +1931,9 @@ type Member struct {
 	Learner    bool                   `protobuf:"varint,5,opt,name=learner,proto3" json:"learner,omitempty"`
 	// The sender knows that this learner is a read replica, whether or not it is running. Another node may
 	// not know, so one report suffices. SetMember ignores it.
-	Replica       bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
+	Replica bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
+	// URLs at which the member says that it runs, and that peer_urls lacks. SetMember ignores them.
+	UnlistedUrls  []string `protobuf:"bytes,31,rep,name=unlisted_urls,json=unlistedUrls,proto3" json:"unlisted_urls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1977,6 +2008,13 @@ func (x *Member) GetReplica() bool {
 		return x.Replica
 	}
 	return false
+}
+
+func (x *Member) GetUnlistedUrls() []string {
+	if x != nil {
+		return x.UnlistedUrls
+	}
+	return nil
 }
 
 type SetMemberResponse struct {
@@ -3131,7 +3169,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x81\x05\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x9e\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3153,7 +3191,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"connection\x12\"\n" +
 	"\flinearizable\x18\x0f \x01(\bR\flinearizable\x12\x1a\n" +
 	"\bperiodic\x18\x10 \x01(\bR\bperiodic\x12#\n" +
-	"\rrequest_bytes\x18\x11 \x01(\rR\frequestBytes\"\xaf\x01\n" +
+	"\rrequest_bytes\x18\x11 \x01(\rR\frequestBytes\x12\x1b\n" +
+	"\tif_needed\x18\x19 \x01(\bR\bifNeeded\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -3206,7 +3245,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xd3\x03\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xfc\x03\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3220,7 +3259,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x12%\n" +
 	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
 	"\x04zone\x18\x11 \x01(\tR\x04zone\x12+\n" +
-	"\x11accepts_unchanged\x18\x12 \x01(\bR\x10acceptsUnchanged\"\xcc\x01\n" +
+	"\x11accepts_unchanged\x18\x12 \x01(\bR\x10acceptsUnchanged\x12'\n" +
+	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddresses\"\xcc\x01\n" +
 	"\rServiceHealth\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x04R\x03lag\x12\x1a\n" +
@@ -3232,7 +3272,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\b_watches\"A\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xfb\x06\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xa7\a\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3258,11 +3298,12 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\velection_ms\x18\x17 \x01(\rR\n" +
 	"electionMs\x12\"\n" +
 	"\rround_trip_ms\x18\x18 \x01(\rR\vroundTripMs\x12\x1c\n" +
-	"\tunchanged\x18\x19 \x01(\bR\tunchanged\x1a;\n" +
+	"\tunchanged\x18\x19 \x01(\bR\tunchanged\x12*\n" +
+	"\x11initial_peer_urls\x18\x1a \x03(\tR\x0finitialPeerUrls\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
-	"\x10_replica_current\"\x9e\x01\n" +
+	"\x10_replica_current\"\xc3\x01\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -3270,7 +3311,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\vclient_urls\x18\x04 \x03(\tR\n" +
 	"clientUrls\x12\x18\n" +
 	"\alearner\x18\x05 \x01(\bR\alearner\x12\x18\n" +
-	"\areplica\x18\x1e \x01(\bR\areplica\"\x13\n" +
+	"\areplica\x18\x1e \x01(\bR\areplica\x12#\n" +
+	"\runlisted_urls\x18\x1f \x03(\tR\funlistedUrls\"\x13\n" +
 	"\x11SetMemberResponse\"\x92\x01\n" +
 	"\vFeedRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +

@@ -473,7 +473,7 @@ type Login struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// SHA-256 of the token.
 	TokenHash []byte `protobuf:"bytes,1,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"`
-	// Unix times in milliseconds, by the proposer's clock.
+	// Milliseconds by the members' token clock, which begins at the Unix time.
 	NowMs         int64 `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	ExpiresMs     int64 `protobuf:"varint,3,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -535,7 +535,7 @@ func (x *Login) GetExpiresMs() int64 {
 type ExtendTokens struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	TokenHashes [][]byte               `protobuf:"bytes,1,rep,name=token_hashes,json=tokenHashes,proto3" json:"token_hashes,omitempty"`
-	// Unix time in milliseconds.
+	// As in Login.
 	ExpiresMs     int64 `protobuf:"varint,2,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

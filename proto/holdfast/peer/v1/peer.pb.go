@@ -382,7 +382,9 @@ type IdentifyRequest struct {
 	// Set by a member that sends Raft messages to this address. Older members omit it.
 	Hello *Hello `protobuf:"bytes,7,opt,name=hello,proto3" json:"hello,omitempty"`
 	// The log indexes at which the caller wants to compare the running hash.
-	Indexes       []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	Indexes []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	// Older members omit it.
+	Hints         *Hints `protobuf:"bytes,9,opt,name=hints,proto3" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -431,6 +433,13 @@ func (x *IdentifyRequest) GetIndexes() []uint64 {
 	return nil
 }
 
+func (x *IdentifyRequest) GetHints() *Hints {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
+}
+
 type IdentifyResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -442,7 +451,11 @@ type IdentifyResponse struct {
 	// Set if the request has a hello. Older members omit it.
 	History *History `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
 	// The member was started with --replica. Older members omit it.
-	Replica       bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
+	Replica bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
+	// Set if the request has a hello of this cluster. Older members omit it and the wall clock.
+	Hints *Hints `protobuf:"bytes,31,opt,name=hints,proto3" json:"hints,omitempty"`
+	// The member's wall clock, as a Unix time in milliseconds.
+	WallMs        int64 `protobuf:"varint,32,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -526,6 +539,136 @@ func (x *IdentifyResponse) GetReplica() bool {
 	return false
 }
 
+func (x *IdentifyResponse) GetHints() *Hints {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
+}
+
+func (x *IdentifyResponse) GetWallMs() int64 {
+	if x != nil {
+		return x.WallMs
+	}
+	return 0
+}
+
+// Hints is what members tell each other outside the Raft log.
+type Hints struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The members that have told the sender of URLs that its member list lacks.
+	Unlisted []*UnlistedURLs `protobuf:"bytes,1,rep,name=unlisted,proto3" json:"unlisted,omitempty"`
+	// The sender's reading of the clock by which simple tokens expire, in milliseconds, or 0 if it has none.
+	TokenClockMs int64 `protobuf:"varint,2,opt,name=token_clock_ms,json=tokenClockMs,proto3" json:"token_clock_ms,omitempty"`
+	// That clock has run while the cluster had a leader, so tokens may depend on it.
+	TokenClockInUse bool `protobuf:"varint,3,opt,name=token_clock_in_use,json=tokenClockInUse,proto3" json:"token_clock_in_use,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Hints) Reset() {
+	*x = Hints{}
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hints) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hints) ProtoMessage() {}
+
+func (x *Hints) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hints.ProtoReflect.Descriptor instead.
+func (*Hints) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Hints) GetUnlisted() []*UnlistedURLs {
+	if x != nil {
+		return x.Unlisted
+	}
+	return nil
+}
+
+func (x *Hints) GetTokenClockMs() int64 {
+	if x != nil {
+		return x.TokenClockMs
+	}
+	return 0
+}
+
+func (x *Hints) GetTokenClockInUse() bool {
+	if x != nil {
+		return x.TokenClockInUse
+	}
+	return false
+}
+
+type UnlistedURLs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MemberId      uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	Urls          []string               `protobuf:"bytes,2,rep,name=urls,proto3" json:"urls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnlistedURLs) Reset() {
+	*x = UnlistedURLs{}
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnlistedURLs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnlistedURLs) ProtoMessage() {}
+
+func (x *UnlistedURLs) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnlistedURLs.ProtoReflect.Descriptor instead.
+func (*UnlistedURLs) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *UnlistedURLs) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *UnlistedURLs) GetUrls() []string {
+	if x != nil {
+		return x.Urls
+	}
+	return nil
+}
+
 type SilenceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -537,7 +680,7 @@ type SilenceRequest struct {
 
 func (x *SilenceRequest) Reset() {
 	*x = SilenceRequest{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +692,7 @@ func (x *SilenceRequest) String() string {
 func (*SilenceRequest) ProtoMessage() {}
 
 func (x *SilenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +705,7 @@ func (x *SilenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceRequest.ProtoReflect.Descriptor instead.
 func (*SilenceRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SilenceRequest) GetHello() *Hello {
@@ -589,7 +732,7 @@ type SilenceResponse struct {
 
 func (x *SilenceResponse) Reset() {
 	*x = SilenceResponse{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +744,7 @@ func (x *SilenceResponse) String() string {
 func (*SilenceResponse) ProtoMessage() {}
 
 func (x *SilenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +757,7 @@ func (x *SilenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceResponse.ProtoReflect.Descriptor instead.
 func (*SilenceResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SilenceResponse) GetSilentUs() uint64 {
@@ -660,7 +803,7 @@ type LatencyReport struct {
 
 func (x *LatencyReport) Reset() {
 	*x = LatencyReport{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +815,7 @@ func (x *LatencyReport) String() string {
 func (*LatencyReport) ProtoMessage() {}
 
 func (x *LatencyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +828,7 @@ func (x *LatencyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyReport.ProtoReflect.Descriptor instead.
 func (*LatencyReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LatencyReport) GetSentNs() int64 {
@@ -793,7 +936,7 @@ type Distance struct {
 
 func (x *Distance) Reset() {
 	*x = Distance{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -805,7 +948,7 @@ func (x *Distance) String() string {
 func (*Distance) ProtoMessage() {}
 
 func (x *Distance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -818,7 +961,7 @@ func (x *Distance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Distance.ProtoReflect.Descriptor instead.
 func (*Distance) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Distance) GetMemberId() uint64 {
@@ -853,7 +996,7 @@ type LatencyEcho struct {
 
 func (x *LatencyEcho) Reset() {
 	*x = LatencyEcho{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1008,7 @@ func (x *LatencyEcho) String() string {
 func (*LatencyEcho) ProtoMessage() {}
 
 func (x *LatencyEcho) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1021,7 @@ func (x *LatencyEcho) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyEcho.ProtoReflect.Descriptor instead.
 func (*LatencyEcho) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LatencyEcho) GetSentNs() int64 {
@@ -914,7 +1057,7 @@ type Suspicion struct {
 
 func (x *Suspicion) Reset() {
 	*x = Suspicion{}
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +1069,7 @@ func (x *Suspicion) String() string {
 func (*Suspicion) ProtoMessage() {}
 
 func (x *Suspicion) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_holdfast_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1082,7 @@ func (x *Suspicion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspicion.ProtoReflect.Descriptor instead.
 func (*Suspicion) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Suspicion) GetMemberId() uint64 {
@@ -1020,10 +1163,11 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\"E\n" +
 	"\rSnapshotReply\x12\x1c\n" +
 	"\tinstalled\x18\x01 \x01(\bR\tinstalled\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"Z\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x89\x01\n" +
 	"\x0fIdentifyRequest\x12-\n" +
 	"\x05hello\x18\a \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
-	"\aindexes\x18\b \x03(\x04R\aindexes\"\xf0\x01\n" +
+	"\aindexes\x18\b \x03(\x04R\aindexes\x12-\n" +
+	"\x05hints\x18\t \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\"\xb8\x02\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1032,7 +1176,16 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12#\n" +
 	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\x123\n" +
 	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\x12\x18\n" +
-	"\areplica\x18\x1e \x01(\bR\areplica\"S\n" +
+	"\areplica\x18\x1e \x01(\bR\areplica\x12-\n" +
+	"\x05hints\x18\x1f \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\x12\x17\n" +
+	"\awall_ms\x18  \x01(\x03R\x06wallMs\"\x96\x01\n" +
+	"\x05Hints\x12:\n" +
+	"\bunlisted\x18\x01 \x03(\v2\x1e.holdfast.peer.v1.UnlistedURLsR\bunlisted\x12$\n" +
+	"\x0etoken_clock_ms\x18\x02 \x01(\x03R\ftokenClockMs\x12+\n" +
+	"\x12token_clock_in_use\x18\x03 \x01(\bR\x0ftokenClockInUse\"?\n" +
+	"\fUnlistedURLs\x12\x1b\n" +
+	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\x12\n" +
+	"\x04urls\x18\x02 \x03(\tR\x04urls\"S\n" +
 	"\x0eSilenceRequest\x12-\n" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
@@ -1087,7 +1240,7 @@ func file_holdfast_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_holdfast_peer_v1_peer_proto_rawDescData
 }
 
-var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*Hello)(nil),            // 0: holdfast.peer.v1.Hello
 	(*MessageBatch)(nil),     // 1: holdfast.peer.v1.MessageBatch
@@ -1096,36 +1249,41 @@ var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*SnapshotReply)(nil),    // 4: holdfast.peer.v1.SnapshotReply
 	(*IdentifyRequest)(nil),  // 5: holdfast.peer.v1.IdentifyRequest
 	(*IdentifyResponse)(nil), // 6: holdfast.peer.v1.IdentifyResponse
-	(*SilenceRequest)(nil),   // 7: holdfast.peer.v1.SilenceRequest
-	(*SilenceResponse)(nil),  // 8: holdfast.peer.v1.SilenceResponse
-	(*LatencyReport)(nil),    // 9: holdfast.peer.v1.LatencyReport
-	(*Distance)(nil),         // 10: holdfast.peer.v1.Distance
-	(*LatencyEcho)(nil),      // 11: holdfast.peer.v1.LatencyEcho
-	(*Suspicion)(nil),        // 12: holdfast.peer.v1.Suspicion
-	(*History)(nil),          // 13: holdfast.peer.v1.History
+	(*Hints)(nil),            // 7: holdfast.peer.v1.Hints
+	(*UnlistedURLs)(nil),     // 8: holdfast.peer.v1.UnlistedURLs
+	(*SilenceRequest)(nil),   // 9: holdfast.peer.v1.SilenceRequest
+	(*SilenceResponse)(nil),  // 10: holdfast.peer.v1.SilenceResponse
+	(*LatencyReport)(nil),    // 11: holdfast.peer.v1.LatencyReport
+	(*Distance)(nil),         // 12: holdfast.peer.v1.Distance
+	(*LatencyEcho)(nil),      // 13: holdfast.peer.v1.LatencyEcho
+	(*Suspicion)(nil),        // 14: holdfast.peer.v1.Suspicion
+	(*History)(nil),          // 15: holdfast.peer.v1.History
 }
 var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 2: holdfast.peer.v1.IdentifyRequest.hello:type_name -> holdfast.peer.v1.Hello
-	13, // 3: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
-	0,  // 4: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
-	11, // 5: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
-	12, // 6: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
-	10, // 7: holdfast.peer.v1.LatencyReport.distances:type_name -> holdfast.peer.v1.Distance
-	1,  // 8: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
-	3,  // 9: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
-	5,  // 10: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	7,  // 11: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2,  // 12: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4,  // 13: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6,  // 14: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	8,  // 15: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	7,  // 3: holdfast.peer.v1.IdentifyRequest.hints:type_name -> holdfast.peer.v1.Hints
+	15, // 4: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
+	7,  // 5: holdfast.peer.v1.IdentifyResponse.hints:type_name -> holdfast.peer.v1.Hints
+	8,  // 6: holdfast.peer.v1.Hints.unlisted:type_name -> holdfast.peer.v1.UnlistedURLs
+	0,  // 7: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
+	13, // 8: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
+	14, // 9: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
+	12, // 10: holdfast.peer.v1.LatencyReport.distances:type_name -> holdfast.peer.v1.Distance
+	1,  // 11: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
+	3,  // 12: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
+	5,  // 13: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
+	9,  // 14: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 15: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 16: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 17: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	10, // 18: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	15, // [15:19] is the sub-list for method output_type
+	11, // [11:15] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_peer_proto_init() }
@@ -1141,7 +1299,7 @@ func file_holdfast_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_peer_v1_peer_proto_rawDesc), len(file_holdfast_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

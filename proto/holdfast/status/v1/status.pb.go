@@ -873,7 +873,9 @@ type DescribeRequest struct {
 	// Also return raft_status, which waits for the Raft loop.
 	RaftStatus bool `protobuf:"varint,1,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
 	// Also return events.
-	Events        bool `protobuf:"varint,2,opt,name=events,proto3" json:"events,omitempty"`
+	Events bool `protobuf:"varint,2,opt,name=events,proto3" json:"events,omitempty"`
+	// Also return table_sums, which reads all users, roles and leases.
+	TableSums     bool `protobuf:"varint,10,opt,name=table_sums,json=tableSums,proto3" json:"table_sums,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -922,6 +924,83 @@ func (x *DescribeRequest) GetEvents() bool {
 	return false
 }
 
+func (x *DescribeRequest) GetTableSums() bool {
+	if x != nil {
+		return x.TableSums
+	}
+	return false
+}
+
+// TableSums are checksums of the replicated state that HashKV does not cover. Members with the same version of a
+// table have the same sum.
+type TableSums struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AuthVersion   uint64                 `protobuf:"varint,1,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	Auth          uint32                 `protobuf:"fixed32,2,opt,name=auth,proto3" json:"auth,omitempty"`
+	LeaseSequence uint64                 `protobuf:"varint,3,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
+	Leases        uint32                 `protobuf:"fixed32,4,opt,name=leases,proto3" json:"leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableSums) Reset() {
+	*x = TableSums{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableSums) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableSums) ProtoMessage() {}
+
+func (x *TableSums) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableSums.ProtoReflect.Descriptor instead.
+func (*TableSums) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TableSums) GetAuthVersion() uint64 {
+	if x != nil {
+		return x.AuthVersion
+	}
+	return 0
+}
+
+func (x *TableSums) GetAuth() uint32 {
+	if x != nil {
+		return x.Auth
+	}
+	return 0
+}
+
+func (x *TableSums) GetLeaseSequence() uint64 {
+	if x != nil {
+		return x.LeaseSequence
+	}
+	return 0
+}
+
+func (x *TableSums) GetLeases() uint32 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Holdfast version of the node.
@@ -962,6 +1041,11 @@ type DescribeResponse struct {
 	Disk     *Disk   `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
 	// Older releases omit it.
 	Compression *Compression `protobuf:"bytes,30,opt,name=compression,proto3" json:"compression,omitempty"`
+	// How far the wall clock of each connected member is ahead of this node's at least, in milliseconds, by member ID.
+	// It is negative for a clock that is behind. Older releases omit it and the sums.
+	ClockOffsetMs map[uint64]int64 `protobuf:"bytes,40,rep,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"zigzag64,2,opt,name=value"`
+	// Set if it was requested.
+	TableSums *TableSums `protobuf:"bytes,41,opt,name=table_sums,json=tableSums,proto3" json:"table_sums,omitempty"`
 	// A compaction would free almost nothing, because nearly all stored revisions are current. It is checked only while
 	// half of the quota is in use.
 	NoHistory     bool `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
@@ -971,7 +1055,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1067,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[9]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1080,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DescribeResponse) GetVersion() string {
@@ -1146,6 +1230,20 @@ func (x *DescribeResponse) GetCompression() *Compression {
 	return nil
 }
 
+func (x *DescribeResponse) GetClockOffsetMs() map[uint64]int64 {
+	if x != nil {
+		return x.ClockOffsetMs
+	}
+	return nil
+}
+
+func (x *DescribeResponse) GetTableSums() *TableSums {
+	if x != nil {
+		return x.TableSums
+	}
+	return nil
+}
+
 func (x *DescribeResponse) GetNoHistory() bool {
 	if x != nil {
 		return x.NoHistory
@@ -1168,7 +1266,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1278,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[10]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1291,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -1235,7 +1333,7 @@ type Compression struct {
 
 func (x *Compression) Reset() {
 	*x = Compression{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1345,7 @@ func (x *Compression) String() string {
 func (*Compression) ProtoMessage() {}
 
 func (x *Compression) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1358,7 @@ func (x *Compression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compression.ProtoReflect.Descriptor instead.
 func (*Compression) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Compression) GetWanted() bool {
@@ -1310,7 +1408,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1322,7 +1420,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1335,7 +1433,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Growth) GetPeriodMs() uint64 {
@@ -1392,7 +1490,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1502,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1515,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReportRequest) GetName() string {
@@ -1470,7 +1568,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1482,7 +1580,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1495,7 +1593,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
 }
 
 type BackupRecord struct {
@@ -1509,7 +1607,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1521,7 +1619,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1534,7 +1632,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupRecord) GetReport() *ReportRequest {
@@ -1566,7 +1664,7 @@ type Registration struct {
 
 func (x *Registration) Reset() {
 	*x = Registration{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1676,7 @@ func (x *Registration) String() string {
 func (*Registration) ProtoMessage() {}
 
 func (x *Registration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1689,7 @@ func (x *Registration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registration.ProtoReflect.Descriptor instead.
 func (*Registration) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Registration) GetAnnouncement() *v1.Announcement {
@@ -1687,11 +1785,19 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_uptime_ms\"J\n" +
+	"_uptime_ms\"i\n" +
 	"\x0fDescribeRequest\x12\x1f\n" +
 	"\vraft_status\x18\x01 \x01(\bR\n" +
 	"raftStatus\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\bR\x06events\"\x80\b\n" +
+	"\x06events\x18\x02 \x01(\bR\x06events\x12\x1d\n" +
+	"\n" +
+	"table_sums\x18\n" +
+	" \x01(\bR\ttableSums\"\x81\x01\n" +
+	"\tTableSums\x12!\n" +
+	"\fauth_version\x18\x01 \x01(\x04R\vauthVersion\x12\x12\n" +
+	"\x04auth\x18\x02 \x01(\aR\x04auth\x12%\n" +
+	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\x16\n" +
+	"\x06leases\x18\x04 \x01(\aR\x06leases\"\xe1\t\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1716,12 +1822,18 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x06events\x18\x14 \x03(\v2\x19.holdfast.status.v1.EventR\x06events\x12 \n" +
 	"\tuptime_ms\x18\x19 \x01(\x04H\x02R\buptimeMs\x88\x01\x01\x12,\n" +
 	"\x04disk\x18\x1a \x01(\v2\x18.holdfast.status.v1.DiskR\x04disk\x12A\n" +
-	"\vcompression\x18\x1e \x01(\v2\x1f.holdfast.status.v1.CompressionR\vcompression\x12\x1d\n" +
+	"\vcompression\x18\x1e \x01(\v2\x1f.holdfast.status.v1.CompressionR\vcompression\x12_\n" +
+	"\x0fclock_offset_ms\x18( \x03(\v27.holdfast.status.v1.DescribeResponse.ClockOffsetMsEntryR\rclockOffsetMs\x12<\n" +
+	"\n" +
+	"table_sums\x18) \x01(\v2\x1d.holdfast.status.v1.TableSumsR\ttableSums\x12\x1d\n" +
 	"\n" +
 	"no_history\x182 \x01(\bR\tnoHistory\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
+	"\x12ClockOffsetMsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x12R\x05value:\x028\x01B\t\n" +
 	"\a_leasesB\x12\n" +
 	"\x10_verified_age_msB\f\n" +
 	"\n" +
@@ -1807,7 +1919,7 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
@@ -1821,18 +1933,20 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(*Instance)(nil),         // 9: holdfast.status.v1.Instance
 	(*MemberDetails)(nil),    // 10: holdfast.status.v1.MemberDetails
 	(*DescribeRequest)(nil),  // 11: holdfast.status.v1.DescribeRequest
-	(*DescribeResponse)(nil), // 12: holdfast.status.v1.DescribeResponse
-	(*Disk)(nil),             // 13: holdfast.status.v1.Disk
-	(*Compression)(nil),      // 14: holdfast.status.v1.Compression
-	(*Growth)(nil),           // 15: holdfast.status.v1.Growth
-	(*ReportRequest)(nil),    // 16: holdfast.status.v1.ReportRequest
-	(*ReportResponse)(nil),   // 17: holdfast.status.v1.ReportResponse
-	(*BackupRecord)(nil),     // 18: holdfast.status.v1.BackupRecord
-	(*Registration)(nil),     // 19: holdfast.status.v1.Registration
-	nil,                      // 20: holdfast.status.v1.MemberDetails.RoundTripUsEntry
-	nil,                      // 21: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	(*v1.BusLink)(nil),       // 22: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 23: holdfast.consensus.v1.Announcement
+	(*TableSums)(nil),        // 12: holdfast.status.v1.TableSums
+	(*DescribeResponse)(nil), // 13: holdfast.status.v1.DescribeResponse
+	(*Disk)(nil),             // 14: holdfast.status.v1.Disk
+	(*Compression)(nil),      // 15: holdfast.status.v1.Compression
+	(*Growth)(nil),           // 16: holdfast.status.v1.Growth
+	(*ReportRequest)(nil),    // 17: holdfast.status.v1.ReportRequest
+	(*ReportResponse)(nil),   // 18: holdfast.status.v1.ReportResponse
+	(*BackupRecord)(nil),     // 19: holdfast.status.v1.BackupRecord
+	(*Registration)(nil),     // 20: holdfast.status.v1.Registration
+	nil,                      // 21: holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	nil,                      // 22: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	nil,                      // 23: holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
+	(*v1.BusLink)(nil),       // 24: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 25: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -1845,29 +1959,31 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	1,  // 7: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
 	2,  // 8: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
 	10, // 9: holdfast.status.v1.Instance.details:type_name -> holdfast.status.v1.MemberDetails
-	20, // 10: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
-	13, // 11: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
-	19, // 12: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	22, // 13: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	15, // 14: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	18, // 15: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	21, // 16: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	21, // 10: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	14, // 11: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
+	20, // 12: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	24, // 13: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	16, // 14: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	19, // 15: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	22, // 16: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
 	4,  // 17: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
-	13, // 18: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
-	14, // 19: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
-	16, // 20: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	23, // 21: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 22: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	11, // 23: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	16, // 24: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	5,  // 25: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	12, // 26: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	17, // 27: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	14, // 18: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
+	15, // 19: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
+	23, // 20: holdfast.status.v1.DescribeResponse.clock_offset_ms:type_name -> holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
+	12, // 21: holdfast.status.v1.DescribeResponse.table_sums:type_name -> holdfast.status.v1.TableSums
+	17, // 22: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	25, // 23: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 24: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	11, // 25: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	17, // 26: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 27: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	13, // 28: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	18, // 29: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	27, // [27:30] is the sub-list for method output_type
+	24, // [24:27] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -1878,15 +1994,15 @@ func file_holdfast_status_v1_status_proto_init() {
 	file_holdfast_status_v1_status_proto_msgTypes[2].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[6].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[7].OneofWrappers = []any{}
-	file_holdfast_status_v1_status_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[10].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
