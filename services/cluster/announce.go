@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -74,11 +75,10 @@ func (c *Client) reportHealth(ctx context.Context) {
 			recheck = time.After(recheckEvery)
 		}
 		if due || health.GetProblem() == "" {
-			state, _ := c.State()
 			c.announcer.update(func(a *consensusv1.Announcement) {
 				a.Health = health
 				if a.GetKind() == consensusv1.ServiceKind_SERVICE_KIND_PROXY {
-					a.MemberId, a.ClientAuthorities = state.ownID, c.config.Network.ClientAuthorities()
+					a.ClientAuthorities = c.config.Network.ClientAuthorities()
 				}
 			})
 		}
@@ -99,6 +99,10 @@ func (c *Client) checkHealth() *consensusv1.ServiceHealth {
 	}
 	lag, problem := c.config.Health()
 	health := &consensusv1.ServiceHealth{Lag: lag, Warnings: c.config.Network.Warnings(), Commit: version.Commit()}
+	state, _ := c.State()
+	for e, other := range state.strangers {
+		health.Warnings = append(health.Warnings, fmt.Sprintf("%s: %v", e.Address, other))
+	}
 	if c.config.Details != nil {
 		c.config.Details(health)
 	}

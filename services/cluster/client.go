@@ -80,7 +80,8 @@ func (c *Client) Dial(address string) (conn Conn, err error) {
 	if c.config.Dial != nil {
 		conn, err = c.config.Dial(address)
 	} else {
-		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers, Timing: c.Timing()}, address)
+		state, _ := c.State()
+		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers, Timing: state.Timing}, state.withAlternatives(address)...)
 	}
 	if remote, ok := conn.(networkConn); ok && err == nil {
 		return historyConn{remote, c}, nil
@@ -114,6 +115,7 @@ func (c *Client) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { c.reportHealth(ctx) })
+	c.choose(ctx)
 	sessions, closed := map[string]*session{}, map[string]bool{} // closed has only configured endpoints
 	for ctx.Err() == nil {
 		c.mu.Lock() // waits for OnChange, on whose result Keep may depend
@@ -122,7 +124,8 @@ func (c *Client) Run(ctx context.Context) {
 		for _, e := range state.Endpoints {
 			// The node in this process determines the generation, so no other may report before it.
 			if sessions[e.Address] == nil && (state.own == "" || state.ownDecided || e.Address == state.own) {
-				s := c.newSession(e, index(state.configured, e.Address) >= 0)
+				// An endpoint that was closed before is retired, and another cluster may have it now.
+				s := c.newSession(e, index(state.configured, e.Address) >= 0 && !closed[e.Address])
 				following, cancel := context.WithCancel(ctx)
 				s.cancel, sessions[e.Address] = cancel, s
 				// If the only node that answers is not in its own list, its report ends the session, and that brings
@@ -167,6 +170,9 @@ func (c *Client) update(change func(*State) *State) {
 	after := change(before)
 	if after == before {
 		return
+	}
+	if after.ownID != before.ownID {
+		c.announcer.update(func(a *consensusv1.Announcement) { a.MemberId = after.ownID })
 	}
 	c.state.set(after)
 	var services []*consensusv1.Announcement

@@ -210,8 +210,10 @@ func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
 func TestWrongEndpointsBesideARightOneAreLogged(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
-		nodes.add("a:1", report(1, 1, 1, 1, "a"))
-		nodes.add("silent:1", report(1, 1, 1, 1, "a")).setSilent(true)
+		right := report(1, 1, 1, 1, "a")
+		right.InitialPeerUrls = []string{"http://a:1", "http://silent:1"}
+		nodes.add("a:1", right)
+		nodes.add("silent:1", right).setSilent(true)
 		foreign := nodes.add("x:1", &consensusv1.Topology{ClusterId: 10})
 		foreign.setSilent(true)
 		c, log, _ := start(t, Config{Endpoints: []string{"x:1", "silent:1", "a:1"}, Dial: nodes.dial})
@@ -219,10 +221,10 @@ func TestWrongEndpointsBesideARightOneAreLogged(t *testing.T) {
 		foreign.setSilent(false)
 		time.Sleep(2 * warnEvery)
 		require.Equal(t, 2, log.count(`endpoint=x:1 error="node belongs to cluster 000000000000000a, expected 0000000000000009`))
-		require.Equal(t, 1, log.count(`endpoint=silent:1 error="no response for 3s"`))
+		require.Equal(t, 2, log.count(`endpoint=silent:1 error="no response for 3s"`), "once before the cluster is chosen, and once after")
 		state, _ := c.State()
 		require.Equal(t, []Endpoint{{"http", "a:1"}}, state.Endpoints)
-		require.ErrorContains(t, state.Conflict(), "x:1")
+		require.NoError(t, state.Conflict(), "a minority of the endpoints is only a warning")
 	})
 }
 

@@ -4,7 +4,8 @@
 // A Client holds one Join stream to each member. It announces its service and that service's health
 // on the streams, and merges what the nodes report into an immutable State: the newest member list,
 // the reported leader, and why each unreachable node is unreachable. It follows membership changes
-// without a restart, even after every configured endpoint has been replaced. It rejects nodes of
+// without a restart, even after every configured endpoint has been replaced. At its start it chooses the
+// cluster that most of those endpoints belong to. It rejects nodes of
 // another cluster or generation, and stops its service when its generation is replaced (see package lineage).
 //
 // The package does not choose the node for a request. Each service does that from the State.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
@@ -28,18 +29,21 @@ func historyOf(report *consensusv1.Topology) lineage.ID {
 // otherHistoryError rejects a node of another cluster, or of another generation of the same cluster.
 type otherHistoryError struct {
 	theirs, ours lineage.ID
-	hasLeader    bool
+	report       *consensusv1.Topology
 	standalone   bool
 }
+
+func (e *otherHistoryError) hasLeader() bool { return e.report.GetLeader() != 0 }
 
 func (e *otherHistoryError) Error() string {
 	if e.theirs.Cluster == e.ours.Cluster {
 		return fmt.Sprintf("node belongs to another generation of the cluster (generation %d, expected %d, has a leader: %t): "+
-			"keep the data of both until holdfast status has shown which is wanted", e.theirs.Generation, e.ours.Generation, e.hasLeader)
+			"keep the data of both until holdfast status has shown which is wanted", e.theirs.Generation, e.ours.Generation, e.hasLeader())
 	}
 	remedy := "check --consensus-endpoints"
 	if e.standalone { // it has no such flag
-		remedy = "the member whose data is not wanted must be added with etcdctl member add, and started with another, empty --data-dir and --initial-cluster-state existing"
+		remedy = "check where this address leads; if that process belongs in this cluster, it must be added with etcdctl member add, " +
+			"and started with another, empty --data-dir and --initial-cluster-state existing"
 	}
 	return fmt.Sprintf("node belongs to cluster %016x, expected %016x: %s", e.theirs.Cluster, e.ours.Cluster, remedy)
 }
@@ -55,9 +59,9 @@ func (s *State) admit(address string, report *consensusv1.Topology) error {
 		return errPending
 	case s.ClusterID != 0 && report.GetClusterId() != s.ClusterID, s.History != unknown && theirs != unknown && theirs != s.History:
 		return &otherHistoryError{
-			theirs:    lineage.ID{Cluster: report.GetClusterId(), Generation: theirs.Generation},
-			ours:      lineage.ID{Cluster: s.ClusterID, Generation: s.History.Generation},
-			hasLeader: report.GetLeader() != 0, standalone: s.own != "",
+			theirs: lineage.ID{Cluster: report.GetClusterId(), Generation: theirs.Generation},
+			ours:   lineage.ID{Cluster: s.ClusterID, Generation: s.History.Generation},
+			report: report, standalone: s.own != "",
 		}
 	}
 	return s.identify(address, report)
@@ -65,22 +69,22 @@ func (s *State) admit(address string, report *consensusv1.Topology) error {
 
 // replaced reports whether the rejection of a node shows that the service's generation has ended. A later
 // generation of the cluster always does. Any other node could be a leftover or a misconfigured member,
-// so it must have a leader, answer at an address that was ours, and be all that the service can reach.
+// so it must have a leader, answer at an address that was ours, and be all that the service can reach. The service
+// must also choose that node's cluster when it starts again.
 func (s *State) replaced(rejection error, wasOurs bool) bool {
 	other, ok := errors.AsType[*otherHistoryError](rejection)
 	if !ok || s.own != "" { // the service exits with its node
 		return false
 	}
 	later := other.theirs.Cluster == other.ours.Cluster && other.theirs.Generation > other.ours.Generation
-	return later || other.hasLeader && wasOurs && len(s.Reports) == 0
+	return later || other.hasLeader() && wasOurs && len(s.Reports) == 0 && s.hasMost(other.theirs.Cluster)
 }
 
-// Conflict returns an error while the configured endpoints belong to different clusters, because the
-// service may have chosen the wrong one. A member without a leader that is left of an earlier generation of
-// the same cluster does not count. A service with a node in its own process has no choice to
-// make; its conflict is an initial member that has never joined, because it runs in another cluster.
+// Conflict returns an error while the service may be using the wrong one of two clusters:
 //
-// In either case, it is also a conflict if a node reports that another generation outnumbers its own.
+//   - A node reports that another generation outnumbers its own.
+//   - At least half of the configured endpoints belong to one other cluster or generation.
+//   - The service has a node in its own process, and an initial member that has never joined runs in another cluster.
 func (s *State) Conflict() error {
 	for _, m := range s.Members {
 		if report := s.Reports[m.Address]; report.GetOutnumbered() && (s.own == "" || m.Address == s.own) {
@@ -88,21 +92,37 @@ func (s *State) Conflict() error {
 		}
 	}
 	if s.own != "" {
-		for _, m := range s.list.GetMembers() {
-			other, ok := errors.AsType[*otherHistoryError](s.Member(m.GetId()).Err)
-			if ok && other.hasLeader && m.GetName() != "" && len(m.GetClientUrls()) == 0 {
-				return fmt.Errorf("this is a second cluster beside that of the initial member %q: %w", m.GetName(), other)
-			}
-		}
-		return nil
+		return s.secondCluster()
 	}
-	for _, e := range s.configured {
-		other, ok := errors.AsType[*otherHistoryError](s.failures[e.Address])
-		if ok && (other.hasLeader || other.theirs.Cluster != other.ours.Cluster) {
+	endpoints := map[lineage.ID]int{}
+	for e, other := range s.strangers {
+		if endpoints[other.theirs]++; 2*endpoints[other.theirs] >= len(s.configured) {
 			return fmt.Errorf("--consensus-endpoints belong to different clusters: %s: %w", e.Address, other)
 		}
 	}
 	return nil
+}
+
+func (s *State) secondCluster() error {
+	for _, m := range s.list.GetMembers() {
+		other, ok := errors.AsType[*otherHistoryError](s.Member(m.GetId()).Err)
+		if ok && other.hasLeader() && m.GetName() != "" && len(m.GetClientUrls()) == 0 &&
+			slices.ContainsFunc(other.report.GetMembers(), func(theirs *consensusv1.Member) bool { return theirs.GetName() == m.GetName() }) {
+			return fmt.Errorf("this is a second cluster beside that of the initial member %q: %w", m.GetName(), other)
+		}
+	}
+	return nil
+}
+
+// strangers yields the endpoints of --consensus-endpoints that belong to another cluster or generation. A member
+// without a leader that is left of an earlier generation of the same cluster does not count.
+func (s *State) strangers(yield func(Endpoint, *otherHistoryError) bool) {
+	for _, e := range s.configured {
+		other, ok := errors.AsType[*otherHistoryError](s.failures[e.Address])
+		if ok && s.own == "" && (other.hasLeader() || other.theirs.Cluster != other.ours.Cluster) && !yield(e, other) {
+			return
+		}
+	}
 }
 
 // ServerOptions returns the options with which the service's own server refuses callers of another generation.

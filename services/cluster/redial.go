@@ -45,7 +45,7 @@ func (s *State) identify(address string, report *consensusv1.Topology) error {
 	for _, list := range []*consensusv1.Topology{s.list, report} {
 		var holders []uint64
 		for _, m := range list.GetMembers() {
-			if slices.ContainsFunc(m.GetPeerUrls(), func(url string) bool { return s.parse(url).Address == address }) {
+			if slices.ContainsFunc(urlsOf(m), func(url string) bool { return s.parse(url).Address == address }) {
 				holders = append(holders, m.GetId())
 			}
 		}

@@ -35,6 +35,9 @@ type session struct {
 	endpoint Endpoint
 	outage   OutageLog
 	cancel   context.CancelFunc
+	// announcer has what the session sends, and accept records each report.
+	announcer *announcer
+	accept    func(s *State, address string, report *consensusv1.Topology) (*State, error)
 	// unverified is true for a configured endpoint until a report from it is accepted. The session is
 	// kept that long even if the member list does not name it, because another cluster may appear there.
 	unverified atomic.Bool
@@ -43,7 +46,7 @@ type session struct {
 }
 
 func (c *Client) newSession(endpoint Endpoint, configured bool) *session {
-	s := &session{client: c, endpoint: endpoint}
+	s := &session{client: c, endpoint: endpoint, announcer: c.announcer, accept: (*State).Joined}
 	s.outage = OutageLog{Log: c.config.Log.With("endpoint", endpoint.Address), Peer: "consensus node"}
 	s.unverified.Store(configured)
 	return s
@@ -131,8 +134,8 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 	if err != nil {
 		return false, explain(ctx, err)
 	}
-	sending.Go(func() { s.client.announcer.send(ctx, stream) })
-	for report := new(consensusv1.Topology); ; {
+	sending.Go(func() { s.announcer.send(ctx, stream) })
+	for report, opened := new(consensusv1.Topology), time.Now(); ; {
 		next, err := stream.Recv()
 		if err != nil {
 			return joined, explain(ctx, err)
@@ -142,7 +145,7 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 		silence.Stop()
 		s.update(ctx, func(state *State) *State {
 			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {
-				state, err = state.Joined(s.endpoint.Address, report)
+				state, err = s.accept(state, s.endpoint.Address, report)
 			}
 			if err == nil {
 				s.unverified.Store(false)
@@ -152,8 +155,11 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 			return state
 		})
 		silence.Reset(limit())
-		if errors.Is(err, errPending) { // the stream stays open, for the report that follows the election
-			continue
+		if _, undecided := errors.AsType[*undecidedError](err); undecided || errors.Is(err, errPending) {
+			if undecided && !report.GetLineagePending() && time.Since(opened) > limit() {
+				s.outage.Observe(err)
+			}
+			continue // the stream stays open, for the report that follows an election
 		} else if err != nil {
 			return joined, err
 		}

@@ -20,9 +20,9 @@ var errConnecting = errors.New("connecting")
 // State is what is known of the consensus tier at one moment. It is immutable: Joined and Lost
 // return a new State. It does no I/O and reads no clock.
 type State struct {
-	// ClusterID is 0 until a node has reported.
+	// ClusterID is 0 until the service has chosen its cluster.
 	ClusterID uint64
-	// History is that of the first node that knew its own, or that of the node in this process.
+	// History is that of the node in this process, or else the one that the service chose when it started.
 	History lineage.ID
 	// Term is the highest term ever reported, unless no reachable node has it and a majority follows a leader
 	// in a lower one. Leader is the member that a reachable node reports as the leader of that term, or 0.
@@ -267,8 +267,10 @@ func (s *State) resolve() {
 			member.Degraded = max(member.Degraded, report.GetDegraded()[member.ID])
 		}
 		candidates := s.candidates(m)
-		if len(candidates) > 0 {
-			member.Endpoint, member.Err = candidates[0], s.failures[candidates[0].Address]
+		if at := slices.IndexFunc(candidates, func(e Endpoint) bool { return !s.taken(e, member.ID) }); at >= 0 {
+			member.Endpoint, member.Err = candidates[at], s.failures[candidates[at].Address]
+		} else if len(candidates) > 0 {
+			member.Err = fmt.Errorf("%s: %w", candidates[0].Address, errOtherMember)
 		}
 		members = append(members, member)
 		endpoints = appendNew(endpoints, candidates...)
@@ -278,27 +280,6 @@ func (s *State) resolve() {
 	})
 	slices.SortStableFunc(endpoints, s.compare)
 	s.Members, s.Endpoints = members, endpoints
-}
-
-// candidates returns the endpoint at which a member is connected, or all of its peer URLs if it is not connected.
-func (s *State) candidates(m *consensusv1.Member) []Endpoint {
-	var listed []Endpoint
-	for _, url := range m.GetPeerUrls() {
-		listed = appendNew(listed, s.parse(url))
-	}
-	slices.SortStableFunc(listed, s.compare)
-	// A configured endpoint may be an alias of the member, and an endpoint that was joined before the
-	// member's URLs changed stays in use until it fails.
-	known := slices.Concat(s.configured, listed, s.Endpoints)
-	if s.ownID != 0 && m.GetId() == s.ownID {
-		return []Endpoint{s.find(known, s.own)}
-	}
-	for _, e := range known {
-		if report := s.Reports[e.Address]; report != nil && report.GetMemberId() == m.GetId() {
-			return []Endpoint{e}
-		}
-	}
-	return listed
 }
 
 // compare orders configured endpoints as configured, and before all others.
