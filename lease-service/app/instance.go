@@ -49,7 +49,7 @@ type Dependencies struct {
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
 	// Address returns the config.DialAddress at which proxies currently reach the instance; nil uses
-	// the configured one. Standalone sets it because its node's address can change.
+	// the configured one.
 	Address func() string
 	// Own is the address of the node in this process, whose generation the instance follows, or empty.
 	Own string
@@ -91,6 +91,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
 			Name: config.Name, Run: deps.Incarnation, Address: config.address(), Zone: config.Zone,
+			OtherAddresses: config.AdvertisePeerURLs.DialAddresses()[1:],
 		},
 	})
 	i.service = server.New(server.Config{

@@ -213,11 +213,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	limits := watch.DefaultLimits()
 	limits.BufferBytes = int(p.config.WatchBufferBytes)
 	limits.FragmentBytes = int(p.config.RequestBytesMax) + requestOverhead
-	own := "" // the lease-service of this process, which has the proxy's name
-	if p.config.Own != "" {
-		own = p.config.Name
-	}
-	p.leases = lease.NewInstances(p.pool, p.topology, own, batch.DefaultLimits())
+	p.leases = lease.NewInstances(p.pool, p.topology, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
 	writes, responses := fair.New("writes", edge.WriteCapacity), budget.New(collector.ReadBudget(), deps.Buffers)

@@ -12,7 +12,7 @@ import (
 
 // Config configures a watch-hub. Flags that have an etcd equivalent use etcd's name.
 type Config struct {
-	// Name identifies the hub to proxies and nodes, and must be unique. It defaults to the
+	// Name identifies the hub in logs and in `holdfast status`. It defaults to the
 	// hostname.
 	Name string
 	Zone string // the value of --zone

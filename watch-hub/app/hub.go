@@ -80,6 +80,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 		Details: func(report *consensusv1.ServiceHealth) { report.Bus = bus.Link(deps.Bus) },
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address, Zone: config.Zone,
+			OtherAddresses: slices.DeleteFunc(config.AdvertisePeerURLs.DialAddresses(), func(a string) bool { return a == config.Address }),
 		},
 	}
 	nodes.Dial = cluster.Dialer(deps.Dial)

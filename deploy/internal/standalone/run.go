@@ -58,7 +58,6 @@ type assembly struct {
 	changes   *processBus
 	inProcess *direct.Conn
 	buffers   *buffers.Pool // for the node's large responses; the proxy returns them to the pool
-	address   address
 }
 
 // assemble builds the services, starting with the node, and returns their parts. The services call each other
@@ -94,11 +93,8 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 		return nil, err
 	}
 	metrics := a.Network.Serve(grpcserver.Config{Logger: a.Logger, HTTP: a.proxy.HTTP(telemetry.MetricsHandler(a.Metrics))}, metricsListeners...)
-	address := lifecycle.Part{Name: "peer address", Run: func(ctx context.Context) error {
-		return a.address.follow(ctx, a.own, a.node.ReachedAt)
-	}}
 	return slices.Concat(
-		a.node.Parts(), []lifecycle.Part{peers.Part("peer server"), metrics.Part("metrics server"), address},
+		a.node.Parts(), []lifecycle.Part{peers.Part("peer server"), metrics.Part("metrics server")},
 		a.hub.Parts(), a.lease.Parts(), a.proxy.Parts(),
 		[]lifecycle.Part{a.node.LastPart(), {Name: "ready line", Run: a.announceReady}},
 	), nil
@@ -148,11 +144,10 @@ func (a *assembly) buildLease(ctx context.Context, peers grpc.ServiceRegistrar) 
 	if err != nil {
 		return err
 	}
-	a.address.start(a.settings.node.AdvertisePeerURLs.DialAddresses())
 	a.lease, err = lease.New(a.settings.lease, lease.Dependencies{
 		Logger: component(a.Logger, lease.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes,
-		Dial:    func(address string) (lease.Conn, error) { return a.dial(address) },
-		Address: a.address.get, Own: a.settings.proxy.Own,
+		Dial: func(address string) (lease.Conn, error) { return a.dial(address) },
+		Own:  a.settings.proxy.Own,
 	})
 	if err != nil {
 		return err
@@ -222,16 +217,13 @@ type connection interface {
 
 // dial connects to this process's services through the in-process connection, and to all others over the network.
 func (a *assembly) dial(address string) (connection, error) {
-	if slices.Contains(a.own(), address) {
+	if slices.Contains(a.node.PeerAddresses(), address) {
 		return shared{a.inProcess, a.node}, nil
 	}
 	node := a.settings.node
 	model := timing.OfMilliseconds(node.HeartbeatMs, node.ElectionMs)
 	return a.Network.Dial(grpcclient.Config{Payloads: a.buffers, Timing: model}, address)
 }
-
-// own returns the addresses by which other members know this process.
-func (a *assembly) own() []string { return a.node.PeerAddresses() }
 
 // announceReady logs and calls a.ready once every service is ready.
 func (a *assembly) announceReady(ctx context.Context) error {

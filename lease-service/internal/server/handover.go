@@ -41,10 +41,11 @@ func (s *Service) prepareJoin(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.wait(joinHandoverTimeout))
 	defer cancel()
+	state, _ := s.cfg.Nodes.State()
 	var calls sync.WaitGroup
 	for _, peer := range instances {
 		calls.Go(func() {
-			if err := s.prepareAt(ctx, peer.GetAddress()); err != nil {
+			if err := s.prepareAt(ctx, state.ServiceAddress(peer.GetIncarnation(), peer.GetAddress())); err != nil {
 				s.cfg.Logger.InfoContext(ctx, "another instance did not confirm its lease checkpoints; leases taken over from it may restart with their full TTL", "from", peer.GetName(), "error", err)
 			}
 		})

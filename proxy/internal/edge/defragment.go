@@ -30,7 +30,8 @@ type round struct {
 // defragment returns a handler that defragments the members one at a time, so that at most one is
 // slowed down. A member that fails or is unreachable does not stop the round; the first error is
 // returned. etcd's client calls each member's endpoint itself, but here an endpoint is a proxy, not
-// a member. A proxy with a local node defragments only that node.
+// a member. `defrag --cluster` calls each proxy once for each member, so a member skips the repeated requests.
+// A proxy with a local node defragments only that node.
 //
 // As in etcd, the work continues if the client disconnects: etcdctl waits five seconds, and a large
 // database takes minutes.
@@ -48,7 +49,7 @@ func defragment(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer
 			now = r
 			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), defragmentMax)
 			own := *call // the original request is valid only until its handler returns
-			own.Request = bytes.Clone(call.Request)
+			own.Request, own.IfNeeded = bytes.Clone(call.Request), true
 			go func() {
 				defer cancel()
 				r.answer, r.err = e.defragmentAll(detached, &own)

@@ -57,7 +57,7 @@ func describeListChanges(call *calls.Call, _ *routing.Table) {
 // Members whose data differs may have no leader, and report their own alarms.
 func describeAlarm(call *calls.Call, table *routing.Table) {
 	switch {
-	case wire.AlarmChanges(call.Request):
+	case wire.AlarmChanges(call.Request), table.HasLeader() && !table.ReachesLeader(): // `endpoint health` must fail where writes do
 		call.Class = routing.Write
 	case !table.HasLeader() && slices.ContainsFunc(table.Nodes, func(n routing.Node) bool { return n.Unhealthy }):
 		call.Class = routing.Serializable

@@ -28,7 +28,6 @@ type Instances struct {
 	pool     *cluster.Pool
 	topology *topology.Follower
 	limits   batch.Limits
-	own      string
 
 	mu     sync.Mutex
 	routes map[instance]*route
@@ -47,10 +46,9 @@ type instance struct {
 	address     string
 }
 
-// NewInstances returns an Instances with no open streams. own is the name of the instance in the
-// proxy's process, or empty if there is none.
-func NewInstances(pool *cluster.Pool, follower *topology.Follower, own string, limits batch.Limits) *Instances {
-	return &Instances{pool: pool, topology: follower, limits: limits, own: own, routes: map[instance]*route{}, waiting: map[*renewal]*time.Timer{}}
+// NewInstances returns an Instances with no open streams.
+func NewInstances(pool *cluster.Pool, follower *topology.Follower, limits batch.Limits) *Instances {
+	return &Instances{pool: pool, topology: follower, limits: limits, routes: map[instance]*route{}, waiting: map[*renewal]*time.Timer{}}
 }
 
 // after retries a renewal once wait has elapsed, or as soon as the lease-service membership changes.
@@ -152,18 +150,18 @@ func (i *Instances) adopt(view *feedv1.View) {
 // follow keeps a route to each member, and to each other instance that is joined to a node: one that left
 // the membership as unreachable needs the probes to learn when it can return. The caller must hold i.mu.
 func (i *Instances) follow() {
-	running := map[uint64]instance{} // by incarnation
+	running := map[instance]instance{} // by name and incarnation
 	state, _ := i.topology.State()
 	for _, report := range state.Reports {
 		for _, a := range report.GetServices() {
 			if a.GetKind() == consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE && !a.GetDraining() {
-				running[a.GetRun()] = instance{a.GetName(), a.GetRun(), a.GetAddress()}
+				running[instance{name: a.GetName(), incarnation: a.GetRun()}] = instance{a.GetName(), a.GetRun(), a.GetAddress()}
 			}
 		}
 	}
 	wanted := map[instance]bool{}
 	for _, one := range i.view.GetInstances() {
-		delete(running, one.GetIncarnation())
+		delete(running, instance{name: one.GetName(), incarnation: one.GetIncarnation()})
 		wanted[instanceOf(one)] = true
 	}
 	for _, one := range running {

@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 // A renewal that waits for its next attempt goes to the new owner as soon as there is one, and not a second time when its wait is over.
 func TestAViewEndsTheWaits(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		i := NewInstances(nil, topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)}), "", batch.Limits{})
+		i := NewInstances(nil, topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)}), batch.Limits{})
 		began := time.Now()
 		attempts := make(chan time.Duration, 3)
 		wait := func(d time.Duration) {

@@ -60,7 +60,7 @@ func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
 		follower.Viewed(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{
 			{Name: "near", Incarnation: 1, Address: "near"}, {Name: "far", Incarnation: 1, Address: "far"},
 		}})
-		i := NewInstances(pool, follower, "", batch.DefaultLimits())
+		i := NewInstances(pool, follower, batch.DefaultLimits())
 		defer i.Close()
 		lease := int64(1)
 		for rendezvous.Owner(lease, []string{"near", "far"}) != 1 {

@@ -64,7 +64,8 @@ func newRoute(instances *Instances, to instance) *route {
 	w := &route{instances: instances, to: to, suspected: make(chan struct{}, 1), stop: stop, ended: make(chan struct{})}
 	w.keepHolder = batch.NewHolder(w.open)
 	w.probed.Store(new(make(chan struct{})))
-	w.choose(ctx, path{hopNone, to.address})
+	state, _ := instances.topology.State()
+	w.choose(ctx, path{hopNone, state.ServiceAddress(to.incarnation, to.address)})
 	go w.run(ctx)
 	return w
 }
@@ -121,10 +122,12 @@ func (w *route) run(ctx context.Context) {
 // and those through instances. The node in use precedes the others, so that the route stays with it.
 func (w *route) paths(address string) [][]path {
 	table, chosen := w.instances.topology.Table(), w.chosen.Load().path
+	state, _ := w.instances.topology.State()
+	address = state.ServiceAddress(w.to.incarnation, address)
 	var inUse, nodes, relays []path
 	for _, node := range table.Nodes {
 		switch p := (path{hopNode, node.Endpoint}); {
-		case w.to.name == w.instances.own: // it would take this for a proxy that cannot dial it
+		case address == table.Own: // it would take this for a proxy that cannot dial it
 		case p == chosen:
 			inUse = append(inUse, p)
 		case node.Up:
@@ -132,10 +135,9 @@ func (w *route) paths(address string) [][]path {
 		}
 	}
 	for _, other := range table.View.GetInstances() {
-		// An instance in this process has the same connectivity as the proxy, so it is useless as a
-		// relay. Compare names, because its address may change.
-		switch p := (path{hopInstance, other.GetAddress()}); {
-		case other.GetName() == w.to.name || other.GetName() == w.instances.own:
+		// An instance in this process has the same connectivity as the proxy, so it is useless as a relay.
+		switch p := (path{hopInstance, state.ServiceAddress(other.GetIncarnation(), other.GetAddress())}); {
+		case other.GetName() == w.to.name || p.address == table.Own:
 		case p == chosen:
 			nodes = append(nodes, p) // no head start over the nodes, so that the route returns to one
 		default:

@@ -124,7 +124,7 @@ func only(t *testing.T, server leasev1.KeeperServer) (*Instances, *link) {
 	l := serve(t, server)
 	follower := topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})
 	follower.Viewed(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "only", Incarnation: 1, Address: "only"}}})
-	i := NewInstances(cluster.NewPool(func(string) (cluster.Conn, error) { return l, nil }), follower, "", batch.DefaultLimits())
+	i := NewInstances(cluster.NewPool(func(string) (cluster.Conn, error) { return l, nil }), follower, batch.DefaultLimits())
 	t.Cleanup(i.Close)
 	return i, l
 }
@@ -164,7 +164,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 			view.Instances = append(view.Instances, &feedv1.Instance{Name: name, Incarnation: 1, Address: name})
 		}
 		follower.Viewed(view)
-		i := NewInstances(pool, follower, "own", batch.DefaultLimits())
+		i := NewInstances(pool, follower, batch.DefaultLimits())
 		defer i.Close()
 		lease := int64(1)
 		for rendezvous.Owner(lease, names) != 1 {

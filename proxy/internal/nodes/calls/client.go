@@ -55,6 +55,8 @@ type Call struct {
 	NoServerTimeout bool
 	// Periodic marks a barrier that no client waits for. The node may delay it to save messages.
 	Periodic bool
+	// IfNeeded lets a member skip a defragmentation that repeats its last one.
+	IfNeeded bool
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
 	Checked consensusv1.Method
 	// Client and ResponseBytesMax are the fields of consensusv1.Call for a read of keys.

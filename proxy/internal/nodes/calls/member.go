@@ -26,7 +26,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	}
 	done := make(chan result, 1)
 	id, err := transport.Go(&consensusv1.Call{
-		Method: call.Method, Request: call.Request, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
+		Method: call.Method, Request: call.Request, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader, IfNeeded: call.IfNeeded,
 		Credentials: call.Credentials, MinAuthVersion: uint64(c.config.Topology.Table().AuthVersion),
 	}, call.size(), &flight{done: done})
 	switch {

@@ -41,6 +41,12 @@ func (v *voter) topology(term, leader uint64) *consensusv1.Topology {
 }
 
 func (v *voter) Join(stream consensusv1.Consensus_JoinServer) error {
+	if first, err := stream.Recv(); err != nil {
+		return err
+	} else if first.GetName() == "" { // the proxy only asks which cluster this is
+		defer func() { <-stream.Context().Done() }()
+		return stream.Send(v.topology(0, 0))
+	}
 	var topology *consensusv1.Topology
 	for {
 		select {
@@ -99,7 +105,9 @@ func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 		consensusv1.RegisterConsensusServer(conn, voters[endpoint])
 		return directConn{conn}, nil
 	}
-	nodes := topology.New(topology.Config{Endpoints: []string{"old", "new"}, Dial: dial, Log: slog.New(slog.DiscardHandler)})
+	nodes := topology.New(topology.Config{
+		Endpoints: []string{"old", "new"}, Dial: dial, Log: slog.New(slog.DiscardHandler), Announcement: &consensusv1.Announcement{Name: "proxy"},
+	})
 	pool := nodes.Pool()
 	c = New(Config{Pool: pool, Limits: batch.DefaultLimits(), Topology: nodes})
 	ctx, cancel := context.WithCancel(t.Context())

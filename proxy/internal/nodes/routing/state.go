@@ -46,28 +46,28 @@ func NewerView(known, reported *feedv1.View) *feedv1.View {
 	return known
 }
 
-// hubs returns the watch-hubs that any node announces, sorted by name. For each name only the most recently
-// started process counts, and it is omitted if any node reports it as draining.
+// hubs returns the watch-hubs that any node announces, sorted by name and address. Several may share a name. For each
+// address only the most recently started process counts, and it is omitted if any node reports it as draining.
 func hubs(state *cluster.State) []Hub {
-	newest := map[string]*consensusv1.Announcement{}
+	type place struct{ name, address string }
+	newest := map[place]*consensusv1.Announcement{}
 	for _, topology := range state.Reports {
 		for _, service := range topology.GetServices() {
 			if service.GetKind() != consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB || service.GetAddress() == "" {
 				continue
 			}
-			have := newest[service.GetName()]
-			if have == nil || service.GetRun() > have.GetRun() ||
-				service.GetRun() == have.GetRun() && service.GetDraining() {
-				newest[service.GetName()] = service
+			at := place{service.GetName(), state.ServiceAddress(service.GetRun(), service.GetAddress())}
+			if have := newest[at]; have == nil || service.GetRun() > have.GetRun() || service.GetRun() == have.GetRun() && service.GetDraining() {
+				newest[at] = service
 			}
 		}
 	}
 	var hubs []Hub
-	for name, service := range newest {
+	for at, service := range newest {
 		if !service.GetDraining() {
-			hubs = append(hubs, Hub{Name: name, Run: service.GetRun(), Address: service.GetAddress(), Zone: service.GetZone()})
+			hubs = append(hubs, Hub{Name: at.name, Run: service.GetRun(), Address: at.address, Zone: service.GetZone()})
 		}
 	}
-	slices.SortFunc(hubs, func(a, b Hub) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(hubs, func(a, b Hub) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address)) })
 	return hubs
 }

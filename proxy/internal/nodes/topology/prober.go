@@ -95,7 +95,7 @@ func (p *Prober) targets() (targets []target) {
 	state, _ := p.follower.State()
 	for _, instance := range table.View.GetInstances() {
 		if leaseServiceJoined(state, instance.GetName()) {
-			targets = append(targets, target{"lease-service", instance.GetName(), instance.GetAddress()})
+			targets = append(targets, target{"lease-service", instance.GetName(), state.ServiceAddress(instance.GetIncarnation(), instance.GetAddress())})
 		}
 	}
 	return slices.DeleteFunc(targets, func(t target) bool {

@@ -17,8 +17,8 @@ import (
 // announce themselves every second.
 const silenceTimeout = 3 * timing.T
 
-// slot identifies a service instance across restarts of its process. Watch-hubs and lease-services have
-// unique names. Proxies on one host may share their name, so their address counts too.
+// slot identifies a service instance of the split system across restarts of its process. Proxies on one host
+// may share their name, so their address counts too. The member's ID identifies the services of a standalone process.
 type slot struct {
 	kind          consensusv1.ServiceKind
 	name, address string
@@ -52,10 +52,10 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 	all := processes(state, members)
 	var rows []verdict.Instance
 	for _, p := range all {
-		if !p.running() && (!p.crashed() || replaced(p, all) || memberRemoved(p, all, state)) {
-			continue
-		}
 		a := p.latest
+		if a.GetName() == "" || !p.running() && (!p.crashed() || replaced(p, all) || memberRemoved(p, all, state)) {
+			continue // older nodes also register the callers that only ask for the topology
+		}
 		row := &statusv1.Instance{Name: a.GetName(), Role: serviceRole(a.GetKind()), Address: a.GetAddress(), Version: a.GetVersion()}
 		switch {
 		case !p.joined:
@@ -87,7 +87,9 @@ func processes(state *cluster.State, members []member) []*process {
 		if at.kind == consensusv1.ServiceKind_SERVICE_KIND_PROXY {
 			at.address = a.GetAddress()
 		}
-		if i := slices.IndexFunc(all, func(p *process) bool { return p.slot == at && p.latest.GetRun() == a.GetRun() }); i >= 0 {
+		if i := slices.IndexFunc(all, func(p *process) bool {
+			return p.slot == at && p.latest.GetRun() == a.GetRun() && p.latest.GetAddress() == a.GetAddress()
+		}); i >= 0 {
 			return all[i], true
 		}
 		all = append(all, &process{slot: at, latest: a})
@@ -122,21 +124,26 @@ func replaced(p *process, all []*process) bool {
 		// A proxy of a release that announces no address may be any proxy of its name.
 		same := other.slot.kind == p.slot.kind && other.slot.name == p.slot.name &&
 			(other.slot.address == p.slot.address || other.slot.address == "")
+		if id, otherID := p.latest.GetMemberId(), other.latest.GetMemberId(); id != 0 && otherID != 0 {
+			same = other.slot.kind == p.slot.kind && id == otherID
+		}
 		return same && (other.running() || other.age < p.age)
 	})
 }
 
 // memberRemoved reports whether the process was part of a standalone member that is no longer in the
-// cluster. Such a member's services share a name, and its proxy announces the member's ID.
+// cluster. In older releases only the proxy announces the member's ID, and the other services have its name.
 func memberRemoved(p *process, all []*process, state *cluster.State) bool {
+	if id := p.latest.GetMemberId(); id != 0 {
+		return state.Member(id).ID == 0
+	}
 	removed := false
 	for _, other := range all {
 		if id := other.latest.GetMemberId(); id != 0 && other.slot.name == p.slot.name {
-			if state.Member(id).ID == 0 {
-				removed = true
-			} else if p.slot.kind != consensusv1.ServiceKind_SERVICE_KIND_PROXY || other == p {
+			if state.Member(id).ID != 0 {
 				return false // a current member has taken over the name
 			}
+			removed = true
 		}
 	}
 	return removed

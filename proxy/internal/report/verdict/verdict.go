@@ -81,7 +81,7 @@ func (c cluster) verdict() *statusv1.Verdict {
 	backups, backupFindings := c.backups()
 	findings := slices.Concat(
 		c.causes(own), natsFindings, backupFindings,
-		[]*statusv1.Finding{c.nearQuota(), c.uncompacted(), c.evenVoters(), c.mixedVersions()}, c.compression(), c.tooFar(), ownWarnings(own),
+		[]*statusv1.Finding{c.nearQuota(), c.uncompacted(), c.evenVoters(), c.mixedVersions(), c.skewedClock()}, c.compression(), c.tooFar(), ownWarnings(own),
 	)
 	return &statusv1.Verdict{Findings: present(findings...), Processes: slices.Concat(own, nats, backups)}
 }

@@ -264,10 +264,13 @@ func choose(key string, hubs []routing.Hub) int {
 	return chooseNamed(key, namesOf(hubs))
 }
 
+// namesOf returns a different name for each of the hubs, which must be sorted by name.
 func namesOf(hubs []routing.Hub) []string {
 	names := make([]string, len(hubs))
 	for i, hub := range hubs {
-		names[i] = hub.Name
+		if names[i] = hub.Name; i > 0 && hubs[i-1].Name == hub.Name {
+			names[i] += " " + hub.Address
+		}
 	}
 	return names
 }

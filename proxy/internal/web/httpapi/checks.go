@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +66,8 @@ func (a *API) checkCorruption(ctx context.Context) error {
 	return err
 }
 
-// checkLinearizable fails for a member with a storage fault, although the leader answers its reads.
+// checkLinearizable also fails for a member with a storage fault, although the leader answers its reads, and if
+// writes cannot reach the leader.
 func (a *API) checkLinearizable(ctx context.Context) error {
 	if a.config.Topology.Table().Own != "" {
 		member, _ := a.member(ctx) // without a Status the read below fails
@@ -73,7 +75,11 @@ func (a *API) checkLinearizable(ctx context.Context) error {
 			return errors.New(fault)
 		}
 	}
-	return a.read(ctx, false)
+	if err := a.read(ctx, false); err != nil {
+		state, _ := a.config.Topology.State()
+		return cmp.Or(state.Conflict(), state.LeaderErr(), err)
+	}
+	return a.checkLeader(ctx)
 }
 
 // checkWatches fails while the cluster has a quorum and hubs, but none delivers its changes to this proxy.

@@ -69,7 +69,7 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	}
 	err := a.read(ctx, serializable)
 	if err == nil && !serializable {
-		if err := a.checkWatches(ctx); err != nil {
+		if err := cmp.Or(a.checkLeader(ctx), a.checkWatches(ctx)); err != nil {
 			return err.Error()
 		}
 	}

@@ -24,6 +24,9 @@ import (
 // describeTimeout bounds the call for alarms to a member that has just answered.
 const describeTimeout = 3 * timing.T
 
+// connectTimeout exceeds the pause between two attempts to connect to a member.
+const connectTimeout = 2 * timing.T
+
 // failoverTimeout is how long a linearizable read waits while its node is known not to answer. It is below
 // the timeout of the health command, so that the command prints the cause instead of timing out.
 const failoverTimeout = 3 * time.Second
@@ -78,6 +81,24 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 		return cause
 	}
 	return err
+}
+
+// checkLeader returns an error if the proxy cannot send writes to the leader. A read does not show that, because
+// the local node can serve it. After an election, the proxy may need a moment to connect.
+func (a *API) checkLeader(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, a.config.Topology.Timing().Of(connectTimeout))
+	defer cancel()
+	for {
+		state, changed := a.config.Topology.State()
+		if state.LeaderErr() == nil {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return state.LeaderErr()
+		}
+	}
 }
 
 // unanswered reports whether linearizable reads are known to get no response at present.
