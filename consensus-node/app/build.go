@@ -89,7 +89,7 @@ func (n *Node) build() error {
 	n.buildLoops()
 	n.buildAutoDefrag()
 	n.buildAutoMembership()
-	n.agreement.Node, n.rivals.Keeper, n.locator.Keeper = n.machine, n.keeper, n.keeper
+	n.agreement.Node, n.prober.Keeper = n.machine, n.keeper
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (n *Node) build() error {
 	gates := n.cfg.Consistency.Gates
 	return n.metrics.Register(n.deps.Metrics, &metrics.Sources{
 		MemberID: n.memberID, QuotaBytes: n.space.QuotaBytes, Raft: n.raft, Packer: n.packer, Views: n.views, Levels: n.levels,
-		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms, Agreement: n.agreement, Rivals: n.rivals,
+		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms, Agreement: n.agreement, Prober: n.prober,
 		Gates: map[string]bool{gateCompactHash: gates.Enabled(gateCompactHash), gateInitialCheck: n.cfg.Consistency.checksAtStart()},
 	})
 }
@@ -210,12 +210,17 @@ func (n *Node) eager() func() bool {
 }
 
 func (n *Node) buildTransport(applied *apply.View) {
+	n.addresses = &peers.Addresses{Changed: func() { n.events.Changed(); n.registry.Changed() }}
+	n.addresses.Announce(n.memberID, n.announcedURLs(applied.Members))
+	if n.tokens.Simple != nil {
+		n.tokens.Simple.Start(applied.Auth, func() bool { return n.raft.Status().Leader != 0 })
+	}
 	cfg := transport.Config{
 		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
 		Timing:  n.cfg.timing(),
-		Network: n.deps.Network, Reporter: n.raft, PeerURLs: peers.OwnURLs(n.cfg.startURLs(), n.memberID, applied.Members),
-		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.events.Hello,
-		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.rivals.Called, Replica: n.cfg.auto.Replica,
+		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.announcedURLs(applied.Members), Hints: n.hints, OnHints: n.takeHints,
+		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
+		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot,
 		Compress: n.cfg.storage.compress, Confidential: n.confidential,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
@@ -224,7 +229,8 @@ func (n *Node) buildTransport(applied *apply.View) {
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}
 	n.client = peers.Client{
 		Network: n.deps.Network, Timing: cfg.Timing, RoundTrip: func() time.Duration { return n.transport.RoundTrip(n.raft.Status().Leader) },
-		Hello: &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
+		Hello:     &consensusv1.Hello{Version: api.ProtocolVersion, Name: n.cfg.Name, ClusterId: n.clusterID},
+		Connected: n.transport.ConnectedURL,
 	}
 }
 
@@ -293,13 +299,14 @@ func (n *Node) buildAPI() {
 		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
+		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
 		QuotaBytes: n.space.QuotaBytes, ActiveSince: n.transport.ActiveSince,
-		Warnings: n.dir.RejectedWarnings,
-		RunID:    rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
+		Warnings: n.warnings, ClockOffset: n.transport.ClockOffset,
+		RunID: rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
@@ -311,11 +318,11 @@ func (n *Node) buildAPI() {
 func (n *Node) buildLoops() {
 	n.storage = &storagehealth.Checker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
-		Dispute: n.agreement.Dispute, Outgrown: func() bool { return n.isLearner() && n.space.Usage().Full(quota.None) },
+		Dispute: n.untrusted, Outgrown: func() bool { return n.isLearner() && n.space.Usage().Full(quota.None) },
 	}
 	n.tracker = &peers.Tracker{
 		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},
-		Dir:  n.cfg.dir(), Disk: n.disk, Views: n.views, Raft: n.raft, Events: n.events, Transport: n.transport, Server: n.peerServer,
+		Dir:  n.cfg.dir(), Disk: n.disk, Views: n.views, Raft: n.raft, Events: n.events, Addresses: n.addresses, Transport: n.transport, Server: n.peerServer,
 		Client: n.client, SetMember: n.server.SetMember, Linger: n.cfg.election(), Log: n.log,
 	}
 	n.hashes = consistency.Members{

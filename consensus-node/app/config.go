@@ -239,11 +239,6 @@ func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) *
 
 func (c *Config) timing() timing.Model { return timing.OfMilliseconds(c.HeartbeatMs, c.ElectionMs) }
 
-// startURLs returns the peer URLs that this member had at its start, from the member list or the flag.
-func (c *Config) startURLs() []string {
-	return append(c.AdvertisePeerURLs.Strings(), c.discovered.FlagURLs...)
-}
-
 func (c *Config) limits() backend.Limits {
 	model := c.timing()
 	lease := model.Elections(3) / 2 // as in etcd

@@ -1,9 +1,11 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -12,18 +14,17 @@ import (
 // buildHistory builds the parts that keep this member identical to its peers. They get the state machine and
 // the Keeper once those exist.
 func (n *Node) buildHistory() {
-	n.agreement = peers.NewAgreement(&peers.Agreement{
-		MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: func() { offer(n.damaged, struct{}{}) },
-	})
-	n.rivals = &peers.Rivals{Listed: slices.Concat(n.cfg.listed().PeerURLs(n.cfg.Name), n.cfg.discovered.Others), Changed: n.registry.Changed}
-	n.locator = &peers.Locator{Interval: n.cfg.election(), Copied: n.cfg.flags().Copied}
+	recheck := func() { offer(n.damaged, struct{}{}) }
+	n.agreement = peers.NewAgreement(&peers.Agreement{MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: recheck})
+	n.verifier = consistency.NewVerifier(&consistency.Verifier{Dir: n.dir, Replace: n.cfg.auto.Enabled, Log: n.log, Changed: recheck})
+	n.prober = &peers.Prober{Configured: slices.Clone(n.cfg.initialPeerURLs()), Copied: n.cfg.flags().Copied, Changed: n.registry.Changed}
 }
 
 func (n *Node) historyParts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "history", Run: func(ctx context.Context) error { return n.markUnusable(n.agreement.Run(ctx)) }},
-		{Name: "other generations", Run: n.rivals.Run},
-		{Name: "copy check", Run: n.locator.Run},
+		{Name: "edited database", Run: func(ctx context.Context) error { return n.markUnusable(n.verifier.Run(ctx, n.hashes)) }},
+		{Name: "prober", Run: n.prober.Run},
 	}
 }
 
@@ -31,7 +32,10 @@ func (n *Node) startedEmpty() bool { return n.machine.History.Origin() == peerv1
 
 func (n *Node) disputed() bool { return n.agreement.Dispute() != nil }
 
+// untrusted returns why the member's data may differ from the others', or nil.
+func (n *Node) untrusted() error { return cmp.Or(n.agreement.Dispute(), n.verifier.Err()) }
+
 func (n *Node) conflict() (text string, outnumbered bool) {
-	conflict := n.rivals.Conflict()
-	return conflict.Text, conflict.Outnumbered
+	found := n.prober.Findings()
+	return found.Conflict, found.Outnumbered
 }

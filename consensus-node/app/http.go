@@ -20,9 +20,9 @@ func (n *Node) httpHandler(metrics http.Handler) http.Handler {
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), n.cfg.timing().Of(2*timing.T))
 		defer cancel()
-		err, conflict := n.Healthy(ctx), n.rivals.Conflict()
-		warning := conflict.Text
-		if err != nil && warning != "" && !conflict.Outnumbered { // it may have taken the voters that are missing
+		err := n.Healthy(ctx)
+		warning, outnumbered := n.conflict()
+		if err != nil && warning != "" && !outnumbered { // it may have taken the voters that are missing
 			err = fmt.Errorf("%w; %s", err, warning)
 		}
 		if err != nil || warning == "" {

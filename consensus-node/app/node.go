@@ -39,7 +39,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/slowlog"
@@ -95,8 +94,9 @@ type Node struct {
 	keeper     *peers.Keeper
 	admission  *membership.Auto
 	agreement  *peers.Agreement
-	rivals     *peers.Rivals
-	locator    *peers.Locator
+	verifier   *consistency.Verifier
+	addresses  *peers.Addresses
+	prober     *peers.Prober
 	levels     peers.Levels
 	hashes     consistency.Members
 
@@ -127,7 +127,7 @@ func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 	peerv1.RegisterPeerServer(registrar, n.peerServer)
 	peerv1.RegisterStorageServer(registrar, n.defrag)
 	peerv1.RegisterMembershipServer(registrar, n.admission)
-	peerv1.RegisterLocatorServer(registrar, n.locator)
+	peerv1.RegisterLocatorServer(registrar, &peers.Locator{Tracker: n.tracker})
 	n.RegisterConsensus(registrar)
 }
 
@@ -159,8 +159,8 @@ func (n *Node) Healthy(ctx context.Context) error {
 	if fault := n.raft.Fault(); fault != nil {
 		return fault
 	}
-	if conflict := n.rivals.Conflict(); conflict.Outnumbered {
-		return errors.New(conflict.Text)
+	if conflict, outnumbered := n.conflict(); outnumbered {
+		return errors.New(conflict)
 	}
 	err := n.machine.Readable(ctx) // first, because a join may finish meanwhile
 	return cmp.Or(n.joining(), err)
@@ -172,17 +172,6 @@ func (n *Node) Listed() bool {
 	return n.tracker.Listed() && (!n.cfg.auto.Enabled || n.keeper.Settled())
 }
 
-// PeerAddresses returns each config.DialAddress at which others may reach this node: first those in
-// the applied member list, then those that it started with.
-func (n *Node) PeerAddresses() (addresses []string) {
-	list := n.views.Members()
-	self, _ := list.Get(n.memberID)
-	for _, url := range slices.Concat(self.PeerURLs, peers.OwnURLs(n.cfg.startURLs(), n.memberID, list)) {
-		addresses = append(addresses, config.DialAddress(url))
-	}
-	return addresses
-}
-
 // IsLimitedUser reports whether auth is enabled and name is that of a user without the root role, and not that
 // of a member.
 func (n *Node) IsLimitedUser(name string) bool {
@@ -191,12 +180,6 @@ func (n *Node) IsLimitedUser(name string) bool {
 		return false
 	}
 	return errors.Is(state.Auth.Caller(name).Root(), rpctypes.ErrGRPCPermissionDenied)
-}
-
-// ReachedAt reports whether this node is the one that answers at an address over the network.
-func (n *Node) ReachedAt(ctx context.Context, address string) bool {
-	topology, err := n.client.Topology(ctx, address)
-	return err == nil && topology.GetMemberId() == n.memberID
 }
 
 // Close flushes pending writes and unlocks the data directory. Call it after the Parts have ended.

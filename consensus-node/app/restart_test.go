@@ -97,9 +97,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 		restart()
 		require.NotContains(t, away.node.PeerAddresses(), former)
 		require.Eventually(t, func() bool {
-			learned := map[uint64][]string{}
-			members[0].node.events.AddLearned(learned, &member.List{})
-			return slices.Equal([]string{"http://" + moved.Addr().String()}, learned[away.node.memberID])
+			return slices.Equal([]string{"http://" + moved.Addr().String()}, members[0].node.addresses.Of(member.Member{ID: away.node.memberID}))
 		}, 20*time.Second, time.Millisecond, "nor do the others hear of it")
 	})
 }

@@ -88,6 +88,13 @@ groups:
         annotations:
           summary: "A listed peer of {{ $labels.instance }} belongs to another cluster or generation"
           description: Clients may write to two clusters. Run holdfast status, and keep the data of both sides.
+      - alert: HoldfastClocksDiffer
+        expr: max by (job, instance) (abs(holdfast_peer_clock_offset_seconds)) > 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from another member's by more than a second"
+          description: Run holdfast status to see which clock is wrong, and synchronize the clocks.
       - alert: HoldfastPeerBehind
         expr: holdfast_raft_peer_lag_entries > 50000
         for: 5m

@@ -245,6 +245,20 @@ tests:
             exp_annotations:
               summary: A listed peer of b belongs to another cluster or generation
               description: Clients may write to two clusters. Run holdfast status, and keep the data of both sides.
+  # A peer's clock falls ten minutes behind that of a. Those of b stay within a second.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_peer_clock_offset_seconds{job="holdfast",instance="a",To="1"}', values: "0 -600 -600 -600"}
+      - {series: 'holdfast_peer_clock_offset_seconds{job="holdfast",instance="b",To="2"}', values: "0.9 0.9 0.9 0.9"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HoldfastClocksDiffer, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HoldfastClocksDiffer
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: The clock of a differs from another member's by more than a second
+              description: Run holdfast status to see which clock is wrong, and synchronize the clocks.
   # Calls wait for 2 s at a, which later refuses some, and for 10 ms at b.
   - interval: 1m
     input_series:

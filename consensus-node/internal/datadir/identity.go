@@ -93,20 +93,15 @@ func (d *Disk) bootstrapped() bool {
 }
 
 // checkListed handles a directory whose IDs differ from those that the flags produce, which is
-// normal after membership changes. The stored member list must then have the directory's member
-// under m's name. A sole member may be renamed, as after a restore without --name, and a joining
-// member may not have applied the entry that adds it yet.
+// normal after membership changes. The stored member list must then have the directory's member,
+// under any name. A joining member may not have applied the entry that adds it yet.
 func (d *Disk) checkListed(m Member) error {
-	members, listed, known := 0, false, false
+	known := false
 	err := d.Store.ForEach(member.Bucket, func(key, value []byte) error {
 		stored, err := member.ParseRow(key, value)
-		members++
-		if err == nil && stored.ID == d.MemberID {
-			listed, known = true, stored.Name == "" || stored.Name == m.Name
-		}
+		known = known || err == nil && stored.ID == d.MemberID
 		return err
 	})
-	known = known || listed && members == 1
 	if err == nil {
 		err = d.Store.ForEach(member.RemovedBucket, func(key, _ []byte) error {
 			id, err := member.ParseRowKey(key)
@@ -117,7 +112,7 @@ func (d *Disk) checkListed(m Member) error {
 	if err != nil {
 		return d.dir.openError("database", err)
 	}
-	if !known && (listed || !m.Existing) {
+	if !known && !m.Existing {
 		return refuse("data directory %s belongs to another cluster (%x) or member: choose another --data-dir, "+
 			`or fix --name, --initial-cluster and --initial-cluster-token; to make an independent cluster from a copy, use "holdfast snapshot restore"`,
 			d.dir.Path, d.ClusterID)

@@ -67,7 +67,7 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 		}
 	}
 	dir.pin()
-	opts.Log.SegmentBytes, opts.Store.Pins = dir.SegmentBytes, dir.Pins
+	opts.Log.SegmentBytes, opts.Store.Pins, opts.Store.OnEdited = dir.SegmentBytes, dir.Pins, dir.recordEdited
 	log, state, err := wal.Open(dir.logFS(), dir.LogDir(), opts.Log)
 	if err != nil {
 		return nil, dir.openError("raft log", err)

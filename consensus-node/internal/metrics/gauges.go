@@ -37,7 +37,7 @@ type Sources struct {
 	Alarms *autodefrag.Alarms
 
 	Agreement *peers.Agreement
-	Rivals    *peers.Rivals
+	Prober    *peers.Prober
 }
 
 // Register registers all metrics. It does nothing if registerer is nil.
@@ -91,7 +91,7 @@ func (n *Sources) historyMetrics(gauge func(name, help string, value func() floa
 	gauge("holdfast_members_diverged", "Running members that have applied other log entries than this one.",
 		func() float64 { return float64(n.Agreement.Differing()) })
 	gauge("holdfast_history_conflict", "Whether a listed peer belongs to another cluster or generation. 1 if one does, 0 otherwise.",
-		func() float64 { return truth(n.Rivals.Conflict().Text != "") })
+		func() float64 { return truth(n.Prober.Findings().Conflict != "") })
 }
 
 func truth(is bool) float64 {

@@ -1,6 +1,7 @@
 // Package peers connects a member to the other members. [Client] makes all calls other than Raft
-// traffic, [Tracker] keeps the Raft transport in step with the member list, and [Receiver] verifies
-// incoming snapshots.
+// traffic, [Tracker] keeps the Raft transport in step with the member list and the [Addresses] that
+// members announce, [Prober] finds out who answers where Raft is not connected, and [Receiver] verifies
+// incoming snapshots. docs/identity.md has the rules.
 package peers
 
 import (
@@ -18,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -39,6 +41,18 @@ type Client struct {
 	Hello *consensusv1.Hello
 	// PeerURLs are those of this process if it has a cluster's data. Inspect sends them.
 	PeerURLs []string
+	// Connected, if set, returns the URL at which Raft is connected to a member, or "".
+	Connected func(id uint64) string
+}
+
+// URLsOf returns the URLs at which to call a member: the one at which it is known to answer, or else the listed ones.
+func (c Client) URLsOf(m member.Member) []string {
+	if c.Connected != nil {
+		if url := c.Connected(m.ID); url != "" {
+			return []string{url}
+		}
+	}
+	return m.PeerURLs
 }
 
 // Within returns a context that ends after the wait.
@@ -71,9 +85,20 @@ func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface
 func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.StorageState, error) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	return dial(c, of.PeerURLs, func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
+	return dial(c, c.URLsOf(of), func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
 		return peerv1.NewStorageClient(conn).State(ctx, &peerv1.StorageStateRequest{})
 	})
+}
+
+// TableSums returns a member's checksums of its users, roles and leases, or nil for an earlier release.
+func (c Client) TableSums(ctx context.Context, of member.Member) (*statusv1.TableSums, error) {
+	description, err := dial(c, c.URLsOf(of), func(conn grpc.ClientConnInterface) (*statusv1.DescribeResponse, error) {
+		return statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{TableSums: true})
+	})
+	if status.Code(err) == codes.Unimplemented {
+		return nil, nil
+	}
+	return description.GetTableSums(), err
 }
 
 // Topology returns the cluster as the member at peerURL sees it. It takes at most QueryTimeout.
@@ -111,13 +136,13 @@ func (c Client) Topologies(ctx context.Context, peerURLs []string) map[string]*c
 
 // SetMember asks the leader to record a member's name and client URLs.
 func (c Client) SetMember(ctx context.Context, leader member.Member, m *consensusv1.Member) error {
-	_, err := invoke(c, leader.PeerURLs, func(client consensusv1.ConsensusClient) (any, error) { return client.SetMember(ctx, m) })
+	_, err := invoke(c, c.URLsOf(leader), func(client consensusv1.ConsensusClient) (any, error) { return client.SetMember(ctx, m) })
 	return err
 }
 
 // Forward passes a client's call to the leader and returns the answer unchanged.
 func (c Client) Forward(ctx context.Context, leader member.Member, call *consensusv1.Call) (*consensusv1.Answer, error) {
-	return invoke(c, leader.PeerURLs, func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) { return client.Single(ctx, call) })
+	return invoke(c, c.URLsOf(leader), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) { return client.Single(ctx, call) })
 }
 
 // Call makes an etcd request to a member as a proxy does, and decodes the reply into response. The
@@ -128,7 +153,7 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 		return fmt.Errorf("encoding a call: %w", err)
 	}
 	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: access.Internal()}
-	answer, err := invoke(c, to.PeerURLs, func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+	answer, err := invoke(c, c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {
 			return nil, err

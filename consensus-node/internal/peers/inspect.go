@@ -33,6 +33,18 @@ func (c Client) ForCaller(ctx context.Context) Client {
 	return c
 }
 
+// LookUp waits until the resolver has answered for the hosts of the URLs. The process remembers the answers, so a
+// slow resolver then cannot make a running member look silent.
+func LookUp(ctx context.Context, urls []string) {
+	var lookups sync.WaitGroup
+	for _, url := range urls {
+		if socket, err := config.ParseSocket(url); err == nil && socket.Network == "tcp" {
+			lookups.Go(func() { _, _ = host.Current().LookUp(ctx, socket.ServerName()) }) // a query reports the error
+		}
+	}
+	lookups.Wait()
+}
+
 // Inspect queries all URLs concurrently. It takes at most QueryTimeout.
 func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Reports {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
@@ -61,7 +73,7 @@ func (c Client) inspect(ctx context.Context, url string) automember.Report {
 	switch {
 	case err == nil:
 		return automember.Report{InspectResponse: response}
-	case refuses(ctx, url):
+	case c.refuses(ctx, url):
 		return automember.Report{Problem: url + " refuses connections", Refused: true}
 	}
 	return automember.Report{Problem: url + ": " + status.Convert(err).Message()}
@@ -100,12 +112,12 @@ func (c Client) inspectReleased(ctx context.Context, url string) (*peerv1.Inspec
 }
 
 // refuses reports whether nothing listens at url. gRPC gives that cause only as text.
-func refuses(ctx context.Context, url string) bool {
+func (c Client) refuses(ctx context.Context, url string) bool {
 	socket, err := config.ParseSocket(url)
 	if err != nil {
 		return false
 	}
-	conn, err := host.Current().Dial(ctx, socket.Network, socket.Address)
+	conn, err := host.Current().DialWithin(ctx, c.Timing.Of(QueryTimeout), socket.Network, socket.Address)
 	if err == nil {
 		_ = conn.Close()
 	}

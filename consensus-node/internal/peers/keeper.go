@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -63,7 +64,7 @@ func (k *Keeper) Describe() *peerv1.InspectResponse {
 	} else if state != nil {
 		if _, listed := state.Members.Get(status.ID); listed { // otherwise it may be replaying an earlier generation
 			leader, _ := state.Members.Get(status.Leader)
-			response.Generation, response.LeaderUrls = state.Generation(), leader.PeerURLs
+			response.Generation, response.LeaderUrls = state.Generation(), t.Client.URLsOf(leader)
 		}
 	}
 	return response
@@ -82,8 +83,9 @@ func (k *Keeper) Generation() uint64 {
 func (k *Keeper) Run(ctx context.Context) error {
 	t := k.Tracker
 	for _, m := range t.Views.Members().Members() { // members that moved together know each other only from the flag
-		if urls := k.Listed.Strings(m.Name); !slices.Equal(urls, m.PeerURLs) {
-			t.Events.Hello(m.ID, urls)
+		announced := t.Addresses.Of(member.Member{ID: m.ID})
+		if urls := k.Listed.Strings(m.Name); len(announced) == 0 && !slices.Equal(urls, m.PeerURLs) {
+			t.Addresses.Announce(m.ID, urls)
 		}
 	}
 	waiting, last := Waiting{Log: t.Log, Message: "waiting for a change of the member list"}, automember.None

@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // Identity says which member's data a process has.
@@ -88,20 +87,15 @@ func answers(reports automember.Reports) (found []*peerv1.InspectResponse) {
 	return found
 }
 
-// Locator implements peerv1.LocatorServer, and stops a running process that turns out to be a copy.
+// Locator implements peerv1.LocatorServer.
 type Locator struct {
 	peerv1.UnsafeLocatorServer
-
-	Keeper *Keeper
-	// Interval is the election timeout.
-	Interval time.Duration
-	// Copied returns the error for a process whose member runs at the URLs.
-	Copied func(memberID uint64, peerURLs []string) error
+	Tracker *Tracker
 }
 
 // Locate implements peerv1.LocatorServer.
 func (l *Locator) Locate(ctx context.Context, request *peerv1.LocateRequest) (*peerv1.LocateResponse, error) {
-	t := l.Keeper.Tracker
+	t := l.Tracker
 	state := t.Views.State()
 	if state == nil {
 		return nil, rpctypes.ErrGRPCStopped
@@ -115,33 +109,4 @@ func (l *Locator) Locate(ctx context.Context, request *peerv1.LocateRequest) (*p
 	return &peerv1.LocateResponse{
 		Generation: state.Generation(), Index: state.Index, PeerUrls: m.PeerURLs, Found: answers(t.Client.Inspect(ctx, m.PeerURLs)),
 	}, nil
-}
-
-// Run repeats the check of the start, because the member may have been down then. A leader dials the listed URLs
-// first, so the check is needed only without a leader, or while those URLs are not known to be this process's.
-func (l *Locator) Run(ctx context.Context) error {
-	k, t := l.Keeper, l.Keeper.Tracker
-	for own := k.FlagURLs; clock.Pause(ctx, l.Interval) == nil; {
-		state := t.Views.State()
-		if state == nil || state.GenerationPending() {
-			continue
-		}
-		self := Identity{MemberID: t.Self.GetId(), Generation: state.Generation(), Ticket: k.Ticket, Index: state.Index}
-		for _, m := range state.Members.Members() {
-			if m.ID == self.MemberID {
-				self.PeerURLs = m.PeerURLs
-			} else {
-				self.Others = append(self.Others, m.PeerURLs...)
-			}
-		}
-		if len(self.PeerURLs) == 0 || len(self.Others) == 0 || t.Raft.Status().Leader != 0 && slices.Equal(own, self.PeerURLs) {
-			continue
-		}
-		if found := t.Client.Locate(ctx, self); found.Other {
-			return l.Copied(self.MemberID, found.PeerURLs)
-		} else if found.Self {
-			own = found.PeerURLs
-		}
-	}
-	return nil
 }

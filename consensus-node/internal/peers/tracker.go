@@ -27,6 +27,7 @@ type Tracker struct {
 	Views     *node.Views
 	Raft      *raftnode.Node
 	Events    *Events
+	Addresses *Addresses
 	Transport *transport.Transport
 	Server    *transport.Server
 	Client    Client
@@ -67,7 +68,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 }
 
 // Sync sets the transport's peers to the listed members, or to the initial ones while the list is
-// empty, plus those learned from handshakes. It returns an error if this member was removed. It must
+// empty, plus those that have announced themselves. It returns an error if this member was removed. It must
 // not be called concurrently with Run.
 func (t *Tracker) Sync() error {
 	self, list := t.Self.GetId(), t.Views.Members()
@@ -79,13 +80,15 @@ func (t *Tracker) Sync() error {
 		members = t.Disk.Initial
 	}
 	peers := map[uint64][]string{}
+	for _, id := range t.Addresses.Members(list) {
+		peers[id] = t.Addresses.Of(member.Member{ID: id})
+	}
 	for i, m := range members {
 		if m.ID == self {
 			t.Disk.Store.SetCommitSlot(i, len(members)) // stagger database commits, so that they never delay a quorum
 		}
-		peers[m.ID] = m.PeerURLs
+		peers[m.ID] = t.Addresses.Of(m)
 	}
-	t.Events.AddLearned(peers, list)
 	delete(peers, self)
 	for id, urls := range peers {
 		if err := t.Transport.AddPeer(id, urls); err != nil && !slices.Equal(urls, t.peers[id]) {

@@ -93,6 +93,8 @@ func TestASimpleTokenLastsWhileItIsUsed(t *testing.T) {
 		const ttl = 100 * time.Second
 		table, _ := enabled(t)
 		checker := Checker{Tokens: Tokens{Simple: NewSimpleTokens(ttl)}}
+		began := time.Now()
+		checker.Tokens.Simple.Clock.start(1, func() time.Duration { return time.Since(began) }, func() bool { return true })
 		token, command := checker.Tokens.Simple.create()
 		require.NoError(t, table.Login(auth.Root, table.View().Revision(), command.GetLogin(), &dbformat.Batch{}))
 		var state atomic.Pointer[apply.View]

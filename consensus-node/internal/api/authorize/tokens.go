@@ -61,6 +61,8 @@ const (
 
 // SimpleTokens creates and verifies random tokens, and extends the expiry of those that are in use.
 type SimpleTokens struct {
+	Clock TokenClock
+
 	ttl  time.Duration
 	wake chan struct{}
 
@@ -68,9 +70,20 @@ type SimpleTokens struct {
 	due map[auth.TokenHash]struct{}
 }
 
-// NewSimpleTokens returns tokens that expire when they have not been used for ttl. The caller must run Extend.
+// NewSimpleTokens returns tokens that expire when they have not been used for ttl. The caller must call Start and run Extend.
 func NewSimpleTokens(ttl time.Duration) *SimpleTokens {
 	return &SimpleTokens{ttl: ttl, wake: make(chan struct{}, 1), due: map[auth.TokenHash]struct{}{}}
+}
+
+// Start starts the clock. It does not begin before the last use of a stored token, even if the wall clock was set back.
+func (s *SimpleTokens) Start(state *auth.View, hasLeader func() bool) {
+	lastUseMs := state.LastTokenExpiryMs() - s.expiryMs(time.UnixMilli(0))
+	s.Clock.start(max(host.Now().UnixMilli(), lastUseMs), host.Current().Uptime, hasLeader)
+}
+
+func (s *SimpleTokens) now() time.Time {
+	nowMs, _ := s.Clock.Read()
+	return time.UnixMilli(nowMs)
 }
 
 // expiryMs returns the expiry of a token that is used now. It adds a tenth of the TTL, so that not every use
@@ -79,7 +92,7 @@ func (s *SimpleTokens) expiryMs(now time.Time) int64 { return now.Add(s.ttl + s.
 
 // create returns a new token and the command that records it.
 func (s *SimpleTokens) create() (string, *journalv1.Command) {
-	token, now := rand.Text(), host.Now()
+	token, now := rand.Text(), s.now()
 	return token, &journalv1.Command{Command: &journalv1.Command_Login{Login: &journalv1.Login{
 		TokenHash: []byte(auth.HashToken([]byte(token))), NowMs: now.UnixMilli(), ExpiresMs: s.expiryMs(now),
 	}}}
@@ -88,7 +101,7 @@ func (s *SimpleTokens) create() (string, *journalv1.Command) {
 func (s *SimpleTokens) verify(state *auth.View, token []byte) (auth.Caller, error) {
 	hash := auth.HashToken(token)
 	user, expiresMs, ok := state.Token(hash)
-	leftMs := expiresMs - host.Now().UnixMilli()
+	leftMs := expiresMs - s.now().UnixMilli()
 	if !ok || leftMs <= 0 {
 		return auth.Caller{}, rpctypes.ErrGRPCInvalidAuthToken
 	}
@@ -134,7 +147,7 @@ func (s *SimpleTokens) Extend(
 		case <-ctx.Done():
 			return nil
 		}
-		current, now := state(), host.Now()
+		current, now := state(), s.now()
 		if current == nil {
 			break
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -77,6 +78,12 @@ type Backend struct {
 	Joining func() error
 	// Compared, if set, is closed once services may use this member; see peers.Agreement.Compared.
 	Compared <-chan struct{}
+	// Unverified, if set, returns an error while another program's changes to the database are not confirmed by other members.
+	Unverified func() error
+	// UnlistedURLs, if set, returns the URLs that a member announces and the list lacks.
+	UnlistedURLs func(member.Member) []string
+	// InitialPeerURLs is the value of Topology.InitialPeerUrls.
+	InitialPeerURLs []string
 	// Disputed, if set, reports whether this member's data differs from a voter's while neither has a majority.
 	Disputed func() bool
 	// Conflict, if set, returns the Topology fields of these names.
@@ -105,6 +112,17 @@ func (b *Backend) RoundTripTo(id uint64) time.Duration {
 		return 0
 	}
 	return b.RoundTrip(id)
+}
+
+// Verified returns an error if the member must serve no stored values; see Unverified.
+func (b *Backend) Verified() error {
+	if b.Unverified == nil {
+		return nil
+	}
+	if err := b.Unverified(); err != nil {
+		return status.Errorf(codes.Unavailable, "holdfast: %v", err)
+	}
+	return nil
 }
 
 // IsDisputed is Disputed, or false if that is not set.

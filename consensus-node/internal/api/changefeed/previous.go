@@ -19,6 +19,9 @@ const previousBytesMax = 4 << 20
 // PreviousValues looks up key-values by key and exact mod revision. It answers for a prefix of the
 // requested keys, and for at least one.
 func (s *Source) PreviousValues(ctx context.Context, request *consensusv1.PreviousValuesRequest) (*consensusv1.PreviousValuesResponse, error) {
+	if err := s.backend.Verified(); err != nil {
+		return nil, err
+	}
 	newest := int64(0)
 	for _, key := range request.GetKeys() {
 		newest = max(newest, key.GetModRevision())

@@ -20,6 +20,8 @@ func (s *Source) checkDatabase(ctx context.Context, request *consensusv1.History
 	switch {
 	case database.Damage() != nil:
 		return database.Damage()
+	case s.backend.Verified() != nil:
+		return s.backend.Verified()
 	case database.Verified().IsZero():
 		return status.Error(codes.Unavailable, "holdfast: this member has not checked its database yet; retry or ask another member")
 	case len(request.GetRanges()) == 0 || slices.ContainsFunc(request.GetRanges(), isAllKeys):

@@ -35,12 +35,14 @@ type Service struct {
 	InitialCluster string
 	AutoCompaction bool
 	QuotaBytes     int64
-	// Warnings, if set, returns those about the data directory.
-	Warnings func() []string
-	Events   *Events
-	Disk     *space.Monitor
-	Syncs    *Syncs
-	Started  time.Time
+	// Warnings, if set, returns those about the data directory and the members' addresses.
+	Warnings func(context.Context) []string
+	// ClockOffset, if set, returns how far a member's wall clock is ahead.
+	ClockOffset func(id uint64) time.Duration
+	Events      *Events
+	Disk        *space.Monitor
+	Syncs       *Syncs
+	Started     time.Time
 	// RunID is the value of DescribeResponse.Run.
 	RunID uint64
 
@@ -84,7 +86,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))
 	}
 	if s.Warnings != nil {
-		response.Warnings = append(response.Warnings, s.Warnings()...)
+		response.Warnings = append(response.Warnings, s.Warnings(ctx)...)
 	}
 	if inUse := s.Backend.Store.SizeInUse(); s.QuotaBytes > 0 && inUse >= s.QuotaBytes/2 {
 		response.NoHistory = noHistory(view.KV, view.Values.Row, inUse)
@@ -98,7 +100,9 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	// The list of a member that has no leader, or has just joined, may be stale.
 	if self, listed := view.Members.Get(s.Backend.MemberID); listed && s.Backend.Raft.Status().Leader != 0 {
 		var urls []string
+		moved := false // the flag may be right, and the member list out of date
 		for _, m := range view.Members.Members() {
+			moved = moved || s.Backend.UnlistedURLs != nil && len(s.Backend.UnlistedURLs(m)) > 0
 			if !m.Learner || m.Started() && strings.Contains(","+s.InitialCluster, ","+m.Name+"=") { // voters do not list replicas
 				urls = append(urls, m.PeerURLs...)
 			}
@@ -106,9 +110,12 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		if s.Backend.Replica && !self.Learner {
 			response.Warnings = append(response.Warnings, "--replica has no effect on a voter: drop the flag, or remove the member and let it join again")
 		}
-		if warning := compareInitialCluster(s.InitialCluster, urls); warning != "" {
+		if warning := compareInitialCluster(s.InitialCluster, urls); warning != "" && !moved {
 			response.Warnings = append(response.Warnings, warning)
 		}
+	}
+	if request.GetTableSums() {
+		response.TableSums = view.TableSums()
 	}
 	if request.GetEvents() {
 		response.Events = s.Events.list(time.Now())
@@ -122,8 +129,11 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 func (s *Service) describeTiming(response *statusv1.DescribeResponse, members []member.Member) {
 	model := s.Backend.Limits.Timing
 	response.HeartbeatMs, response.ElectionMs = uint32(model.Heartbeat.Milliseconds()), uint32(model.Election.Milliseconds())
-	response.RoundTripUs = map[uint64]uint64{}
+	response.RoundTripUs, response.ClockOffsetMs = map[uint64]uint64{}, map[uint64]int64{}
 	for _, m := range members {
+		if s.ClockOffset != nil {
+			response.ClockOffsetMs[m.ID] = s.ClockOffset(m.ID).Milliseconds()
+		}
 		if trip := s.Backend.RoundTripTo(m.ID); trip > 0 {
 			response.RoundTripUs[m.ID] = uint64(trip.Microseconds())
 		}

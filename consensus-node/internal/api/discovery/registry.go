@@ -137,24 +137,25 @@ func (r *Registry) Registrations() []*statusv1.Registration {
 }
 
 // list returns the announced services in a stable order. A service that rejoins before its old stream has
-// ended is listed once, with the announcement of its latest process start (the highest Run).
+// ended is listed once, with the announcement of its latest process start (the highest Run). Services
+// may share a name, so their addresses count too.
 func (r *Registry) list() []*consensusv1.Announcement {
 	type identity struct {
-		kind consensusv1.ServiceKind
-		name string
+		kind          consensusv1.ServiceKind
+		name, address string
 	}
 	r.mu.Lock()
 	latest := map[identity]*consensusv1.Announcement{}
 	for _, one := range r.services {
 		a := one.listed
-		key := identity{a.GetKind(), a.GetName()}
+		key := identity{a.GetKind(), a.GetName(), a.GetAddress()}
 		if other := latest[key]; other == nil || other.GetRun() <= a.GetRun() {
 			latest[key] = a
 		}
 	}
 	r.mu.Unlock()
 	return slices.SortedFunc(maps.Values(latest), func(a, b *consensusv1.Announcement) int {
-		return cmp.Or(cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetName(), b.GetName()))
+		return cmp.Or(cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetAddress(), b.GetAddress()))
 	})
 }
 

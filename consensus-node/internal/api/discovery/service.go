@@ -47,8 +47,11 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 	if err != nil {
 		return backend.EndOfStream(err)
 	}
-	id := s.registry.add(first)
-	defer s.registry.remove(id)
+	var id uint64
+	if first.GetName() != "" { // other callers only ask for the topology
+		id = s.registry.add(first)
+		defer s.registry.remove(id)
+	}
 
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	go func() {
@@ -131,7 +134,8 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
-		HeartbeatMs: uint32(model.Heartbeat.Milliseconds()), ElectionMs: uint32(model.Election.Milliseconds()),
+		InitialPeerUrls: s.backend.InitialPeerURLs,
+		HeartbeatMs:     uint32(model.Heartbeat.Milliseconds()), ElectionMs: uint32(model.Election.Milliseconds()),
 	}
 	if raft.Leader == 0 {
 		topology.Applied = view.Index
@@ -149,9 +153,13 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	}
 	topology.MembersVersion, topology.LineagePending = view.Members.Changes(), view.GenerationPending()
 	for _, m := range view.Members.Members() {
-		topology.Members = append(topology.Members, &consensusv1.Member{
+		listed := &consensusv1.Member{
 			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner, Replica: s.isReplica(m),
-		})
+		}
+		if s.backend.UnlistedURLs != nil {
+			listed.UnlistedUrls = s.backend.UnlistedURLs(m)
+		}
+		topology.Members = append(topology.Members, listed)
 		if !m.Learner { // in steps, because each change is broadcast
 			topology.RoundTripMs = max(topology.RoundTripMs, uint32(s.backend.RoundTripTo(m.ID).Truncate(100*time.Millisecond).Milliseconds()))
 		}

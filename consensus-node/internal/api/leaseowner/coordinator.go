@@ -184,10 +184,15 @@ func (c *Coordinator) LeaseHeartbeat(
 		return nil, c.backend.NotLeader()
 	}
 	c.tracker.observe(view.Leases, true)
-	member := slices.ContainsFunc(view.Leases.Cluster().GetInstances(), func(i *feedv1.Instance) bool { return i.GetName() == instance.GetName() })
+	member := slices.ContainsFunc(view.Leases.Cluster().GetInstances(), func(i *feedv1.Instance) bool {
+		return i.GetName() == instance.GetName() && i.GetIncarnation() == instance.GetIncarnation()
+	})
+	displaced := slices.ContainsFunc(view.Leases.Cluster().GetInstances(), func(i *feedv1.Instance) bool {
+		return i.GetName() == instance.GetName() && i.GetAddress() != instance.GetAddress()
+	})
 	return &consensusv1.LeaseHeartbeatResponse{
 		Sequence: view.Leases.Sequence(), View: view.Leases.Cluster(), RemovalMs: uint32(liveness.Removal.Milliseconds()),
-		Standby: !member && (request.Reachable != nil && !request.GetReachable() || request.RoundTripUs != nil),
+		Standby: !member && (displaced || request.Reachable != nil && !request.GetReachable() || request.RoundTripUs != nil),
 		HeldUs:  new(uint32((c.tracker.now() - arrived).Microseconds())),
 	}, nil
 }

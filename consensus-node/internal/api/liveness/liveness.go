@@ -13,6 +13,8 @@
 // An instance that reports that proxies cannot reach it is a member only as a last resort: it is
 // removed as soon as a reachable one is a member, and joins only an empty membership. Likewise, one that is much
 // farther from the leader than a reachable member is left out, so that no keepalive travels farther than to the leader.
+//
+// The membership has one instance of each name. If several processes share a name, the others are on standby.
 package liveness
 
 import (
@@ -46,8 +48,15 @@ const silenceMax = timing.T / 2
 // when it is within half of that excess, so that one near the limit does not come and go.
 const farMargin = 10 * time.Millisecond
 
-// heard is the last heartbeat that this leader received from one incarnation, that is, one start of a
-// lease-service process.
+// process identifies one start of a lease-service. The incarnation is its start time, which another may share.
+type process struct {
+	name        string
+	incarnation uint64
+}
+
+func processOf(i *feedv1.Instance) process { return process{i.GetName(), i.GetIncarnation()} }
+
+// heard is the last heartbeat that this leader received from one process.
 type heard struct {
 	instance *feedv1.Instance
 	at       time.Duration
@@ -64,14 +73,14 @@ type Detector struct {
 	silence time.Duration // at least Removal
 	grace   time.Duration
 	leading bool
-	led     time.Duration    // when this node became leader
-	since   time.Duration    // no previous leader confirmed a heartbeat received after this
-	heard   map[uint64]heard // by incarnation
+	led     time.Duration // when this node became leader
+	since   time.Duration // no previous leader confirmed a heartbeat received after this
+	heard   map[process]heard
 }
 
 // New returns a Detector for a node that is not the leader.
 func New(model timing.Model) *Detector {
-	return &Detector{silence: max(Removal, model.Of(silenceMax)), grace: model.Of(Grace), heard: map[uint64]heard{}}
+	return &Detector{silence: max(Removal, model.Of(silenceMax)), grace: model.Of(Grace), heard: map[process]heard{}}
 }
 
 // Lead records that this node became leader at now, and discards all earlier heartbeats.
@@ -99,25 +108,25 @@ func (k *Detector) Heartbeat(now time.Duration, instance *feedv1.Instance, leavi
 	if !k.leading {
 		return
 	}
-	if h, ok := k.heard[instance.GetIncarnation()]; ok && h.leaving {
+	if h, ok := k.heard[processOf(instance)]; ok && h.leaving {
 		return
 	}
-	k.heard[instance.GetIncarnation()] = heard{instance: instance, at: now, leaving: leaving}
+	k.heard[processOf(instance)] = heard{instance: instance, at: now, leaving: leaving}
 }
 
 // Reached records whether proxies reach an instance, as reported in the heartbeat that was just recorded.
 func (k *Detector) Reached(instance *feedv1.Instance, reachable bool) {
-	if h, ok := k.heard[instance.GetIncarnation()]; ok {
+	if h, ok := k.heard[processOf(instance)]; ok {
 		h.reachable, h.unreachable = reachable, !reachable
-		k.heard[instance.GetIncarnation()] = h
+		k.heard[processOf(instance)] = h
 	}
 }
 
 // Measured records an instance's round trip to the leader, as reported in the heartbeat that was just recorded.
 func (k *Detector) Measured(instance *feedv1.Instance, trip time.Duration) {
-	if h, ok := k.heard[instance.GetIncarnation()]; ok {
+	if h, ok := k.heard[processOf(instance)]; ok {
 		h.trip, h.measured = trip, true
-		k.heard[instance.GetIncarnation()] = h
+		k.heard[processOf(instance)] = h
 	}
 }
 
@@ -131,7 +140,7 @@ func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewC
 	present, moved := map[string]bool{}, false
 	for _, instance := range view.GetInstances() {
 		if stays, released := k.judge(now, instance); stays {
-			if h, ok := k.heard[instance.GetIncarnation()]; ok && h.instance.GetAddress() != instance.GetAddress() {
+			if h, ok := k.heard[processOf(instance)]; ok && h.instance.GetAddress() != instance.GetAddress() {
 				instance, moved = h.instance, true
 			}
 			change.Instances = append(change.Instances, instance)
@@ -153,15 +162,15 @@ func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewC
 }
 
 func (k *Detector) unreachable(instance *feedv1.Instance) bool {
-	return k.heard[instance.GetIncarnation()].unreachable
+	return k.heard[processOf(instance)].unreachable
 }
 
 // far reports whether an instance's round trip exceeds that of a reachable one among others by more than
 // a share of the excess that farMargin describes.
 func (k *Detector) far(instance *feedv1.Instance, others []*feedv1.Instance, percent time.Duration) bool {
-	h := k.heard[instance.GetIncarnation()]
+	h := k.heard[processOf(instance)]
 	return h.measured && slices.ContainsFunc(others, func(i *feedv1.Instance) bool {
-		other := k.heard[i.GetIncarnation()]
+		other := k.heard[processOf(i)]
 		return other.reachable && other.measured && h.trip-other.trip > (other.trip+farMargin)*percent/100
 	})
 }
@@ -170,7 +179,7 @@ func (k *Detector) far(instance *feedv1.Instance, others []*feedv1.Instance, per
 // a heartbeat. They are not released, because they acknowledge keepalives until they learn of the change.
 func (k *Detector) withdraw(now time.Duration, change *journalv1.ViewChange) {
 	able := slices.DeleteFunc(slices.Clone(change.GetInstances()), func(i *feedv1.Instance) bool {
-		h := k.heard[i.GetIncarnation()]
+		h := k.heard[processOf(i)]
 		return !h.reachable || now-h.at > k.silence/2
 	})
 	change.Instances = slices.DeleteFunc(change.Instances, func(i *feedv1.Instance) bool {
@@ -192,10 +201,10 @@ func (k *Detector) admit(candidates, members []*feedv1.Instance) []*feedv1.Insta
 // prune forgets lease-service processes (incarnations) that are not members and have been silent for so long
 // that none of their messages can still be in flight.
 func (k *Detector) prune(now time.Duration, view *feedv1.View) {
-	for incarnation, h := range k.heard {
-		inView := slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool { return i.GetIncarnation() == incarnation })
+	for p, h := range k.heard {
+		inView := slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool { return processOf(i) == p })
 		if !inView && now-h.at > 30*k.silence {
-			delete(k.heard, incarnation)
+			delete(k.heard, p)
 		}
 	}
 }
@@ -203,7 +212,7 @@ func (k *Detector) prune(now time.Duration, view *feedv1.View) {
 // judge reports whether an instance stays in the membership and, if not, whether it has certainly stopped
 // acknowledging keepalives (released).
 func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, released bool) {
-	h, ok := k.heard[instance.GetIncarnation()]
+	h, ok := k.heard[processOf(instance)]
 	last := k.since
 	if ok {
 		last = max(last, h.at)
@@ -219,34 +228,40 @@ func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, r
 	return true, false
 }
 
-// succeeded reports whether the instance was restarted: a process with the same name and a higher incarnation
-// number is sending heartbeats. A silent incarnation does not count, however high its number, because the
-// numbers come from a clock that may have been set back since.
+// succeeded reports whether a process that is preferred for the instance's name is sending heartbeats, as after a restart.
+// A silent process does not count, however high its incarnation, because that comes from a clock that may have been set back since.
 func (k *Detector) succeeded(now time.Duration, instance *feedv1.Instance) bool {
-	for incarnation, h := range k.heard {
-		if h.instance.GetName() == instance.GetName() && incarnation > instance.GetIncarnation() && !h.leaving && now-h.at <= k.silence {
+	for p, h := range k.heard {
+		if p.name == instance.GetName() && k.preferred(h.instance, instance) && !h.leaving && now-h.at <= k.silence {
 			return true
 		}
 	}
 	return false
 }
 
-// joining returns the live instances that are not members, with only the most recently started process
-// (highest incarnation) for each name.
-func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[string]bool) []*feedv1.Instance {
-	known := map[uint64]bool{}
-	for _, instance := range view.GetInstances() {
-		known[instance.GetIncarnation()] = true
+// preferred reports whether a rather than b should have the name that they share: the later one, unless they run at
+// different addresses and proxies reach only one.
+func (k *Detector) preferred(a, b *feedv1.Instance) bool {
+	if a.GetAddress() != b.GetAddress() && k.unreachable(a) != k.unreachable(b) {
+		return k.unreachable(b)
 	}
-	latest := map[string]*feedv1.Instance{}
-	for incarnation, h := range k.heard {
-		name := h.instance.GetName()
-		if known[incarnation] || present[name] || h.leaving || now-h.at > k.silence {
+	return a.GetIncarnation() > b.GetIncarnation()
+}
+
+// joining returns the live instances that are not members, with only the preferred process for each name.
+func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[string]bool) []*feedv1.Instance {
+	known := map[process]bool{}
+	for _, instance := range view.GetInstances() {
+		known[processOf(instance)] = true
+	}
+	best := map[string]*feedv1.Instance{}
+	for p, h := range k.heard {
+		if known[p] || present[p.name] || h.leaving || now-h.at > k.silence {
 			continue
 		}
-		if other := latest[name]; other == nil || other.GetIncarnation() < incarnation {
-			latest[name] = h.instance
+		if other := best[p.name]; other == nil || k.preferred(h.instance, other) {
+			best[p.name] = h.instance
 		}
 	}
-	return slices.Collect(maps.Values(latest))
+	return slices.Collect(maps.Values(best))
 }

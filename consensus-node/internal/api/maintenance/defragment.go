@@ -20,7 +20,10 @@ import (
 
 // Defragment defragments the database. As in etcd, it continues if the caller stops waiting, until it
 // finishes or the database closes. Callers that arrive during a defragmentation share the next one.
-func (s *Service) Defragment(ctx context.Context, _ *consensusv1.Call, _ *pb.DefragmentRequest) (proto.Message, error) {
+func (s *Service) Defragment(ctx context.Context, call *consensusv1.Call, _ *pb.DefragmentRequest) (proto.Message, error) {
+	if call.GetIfNeeded() && s.justDefragmented(ctx) {
+		return &pb.DefragmentResponse{}, nil
+	}
 	err := s.defragmenting.do(ctx, func() error { return s.defragmentOnce(context.WithoutCancel(ctx)) })
 	if err != nil {
 		return nil, err
@@ -38,10 +41,16 @@ func (s *Service) defragmentOnce(ctx context.Context) error {
 	}
 	defer release()
 	before, start := s.backend.Store.Size(), time.Now()
+	done := s.defragmentInputs()
 	if err := s.backend.Store.Defragment(ctx); err != nil {
 		s.backend.Logger.Warn("defragmentation failed", "error", err)
 		return explainDefragmentation(err)
 	}
+	// The same command asks again when all members have had their turn.
+	members := time.Duration(len(s.backend.Node.Members().Members()))
+	s.defragmented.Store(&defragmented{
+		inputs: done, freeBytes: s.freeBytes(), until: time.Now().Add(s.backend.Timing().Of(repeatWindow) + 2*members*time.Since(start)),
+	})
 	s.backend.Logger.Info("defragmentation finished",
 		"bytes_before", before, "bytes_after", s.backend.Store.Size(), "took", time.Since(start).String())
 	return nil

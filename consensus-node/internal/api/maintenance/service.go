@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -28,7 +29,8 @@ type Service struct {
 	quotaBytes    int64
 	claimCopy     func(bytes int64) (release func(), err error)
 	defragmenting sharedWork
-	hashing       chan struct{} // holds a token while a hash is computed
+	defragmented  atomic.Pointer[defragmented] // the last success, or nil
+	hashing       chan struct{}                // holds a token while a hash is computed
 }
 
 // New returns a Service. claimCopy reserves disk space for a copy of the database until release is

@@ -53,6 +53,11 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 		return errRedirect
 	case d.backend.IsDisputed() && usesKeys(call):
 		return rpctypes.ErrGRPCCorrupt
+	case d.backend.Verified() != nil && readsStoredData(call):
+		if from == fromProxy {
+			return errRedirect
+		}
+		return d.backend.Verified()
 	case call.GetRequireLeader() && d.backend.Raft.Status().Leader == 0:
 		return rpctypes.ErrGRPCNoLeader
 	case serves:
@@ -68,6 +73,12 @@ func usesKeys(call *consensusv1.Call) bool {
 	m := call.GetMethod()
 	return readsKeys(call) || methods.ByID(m).BarredByCorrupt || m == consensusv1.Method_METHOD_FENCE ||
 		m == consensusv1.Method_METHOD_LIST_CHANGES || m == consensusv1.Method_METHOD_RESOLVE_TIME
+}
+
+// readsStoredData reports whether the response to the call may contain keys or values from the database.
+func readsStoredData(call *consensusv1.Call) bool {
+	m := call.GetMethod()
+	return readsKeys(call) || m == consensusv1.Method_METHOD_SNAPSHOT || m == consensusv1.Method_METHOD_LIST_CHANGES
 }
 
 // readsKeys reports whether a replica serves the call. It treats a Txn that writes as any follower does.

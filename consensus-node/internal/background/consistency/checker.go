@@ -25,9 +25,8 @@ type Cluster interface {
 	Others(ctx context.Context, revision int64, wait bool) []Sample
 	// Connected reports whether this member exchanges Raft messages with another.
 	Connected(member uint64) bool
-	// Settle waits until the running hash has had time to disconnect a member with another history.
-	Settle(ctx context.Context) error
-	// OtherHistory reports whether the running hash shows that a member has applied other entries than this one.
+	// OtherHistory asks a member for its running hash, and reports whether it has applied other entries than this
+	// one. It is also true if the member does not answer, because such a member exits.
 	OtherHistory(ctx context.Context, member uint64) bool
 	// Confirm returns nil once this member has confirmed its leadership and applied everything
 	// committed before the call.
@@ -145,13 +144,10 @@ func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error
 			return false, err
 		}
 	}
-	if accused, _ := judge(self, others, len(others)+1); len(accused)+len(ahead(others, head, compact)) > 0 {
-		if err := c.cluster.Settle(ctx); err != nil {
-			return false, err
-		}
-	}
+	accused, _ := judge(self, others, len(others)+1)
+	suspicious := len(accused)+len(ahead(others, head, compact)) > 0
 	for i, other := range others {
-		if other.Err == nil && !c.cluster.Connected(other.Member) {
+		if other.Err == nil && (!c.cluster.Connected(other.Member) || suspicious && c.cluster.OtherHistory(ctx, other.Member)) {
 			others[i].Err = errDisconnected
 		}
 		c.note(self, others[i])

@@ -53,7 +53,7 @@ type fake struct {
 	raised  []uint64
 	asked   []int64
 	cut     []uint64
-	leaving []uint64 // cut once the checker has waited
+	leaving []uint64 // still connected, but with another history
 }
 
 func (f *fake) Self() uint64 { return 1 }
@@ -88,11 +88,8 @@ func (f *fake) Confirm(context.Context) error {
 
 func (f *fake) Connected(member uint64) bool { return !slices.Contains(f.cut, member) }
 
-func (f *fake) OtherHistory(_ context.Context, member uint64) bool { return !f.Connected(member) }
-
-func (f *fake) Settle(context.Context) error {
-	f.cut = append(f.cut, f.leaving...)
-	return nil
+func (f *fake) OtherHistory(_ context.Context, member uint64) bool {
+	return !f.Connected(member) || slices.Contains(f.leaving, member)
 }
 
 func (f *fake) Raised(member uint64) bool { return slices.Contains(f.raised, member) }

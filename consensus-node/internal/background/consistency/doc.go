@@ -14,6 +14,8 @@
 //     means the whole cluster, as in etcd's compact hash check. A member is also marked if its
 //     revision or compact revision is ahead of the leader's after the leader has confirmed its
 //     leadership.
+//   - A member whose database a tool has changed serves no stored values until other members have the
+//     same content (Verifier). It raises no alarm, because that would stop the other members' writes.
 //   - A marked member gets the CORRUPT alarm, which is not raised again while it is active.
 //   - Compacted is like Compare at the last compact revision, and skips a revision once all members
 //     have agreed on it.

@@ -19,11 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
-
-// settleWait covers the interval at which members compare their running hashes, and the exit of one that is rejected.
-const settleWait = 3 * timing.T
 
 // Members is the [Cluster] of a running member.
 type Members struct {
@@ -58,18 +54,11 @@ func (m Members) Now() (head, compact int64) { return m.Node.Revisions() }
 // Connected implements [Cluster].
 func (m Members) Connected(id uint64) bool { return !m.Transport.ActiveSince(id).IsZero() }
 
-// Settle implements [Cluster].
-func (m Members) Settle(ctx context.Context) error {
-	settled, cancel := m.Client.Within(ctx, settleWait)
-	defer cancel()
-	<-settled.Done()
-	return ctx.Err()
-}
-
 // OtherHistory implements [Cluster].
 func (m Members) OtherHistory(ctx context.Context, id uint64) bool {
 	other, _ := m.Node.Members().Get(id)
-	return m.Agreement.Differs(m.Transport.History(ctx, id, other.PeerURLs))
+	theirs, err := m.Transport.History(ctx, id, m.Client.URLsOf(other))
+	return err != nil || m.Agreement.Differs(theirs)
 }
 
 // Confirm implements [Cluster].
@@ -146,7 +135,7 @@ func (c *Checker) Run(ctx context.Context, s Schedule) error {
 		if !s.Leads() {
 			continue
 		}
-		const steps = 4 // confirm leadership twice, query the others once, and let a difference settle
+		const steps = 4 // confirm leadership twice, and query the others twice
 		bounded, cancel := context.WithTimeout(ctx, steps*s.Timeout)
 		if err := check(bounded); err != nil && ctx.Err() == nil {
 			c.log.Warn("failed to compare the members' hashes", "error", err)

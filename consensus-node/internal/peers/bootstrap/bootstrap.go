@@ -2,7 +2,7 @@
 // and where its peers are. There are three cases:
 //
 //   - First start of a new cluster: the other members are asked, for at most 2 s, whether this
-//     member has run before or was removed.
+//     member has run before or was removed. It waits while they run in a cluster that it is to replace.
 //   - Join (--initial-cluster-state existing, nothing applied yet): the cluster is asked, for at most
 //     10 s, for its member list, which must match the flags.
 //   - Restart: the stored member list takes precedence over the flags. A copy of the data is refused while
@@ -122,6 +122,8 @@ type Result struct {
 	// FlagURLs are those of --initial-advertise-peer-urls if, on a restart, they differ from the stored
 	// member list. The member may have moved to them without "etcdctl member update".
 	FlagURLs []string
+	// Moved is set if the URLs in the member list do not lead to this process, which runs at those of the flag.
+	Moved bool
 	// Others are the peer URLs of the other members in the stored member list.
 	Others []string
 	// Joined is the reply of the cluster to join.
@@ -157,6 +159,9 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 		if err := d.findCluster(ctx); err != nil {
 			return Result{}, err
 		}
+	}
+	if listed, err := config.ParseCluster(flags.Cluster); err == nil && (fresh || d.databaseEmpty()) {
+		peers.LookUp(ctx, listed.PeerURLs(flags.Name))
 	}
 	if flags.Auto.Enabled {
 		return d.automatic(ctx)

@@ -58,32 +58,52 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 	return d.checkNoOtherCluster(ctx, flagged.Initial, self.PeerURLs, replies)
 }
 
-// checkNoOtherCluster refuses to start a cluster of the initial members while one of them runs in another
+// checkNoOtherCluster keeps a cluster of the initial members from starting while one of them runs in another
 // cluster: the rest could form a quorum, and clients would reach either. replies are the topologies of the
-// other initial members. A cluster that has no leader may be electing one, so it is asked again for a while.
+// other initial members. The members of a cluster that is being replaced stop one at a time, so this process
+// waits for a cluster of several. It is refused beside a single member.
 func (d discovery) checkNoOtherCluster(ctx context.Context, initial []member.Member, own []string, replies map[string]*consensusv1.Topology) error {
+	urls := slices.Collect(maps.Keys(replies))
+	url, running := d.runningCluster(ctx, initial, replies)
+	if running == nil {
+		return ctx.Err()
+	}
+	reason := func() string {
+		return fmt.Sprintf("the member at %s belongs to the running cluster %x, so this member would start a second one: to join it, run %s "+
+			"and start with an empty --data-dir and --initial-cluster-state existing; to replace it, stop its members",
+			url, running.GetClusterId(), d.addCommand(own))
+	}
+	if len(initial) == 1 || len(running.GetMembers()) == 1 || d.client.Network == nil {
+		return refuse("%s", reason())
+	}
+	return d.await(ctx, nil, "waiting for another cluster to stop", func(ctx context.Context) (string, error) {
+		if url, running = d.runningCluster(ctx, initial, d.client.Topologies(ctx, urls)); running == nil {
+			return "", ctx.Err()
+		}
+		return reason(), nil
+	})
+}
+
+// runningCluster returns the reply of a member of another cluster that has a leader, or nil. A cluster that has no
+// leader may be electing one, so it is asked again for a while.
+func (d discovery) runningCluster(ctx context.Context, initial []member.Member, replies map[string]*consensusv1.Topology) (url string, _ *consensusv1.Topology) {
 	for began := time.Now(); ; {
 		var leaderless []string
 		for _, url := range slices.Sorted(maps.Keys(replies)) {
 			switch topology := replies[url]; {
 			case len(topology.GetMembers()) == 0, topology.GetClusterId() == member.ClusterID(initial):
 			case topology.GetLeader() != 0:
-				return refuse("the member at %s belongs to the running cluster %x, so this member would start a second one: to join it, run %s "+
-					"and start with an empty --data-dir and --initial-cluster-state existing; to replace it, stop it first",
-					url, topology.GetClusterId(), d.addCommand(own))
+				return url, topology
 			default:
 				leaderless = append(leaderless, url)
 			}
 		}
-		if len(leaderless) == 0 {
-			return nil
+		if len(leaderless) == 0 || clock.Pause(ctx, retryInterval) != nil {
+			return "", nil
 		}
 		if time.Since(began) > claimElections*d.Election {
 			d.log.Warn("starting a new cluster, but members of --initial-cluster belong to another one that has no leader", "peer_urls", leaderless)
-			return nil
-		}
-		if err := clock.Pause(ctx, retryInterval); err != nil {
-			return err
+			return "", nil
 		}
 		replies = d.client.Topologies(ctx, leaderless)
 	}

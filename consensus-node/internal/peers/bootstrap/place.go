@@ -11,8 +11,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -25,14 +23,19 @@ type placement struct {
 	discovery
 	self   peers.Identity
 	others []member.Member // from the stored list
+	// name is the member's in that list, or empty.
+	name string
+	// moved is set unless the listed URLs have been found to lead to this process.
+	moved bool
 	// vacant is since when the member's listed address has been vacant, or zero.
 	vacant time.Time
 }
 
 // checkPlace returns once the process may run as the member. No other process may answer as the member at its listed
 // peer URLs. If the flags name other URLs, the process also waits for evidence that it has moved there.
-func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) error {
-	p := &placement{discovery: d, self: peers.Identity{
+// moved is as in Result.
+func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) (moved bool, _ error) {
+	p := &placement{discovery: d, name: self.Name, self: peers.Identity{
 		MemberID: self.ID, Generation: s.generation, Ticket: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs,
 	}}
 	for _, m := range s.members {
@@ -42,38 +45,19 @@ func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member)
 	}
 	// Without a Network, the caller listens by itself, and the flags need not say where.
 	if !d.Force && d.client.Network != nil && len(p.others) > 0 && !config.SameURLs(ctx, self.PeerURLs, d.PeerURLs.Strings()) {
-		return p.await(ctx)
+		err := p.await(ctx, &p.self, "waiting: this process may be a copy of a member", p.decide)
+		return p.moved, err
 	}
 	if !slices.ContainsFunc(s.members, member.Member.HasRun) { // without a generation, equal IDs prove nothing
-		return nil
+		return false, nil
 	}
 	const share = 5 // of an election timeout, which a silent peer adds to the start; peers.Locator repeats the check
 	brief, cancel := context.WithTimeout(ctx, d.Election/share)
 	defer cancel()
 	if found := d.client.Locate(brief, p.self); found.Other {
-		return d.Copied(self.ID, found.PeerURLs)
+		return false, d.Copied(self.ID, found.PeerURLs)
 	}
-	return nil
-}
-
-// await answers on the peer URLs, which shows whether the listed ones lead here, until decide has a result.
-func (p *placement) await(ctx context.Context) error {
-	w, stop, err := p.listen(ctx)
-	if err != nil {
-		return err
-	}
-	defer stop()
-	w.self.Store(&peerv1.InspectResponse{Ticket: p.self.Ticket, MemberId: p.self.MemberID, Generation: p.self.Generation})
-	for waiting := (peers.Waiting{Log: p.log, Message: "waiting: this process may be a copy of a member"}); ; {
-		wait, err := p.decide(ctx)
-		if wait == "" {
-			return err
-		}
-		w.reason.Store(&wait)
-		if err := clock.Pause(ctx, waiting.Note(wait)); err != nil {
-			return err
-		}
-	}
+	return false, nil
 }
 
 // decide makes one round of queries. It returns a reason to wait, an error for a copy, or neither.
@@ -89,13 +73,16 @@ func (p *placement) decide(ctx context.Context) (wait string, _ error) {
 	elsewhere := fmt.Sprintf("the data in %s is that of member %x at %s, which does not lead to this process", p.Dir.Path, p.self.MemberID, listed)
 	advice := fmt.Sprintf(`if the member has moved here, run "holdfast ctl member update %x --peer-urls=URL" and set --initial-advertise-peer-urls; %s`,
 		p.self.MemberID, p.independentHint())
+	p.moved = !found.Self && !config.SameURLs(ctx, found.PeerURLs, p.PeerURLs.Strings())
 	switch {
 	case found.Other:
 		return "", p.Copied(p.self.MemberID, found.PeerURLs)
-	case found.Self, automember.SameAddresses(found.PeerURLs, p.PeerURLs.Strings()), config.SameURLs(ctx, found.PeerURLs, p.PeerURLs.Strings()):
+	case !p.moved, automember.SameAddresses(found.PeerURLs, p.PeerURLs.Strings()):
 		return "", nil
 	case p.Token != DefaultToken && p.Dir.HasOtherToken(p.Token):
 		return "", refuse("%s, and of a cluster with another --initial-cluster-token: %s", elsewhere, advice)
+	case p.name != "" && p.name != p.Name && !sameURLs(p.PeerURLs.Strings(), []string{DefaultPeerURL}):
+		return "", refuse("%s, and its name is %q, so --data-dir may be another member's: %s", elsewhere, p.name, advice)
 	}
 	original, allMoved := p.inspectOthers(ctx)
 	switch foreign := p.foreignList(ctx); {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -23,18 +24,21 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 	var result Result
 	var self member.Member
 	for _, m := range members {
-		// The only member of a cluster may be renamed. Any other name is left to datadir.Open, which refuses it.
-		if m.ID == id && (m.Name == d.Name || m.Name == "" || len(members) == 1) {
+		if m.ID == id {
 			self = m
 		} else {
 			result.Others = append(result.Others, m.PeerURLs...)
 		}
 	}
+	peers.LookUp(ctx, result.Others)
 	if self.ID != 0 { // otherwise the member is removed, or has not applied the entry that adds it
-		if err := d.checkPlace(ctx, s, self); err != nil {
+		var err error
+		if result.Moved, err = d.checkPlace(ctx, s, self); err != nil {
 			return Result{}, err
 		}
-		result.PeerURLs, result.FlagURLs = d.listedURLs(ctx, self, result.Others)
+		if listed, flagged := d.listedURLs(ctx, self, result.Others); !result.Moved {
+			result.PeerURLs, result.FlagURLs = listed, flagged
+		}
 	}
 	if !d.Existing && !d.Force && !slices.ContainsFunc(members, member.Member.HasRun) {
 		if err := d.checkNeverRan(ctx, self.ID, members, result.Others); err != nil {

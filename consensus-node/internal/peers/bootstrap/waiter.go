@@ -12,7 +12,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -114,4 +116,27 @@ func (d discovery) listen(ctx context.Context) (_ *waiter, stop func(), _ error)
 		})
 	}
 	return w, func() { peer.Stop(ctx); metrics.Stop(ctx); serving.Wait() }, nil
+}
+
+// await repeats decide until it returns no reason to wait, and serves a waiter meanwhile. If self is set, the waiter
+// answers as that process, which shows whether the member's listed URLs lead here. message is the text of the log lines.
+func (d discovery) await(ctx context.Context, self *peers.Identity, message string, decide func(context.Context) (wait string, _ error)) error {
+	w, stop, err := d.listen(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	if self != nil {
+		w.self.Store(&peerv1.InspectResponse{Ticket: self.Ticket, MemberId: self.MemberID, Generation: self.Generation})
+	}
+	for waiting := (peers.Waiting{Log: d.log, Message: message}); ; {
+		wait, err := decide(ctx)
+		if wait == "" {
+			return err
+		}
+		w.reason.Store(&wait)
+		if err := clock.Pause(ctx, waiting.Note(wait)); err != nil {
+			return err
+		}
+	}
 }

@@ -19,6 +19,20 @@ func (t *Transport) ActiveSince(id uint64) time.Time {
 	return p.active
 }
 
+// ConnectedURL returns the URL at which member id is connected, or "".
+func (t *Transport) ConnectedURL(id uint64) string {
+	p, err := t.peer(id)
+	if err != nil {
+		return ""
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.active.IsZero() {
+		return ""
+	}
+	return p.current.url
+}
+
 // FeatureLevel returns the highest feature level that member id reported when it last connected, or 0 if it
 // has not connected since this process started.
 func (t *Transport) FeatureLevel(id uint64) feature.Level {
@@ -59,7 +73,8 @@ func (p *peer) setActive(since time.Time) {
 		p.counts.active.Set(0)
 		p.counts.disconnected.Inc()
 	}
-	p.active, p.trips = since, nil
+	p.active, p.trips, p.clockOffset = since, nil, 0
+	p.counts.clockOffset.Set(0)
 }
 
 // A round trip is the fastest of up to tripsMax, and of at least tripsMin, so that load does not pass for distance.

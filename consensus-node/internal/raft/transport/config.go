@@ -123,6 +123,10 @@ type Config struct {
 	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
 	// stream is accepted. It must not block.
 	OnHello func(id uint64, peerURLs []string)
+	// Hints, if set, returns what to tell each member about once a second. OnHints is called with what a member
+	// has told this one, for the first time before any of its messages arrive. Neither may block.
+	Hints   func() *peerv1.Hints
+	OnHints func(id uint64, hints *peerv1.Hints)
 	// OnRemoved, if set, is called when a peer reports that this member was removed. It must not
 	// block.
 	OnRemoved func()
@@ -142,6 +146,9 @@ func (c Config) withDefaults() Config {
 	c.StallTimeout = cmp.Or(c.StallTimeout, c.Timing.Of(10*timing.T))
 	c.InstallTimeout = cmp.Or(c.InstallTimeout, 5*time.Minute)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	if c.Hints == nil {
+		c.Hints, c.OnHints = func() *peerv1.Hints { return nil }, func(uint64, *peerv1.Hints) {}
+	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics()
 	}

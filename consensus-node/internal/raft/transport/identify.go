@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
@@ -11,22 +10,22 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// History returns the history that member id reports at one of urls, or nil. It works before AddPeer, and does not
-// pass the report to the Witness.
-func (t *Transport) History(ctx context.Context, id uint64, urls []string) *peerv1.History {
-	targets, _ := parseTargets(urls) // a member without a valid URL cannot be asked
+// History returns the history that member id reports at one of urls, which is nil for an earlier release. It works
+// before AddPeer, and does not pass the report to the Witness.
+func (t *Transport) History(ctx context.Context, id uint64, urls []string) (*peerv1.History, error) {
+	targets, err := parseTargets(urls)
 	for _, to := range targets {
-		conn, err := t.cfg.dial(to, t.cfg.dialer(to, new(atomic.Bool)))
-		if err != nil {
-			continue
+		conn, dialErr := t.cfg.dial(to)
+		if dialErr != nil {
+			return nil, dialErr
 		}
-		who, err := (&peer{id: id, cfg: &t.cfg}).ask(ctx, peerv1.NewPeerClient(conn), to)
-		_ = conn.Close()
-		if err == nil {
-			return who.GetHistory()
+		var who *peerv1.IdentifyResponse
+		who, err = (&peer{id: id, cfg: &t.cfg}).ask(ctx, peerv1.NewPeerClient(conn), to)
+		if _ = conn.Close(); err == nil {
+			return who.GetHistory(), nil
 		}
 	}
-	return nil
+	return nil, err
 }
 
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
@@ -40,6 +39,7 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 	p.mu.Lock()
 	p.level, p.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
 	p.mu.Unlock()
+	p.cfg.OnHints(p.id, who.GetHints())
 	return p.compare(who)
 }
 
@@ -60,7 +60,7 @@ func (p *peer) ask(ctx context.Context, client peerv1.PeerClient, to target) (*p
 	return who, err
 }
 
-// monitor measures the round trip on the message connection and compares the histories, until ctx ends or they differ.
+// monitor measures the round trip and the clock on the message connection and compares the histories, until ctx ends or they differ.
 func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 	next := clock.Boottime{}.NewTicker(identifyEvery)
 	defer next.Stop()
@@ -68,6 +68,8 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 		began := time.Now()
 		if who, err := client.Identify(ctx, p.question()); err == nil { // the streams notice a failed connection
 			p.observeRoundTrip(time.Since(began))
+			p.observeClock(who.GetWallMs(), time.Since(began))
+			p.cfg.OnHints(p.id, who.GetHints())
 			if err := p.compare(who); err != nil {
 				return err
 			}
@@ -81,7 +83,7 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 }
 
 func (p *peer) question() *peerv1.IdentifyRequest {
-	request := &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id)}
+	request := &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id), Hints: p.cfg.Hints()}
 	if p.cfg.Witness != nil {
 		request.Indexes = p.cfg.Witness.Ask(p.id)
 	}

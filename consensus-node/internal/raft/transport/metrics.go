@@ -10,7 +10,7 @@ import (
 // Metrics holds the peer traffic metrics, with etcd's names and labels. IDs are hexadecimal. Labels
 // are resolved once per peer or stream, so a batch costs only two additions.
 type Metrics struct {
-	active, known                                          *prometheus.GaugeVec
+	active, known, clockOffset                             *prometheus.GaugeVec
 	disconnected                                           *prometheus.CounterVec
 	sentBytes, receivedBytes, sentFailures, receivedFailed *prometheus.CounterVec
 	roundTrip                                              *prometheus.HistogramVec
@@ -61,8 +61,11 @@ func NewMetrics() *Metrics {
 		})
 	}
 	return &Metrics{
-		active:         networkGauge("active_peers", "1 while messages to the member can be delivered.", "Local", "Remote"),
-		known:          networkGauge("known_peers", "1 for each known member.", "Local", "Remote"),
+		active: networkGauge("active_peers", "1 while messages to the member can be delivered.", "Local", "Remote"),
+		known:  networkGauge("known_peers", "1 for each known member.", "Local", "Remote"),
+		clockOffset: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "holdfast_peer_clock_offset_seconds", Help: "How far the wall clock of a connected member is ahead of this member's.",
+		}, []string{"To"}),
 		disconnected:   networkCounter("disconnected_peers_total", "Disconnections from a member.", "Local", "Remote"),
 		sentBytes:      networkCounter("peer_sent_bytes_total", "Bytes of messages and snapshots sent to a member.", "To"),
 		receivedBytes:  networkCounter("peer_received_bytes_total", "Bytes of messages and snapshots received from a member.", "From"),
@@ -80,7 +83,7 @@ func NewMetrics() *Metrics {
 // Register registers the metrics with registerer.
 func (m *Metrics) Register(registerer prometheus.Registerer) error {
 	for _, c := range []prometheus.Collector{
-		m.active, m.known, m.disconnected, m.sentBytes, m.receivedBytes, m.sentFailures, m.receivedFailed, m.roundTrip,
+		m.active, m.known, m.clockOffset, m.disconnected, m.sentBytes, m.receivedBytes, m.sentFailures, m.receivedFailed, m.roundTrip,
 		m.sends.success, m.sends.failures, m.sends.inflight, m.sends.seconds,
 		m.receives.success, m.receives.failures, m.receives.inflight, m.receives.seconds, m.snapshotSaved, m.snapshotSynced,
 	} {
@@ -95,10 +98,10 @@ func label(id uint64) string { return fmt.Sprintf("%x", id) }
 
 // peerMetrics holds the metrics for one destination member.
 type peerMetrics struct {
-	active, known           prometheus.Gauge
-	disconnected            prometheus.Counter
-	sentBytes, sentFailures prometheus.Counter
-	roundTrip               prometheus.Observer
+	active, known, clockOffset prometheus.Gauge
+	disconnected               prometheus.Counter
+	sentBytes, sentFailures    prometheus.Counter
+	roundTrip                  prometheus.Observer
 }
 
 func (m *Metrics) peer(local, remote uint64) peerMetrics {
@@ -106,7 +109,7 @@ func (m *Metrics) peer(local, remote uint64) peerMetrics {
 		active: m.active.WithLabelValues(label(local), label(remote)), known: m.known.WithLabelValues(label(local), label(remote)),
 		disconnected: m.disconnected.WithLabelValues(label(local), label(remote)),
 		sentBytes:    m.sentBytes.WithLabelValues(label(remote)), sentFailures: m.sentFailures.WithLabelValues(label(remote)),
-		roundTrip: m.roundTrip.WithLabelValues(label(remote)),
+		roundTrip: m.roundTrip.WithLabelValues(label(remote)), clockOffset: m.clockOffset.WithLabelValues(label(remote)),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,13 +49,17 @@ type peer struct {
 
 	mu      sync.Mutex
 	targets []target
-	attempt int // index of the last target tried, modulo len(targets)
+	current target // the one that was tried last
+	next    int    // index of the one to try next, modulo len(targets)
 	moved   context.CancelFunc
 	active  time.Time     // start of the current connection; zero while disconnected
 	level   feature.Level // supported by the member when it last identified itself
 	replica bool          // as it reported then
 	// trips holds the latest round trips of the current connection, the newest last.
 	trips []time.Duration
+	// clockOffset is the result of Transport.ClockOffset.
+	clockOffset   time.Duration
+	clockWarnings logging.Limiter
 
 	refusals   int              // consecutive sessions whose connection was refused
 	warnings   *logging.Limiter // by the reason for being unreachable; nil before the first
@@ -64,7 +69,8 @@ type peer struct {
 
 func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
 	return &peer{
-		id: id, cfg: cfg, gone: gone, counts: cfg.Metrics.peer(cfg.ID, id), targets: targets, ended: make(chan struct{}), loggedDown: true,
+		id: id, cfg: cfg, gone: gone, counts: cfg.Metrics.peer(cfg.ID, id), targets: targets, current: targets[0], ended: make(chan struct{}),
+		loggedDown: true, clockWarnings: logging.Limiter{Interval: sameReasonEvery},
 		urgent:  newSendQueue(urgentCountMax, urgentBytesMax),
 		appends: newSendQueue(appendCountMax, appendBytesMax),
 	}
@@ -179,23 +185,26 @@ func (p *peer) noteRefused(refused bool) {
 func (p *peer) nextTarget() target {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.attempt++
-	return p.targets[p.attempt%len(p.targets)]
+	p.current = p.targets[p.next%len(p.targets)]
+	p.next++
+	return p.current
 }
 
-// current returns the address that was tried last.
-func (p *peer) current() target {
+func (p *peer) lastTarget() target {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.targets[max(0, p.attempt)%len(p.targets)]
+	return p.current
 }
 
-// move replaces the member's addresses and ends the current session.
+// move replaces the member's addresses. It ends the current session, unless that is connected at an address that
+// remains. The next session tries a new address first.
 func (p *peer) move(targets []target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.targets, p.attempt = targets, -1
-	if p.moved != nil {
+	added := slices.IndexFunc(targets, func(t target) bool { return !slices.Contains(p.targets, t) })
+	stays := !p.active.IsZero() && slices.Contains(targets, p.current)
+	p.targets, p.next = targets, max(0, added)
+	if p.moved != nil && !stays {
 		p.moved()
 	}
 }
@@ -208,6 +217,9 @@ func (p *peer) addresses() []target {
 
 // connected marks the member as active and logs it, unless it is already logged as reachable.
 func (p *peer) connected(to target) {
+	p.mu.Lock()
+	p.next = max(0, slices.Index(p.targets, to)) // the next session begins where the member was last
+	p.mu.Unlock()
 	p.since = time.Now()
 	if p.loggedDown {
 		// Start scripts take etcd's words as proof that the cluster still accepts this member.

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
@@ -51,6 +52,10 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	}
 	if s.cfg.Witness != nil {
 		response.History = s.cfg.Witness.Answer(request.GetIndexes())
+	}
+	if s.cfg.checkHello(hello) == nil {
+		s.cfg.OnHints(hello.GetFrom(), request.GetHints())
+		response.Hints, response.WallMs = s.cfg.Hints(), host.Now().UnixMilli()
 	}
 	if s.cfg.OnOtherHistory != nil && (hello.GetClusterId() != s.cfg.ClusterID || otherHistory(hello, s.cfg.hello(0))) {
 		s.cfg.OnOtherHistory(hello.GetPeerUrls())

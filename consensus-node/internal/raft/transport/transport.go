@@ -108,7 +108,7 @@ func (t *Transport) Silence(ctx context.Context, id, term uint64) (time.Duration
 	if err != nil {
 		return 0, err
 	}
-	conn, err := t.cfg.dial(p.current())
+	conn, err := t.cfg.dial(p.lastTarget())
 	if err != nil {
 		return 0, err
 	}

@@ -38,11 +38,20 @@ func tokenLess(a, b token) bool {
 	return cmp.Or(cmp.Compare(a.user, b.user), cmp.Compare(a.expiresMs, b.expiresMs), cmp.Compare(a.hash, b.hash)) < 0
 }
 
-// Token returns the user of a simple token, and its expiry as a Unix time in milliseconds. The token may
+// Token returns the user of a simple token, and its expiry in milliseconds. The token may
 // have expired.
 func (v *View) Token(hash TokenHash) (user string, expiresMs int64, ok bool) {
 	found, ok := v.tokens.Get(hash)
 	return found.user, found.expiresMs, ok
+}
+
+// LastTokenExpiryMs returns the latest expiry of any simple token, or 0.
+func (v *View) LastTokenExpiryMs() (last int64) {
+	v.tokens.Scan(func(_ TokenHash, t token) bool {
+		last = max(last, t.expiresMs)
+		return true
+	})
+	return last
 }
 
 // Login records a token for a user whose password was verified at the given revision.

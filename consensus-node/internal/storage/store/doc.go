@@ -66,7 +66,8 @@
 //   - If it is 0, another program has copied the rows to a new file, as its defragmentation does.
 //
 // In the last two cases, audit.check compares only the data that the other program cannot have
-// changed, and Open then writes a new seal.
+// changed, and Open then writes a new seal. If the content has changed although no entry was
+// applied, Open calls Options.OnEdited first.
 //
 // # Compression
 //

@@ -115,6 +115,11 @@ func openFile(path string, opts Options) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
+	if found.edited && opts.OnEdited != nil {
+		if err := opts.OnEdited(); err != nil {
+			return nil, err
+		}
+	}
 	// A file that differs from its checksum gets no transaction, which the next Open would take for another program's.
 	if found.used != nil && found.changed == nil {
 		if err := prepareFreelist(path, found, opts); err != nil {

@@ -72,6 +72,8 @@ type Options struct {
 	ObserveSnapshot   func(time.Duration)
 	// OnFailure is called at most once, with the Store's fatal error, on the goroutine that hit it.
 	OnFailure func(error)
+	// OnEdited, if set, is called if a tool has changed the content, before a new checksum covers that. An error fails Open.
+	OnEdited func() error
 	// OnDamage is called each time damage is found; see Store.Damage. It must not block.
 	OnDamage func()
 	// Logger logs slow and failed commits. Nil disables logging.

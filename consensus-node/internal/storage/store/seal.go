@@ -139,6 +139,15 @@ func (a *audit) check(writer lastWriter, saved bool) error {
 	return a.found.Sum.compare(explained)
 }
 
+// edited reports whether another program has changed keys, leases, users or members, and not by applying entries.
+func (a *audit) edited(writer lastWriter) bool {
+	if a.stored == nil {
+		return writer == writerInPlace // it has deleted the seal
+	}
+	return writer != writerStore && a.found.Index == a.stored.Index &&
+		(a.found.Sum.Revisions != a.stored.Sum.Revisions || a.found.Sum.Others != a.stored.Sum.Others)
+}
+
 // compare returns errChanged, with the kind of data, if c differs from want.
 func (c *checksum) compare(want checksum) error {
 	switch {

@@ -21,6 +21,8 @@ type survey struct {
 	sealed bool
 	// changed is the difference between the content and the stored checksum, if there is one.
 	changed error
+	// edited is set if another program has changed rows without applying an entry, so that the checksum cannot tell what is right.
+	edited bool
 	// oneMeta is set if one of the meta pages is invalid.
 	oneMeta bool
 	// index lists the stored changes. If it is nil, a restore reads the rows again.
@@ -54,6 +56,7 @@ func surveyFile(path string, tx *bbolt.Tx, opts Options) (survey, error) {
 		}
 	}
 	found.seal, found.sealed, found.changed = a.found, writer == writerStore && changed == nil, applyMarkers(path, changed)
+	found.edited = changed == nil && a.edited(writer)
 	if found.changed != nil && a.stored != nil {
 		found.seal.Sum = a.stored.Sum // so that later commits keep the difference
 	}
