@@ -212,7 +212,7 @@ test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
 # The race detector would find nothing of ours in the suites that only drive binaries, or in the simulations that
 # have one goroutine. The longest come first, so that they do not end the run alone.
 SUITES := $(addprefix tests/,e2e robustness reachability backup auth snapshot migrate upgrade tls operator automember \
-	observe catchup overload replica differential trace status gateway docs badinput locks flags console undo deps) \
+	identity observe catchup overload replica differential trace status gateway docs badinput locks flags console undo deps) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
 SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes

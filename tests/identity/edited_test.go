@@ -1,0 +1,136 @@
+package identity
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+)
+
+// edit replaces text in the rows of one bucket of a stopped member, as a repair tool would.
+func (p *process) edit(bucket, from, to string) *process {
+	db, err := bbolt.Open(filepath.Join(p.data, "member", "snap", "db"), 0o600, nil)
+	require.NoError(p.t, err)
+	require.NoError(p.t, db.Update(func(tx *bbolt.Tx) error {
+		b := tx.Bucket([]byte(bucket))
+		cursor := b.Cursor()
+		key, value := cursor.First()
+		for key != nil && !bytes.Contains(value, []byte(from)) {
+			key, value = cursor.Next()
+		}
+		require.NotNil(p.t, key, "no row has %q", from)
+		return b.Put(bytes.Clone(key), bytes.ReplaceAll(value, []byte(from), []byte(to)))
+	}))
+	require.NoError(p.t, db.Close())
+	return p
+}
+
+// withValue starts a cluster whose databases have the key "key" with the value "right", and a role that may read it.
+func withValue(t *testing.T, split bool, flags ...string) *cluster {
+	t.Helper()
+	c := newCluster(t, split, "prod", "a", "b", "c").startAll(flags...)
+	c.lead(c.members[0])
+	client := c.endpoints()[0].client()
+	_, err := client.Put(t.Context(), "key", "right")
+	require.NoError(t, err)
+	_, err = client.RoleAdd(t.Context(), "reader")
+	require.NoError(t, err)
+	_, err = client.RoleGrantPermission(t.Context(), "reader", "key", "", clientv3.PermissionType(clientv3.PermRead))
+	require.NoError(t, err)
+	time.Sleep(time.Second)
+	return c
+}
+
+// neverServes fails if a serializable read at the process returns the value within five seconds.
+func (p *process) neverServes(value string) {
+	p.t.Helper()
+	client := p.client()
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(p.t.Context(), time.Second)
+		if got, err := client.Get(ctx, "key", clientv3.WithSerializable()); err == nil {
+			require.NotEqual(p.t, value, string(got.Kvs[0].GetValue()))
+		}
+		cancel()
+	}
+}
+
+const differs = "differs from that of"
+
+func TestAnEditedMemberServesNothing(t *testing.T) {
+	bothShapes(t, func(t *testing.T, split bool) {
+		c := withValue(t, split)
+		m := c.members[2]
+		c.launch(m.stop().edit("key", "right", "wrong"))
+		m.neverServes("wrong")
+		m.answers("/health", http.StatusServiceUnavailable, differs)
+		c.reports(0, "degraded", differs)
+		serves(c.endpoints()[0])
+
+		// The checksum now covers the change, and there is no member to compare with.
+		for _, p := range c.members {
+			p.stop()
+		}
+		c.launch(m)
+		m.neverServes("wrong")
+	})
+}
+
+func TestAnEditedRoleIsNoticed(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false)
+		c.launch(c.members[2].stop().edit("authRoles", "key", "all"))
+		c.members[2].answers("/health", http.StatusServiceUnavailable, differs)
+	})
+}
+
+func TestMembersThatWereAllEditedServe(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false)
+		for _, m := range c.members {
+			m.stop().edit("key", "right", "fixed")
+		}
+		c.start(c.members...)
+		c.works()
+	})
+}
+
+func TestAutomaticMembershipReplacesAnEditedMember(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false, "--auto-membership")
+		m := c.members[2]
+		c.launch(m.stop().edit("key", "right", "wrong"))
+		m.await("old data was moved aside")
+		c.works()
+		m.neverServes("wrong")
+	})
+}
+
+func TestThePeriodicCheckRaisesItsAlarmWithinOneInterval(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false, "--corrupt-check-time=1s")
+		m, client := c.members[2], c.members[0].client()
+		id := m.id()
+		c.launch(m.stop().edit("key", "right", "wrong"))
+		m.await(ready)
+		time.Sleep(1100 * time.Millisecond)
+		harness.Await(t, func(ctx context.Context) error {
+			list, err := client.AlarmList(ctx)
+			if err == nil {
+				require.Len(t, list.Alarms, 1)
+				require.Equal(t, id, list.Alarms[0].GetMemberID())
+				require.Equal(t, pb.AlarmType_CORRUPT, list.Alarms[0].GetAlarm())
+			}
+			return err
+		})
+	})
+}
