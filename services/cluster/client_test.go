@@ -190,9 +190,9 @@ func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
 		nodes := &fakeNodes{}
 		c, log, _ := start(t, Config{Endpoints: []string{"a:1"}, Dial: nodes.dial})
 		synctest.Wait()
-		require.Equal(t, 1, log.count(`level=WARN msg="consensus node is unreachable" endpoint=a:1 error="dial a:1: connection refused"`))
+		require.Equal(t, 1, log.count(`level=INFO msg="consensus node is unreachable" endpoint=a:1 error="dial a:1: connection refused"`))
 		time.Sleep(warnEvery + warnEvery/2)
-		require.Equal(t, 2, log.count("level=WARN"))
+		require.Equal(t, 1, log.count("level=WARN"), "the node has had time to start")
 
 		node := nodes.add("a:1", report(1, 1, 1, 1, "a"))
 		time.Sleep(2 * backoffMax)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"net"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/logging"
 )
 
 const (
@@ -19,6 +22,7 @@ const (
 )
 
 // OutageLog logs rate-limited warnings while one peer is unreachable, and one line when it recovers.
+// A peer that has never answered may not have been started yet, so the first line about it is no warning.
 // It is not safe for concurrent use.
 type OutageLog struct {
 	// Log carries the attributes that identify the peer.
@@ -27,18 +31,26 @@ type OutageLog struct {
 	Peer string
 
 	warned time.Time
-	open   bool // the last line was a warning
+	open   bool // the last line reported a failure
+	// began is the time of the first attempt, and reached is set once one has succeeded.
+	began   time.Time
+	reached bool
 }
 
 // Observe records the result of an attempt to reach the peer; nil is success.
 func (o *OutageLog) Observe(err error) {
+	o.began, o.reached = cmp.Or(o.began, time.Now()), o.reached || err == nil
 	switch since := time.Since(o.warned); {
 	case err == nil && o.open:
 		o.open = false
 		o.Log.Info(o.Peer + " is reachable again")
 	case err != nil && (since >= warnEvery || !o.open && since >= warnGap):
 		o.open, o.warned = true, time.Now()
-		o.Log.Warn(o.Peer+" is unreachable", "error", err)
+		log := o.Log.Warn
+		if !o.reached && logging.MayBeStarting(o.began) {
+			log = o.Log.Info
+		}
+		log(o.Peer+" is unreachable", "error", err)
 	}
 }
 

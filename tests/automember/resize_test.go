@@ -21,7 +21,7 @@ func TestResize(t *testing.T) {
 
 		// a still lists only itself.
 		all[:1].wipe().start(all[:1])
-		all[0].await("a member of an existing cluster may be dialling this one")
+		all[0].await("another member has contacted this process")
 		all[0].stop(syscall.SIGTERM).start(all[:3])
 		all[3:].start(all)
 		all.whole()

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-const contacted = "a member of an existing cluster may be dialling this one"
+const contacted = "another member has contacted this process"
 
 // wipedBesideAReplica wipes all voters of a cluster, and starts them again while its replica runs.
 func wipedBesideAReplica(t *testing.T, names ...string) (voters members, replica *member) {

@@ -145,6 +145,8 @@ type Waiting struct {
 	Log *slog.Logger
 	// Message is the text of the log lines.
 	Message string
+	// Starting is set if the wait may only be for other members that have not been started yet.
+	Starting bool
 
 	began    time.Time
 	warnings *logging.Limiter
@@ -158,8 +160,12 @@ func (w *Waiting) Note(reason string) time.Duration {
 		w.began, w.warnings = time.Now(), &logging.Limiter{Interval: 30 * time.Second, Keys: 1, Window: 2 * time.Second}
 		w.warnings.Allow("") // fills the first window
 	}
-	if w.warnings.Allow(reason) {
-		w.Log.Warn(w.Message, "reason", reason)
+	log, key := w.Log.Warn, reason
+	if w.Starting && logging.MayBeStarting(w.began) {
+		log, key = w.Log.Info, "starting: "+reason // the first warning does not wait for the limiter's interval
+	}
+	if w.warnings.Allow(key) {
+		log(w.Message, "reason", reason)
 	}
 	return min(shortest+time.Since(w.began)/10, longest)
 }

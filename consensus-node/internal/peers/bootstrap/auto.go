@@ -145,7 +145,7 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 }
 
 func (e *entrant) run(ctx context.Context) error {
-	for waiting := (peers.Waiting{Log: e.log, Message: "waiting to join a cluster"}); ; {
+	for waiting := (peers.Waiting{Log: e.log, Message: "waiting to join a cluster", Starting: e.unusable == nil}); ; {
 		wait, err := e.round(ctx)
 		if err != nil || wait == "" {
 			return err

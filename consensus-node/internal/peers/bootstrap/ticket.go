@@ -111,7 +111,7 @@ func (f *ticketFile) remember(urls []string) {
 		f.log.Warn("failed to record a member that has contacted this process, so a restart forgets it", "error", err)
 	}
 	// Not a warning: the first member to bootstrap dials the others too.
-	f.log.Info("a member of an existing cluster may be dialling this one: no new cluster is bootstrapped while it may have data",
+	f.log.Info("another member has contacted this process, which will join its cluster instead of starting another",
 		"peer_urls", callers[len(callers)-1])
 }
 

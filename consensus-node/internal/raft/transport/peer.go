@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +65,10 @@ type peer struct {
 	refusals   int              // consecutive sessions whose connection was refused
 	warnings   *logging.Limiter // by the reason for being unreachable; nil before the first
 	loggedDown bool             // the member has not been logged as reachable since its last logged failure
-	since      time.Time        // when the member last connected
+	// reached is set once the member has been connected. firstFailure is when the first attempt failed.
+	reached      bool
+	firstFailure time.Time
+	since        time.Time // when the member last connected
 }
 
 func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
@@ -220,7 +224,7 @@ func (p *peer) connected(to target) {
 	p.mu.Lock()
 	p.next = max(0, slices.Index(p.targets, to)) // the next session begins where the member was last
 	p.mu.Unlock()
-	p.since = time.Now()
+	p.since, p.reached = time.Now(), true
 	if p.loggedDown {
 		// Start scripts take etcd's words as proof that the cluster still accepts this member.
 		p.cfg.Logger.Info("established TCP streaming connection with remote peer", "member", fmt.Sprintf("%x", p.id), "url", to.url)
@@ -243,8 +247,12 @@ func (p *peer) note(err error) {
 		p.warnings = &logging.Limiter{Interval: sameReasonEvery, Keys: 1, Window: otherReasonEvery}
 	}
 	p.since = time.Time{}
-	if p.warnings.Allow(reason) {
+	log, key := p.cfg.Logger.Warn, reason
+	if p.firstFailure = cmp.Or(p.firstFailure, time.Now()); !p.reached && logging.MayBeStarting(p.firstFailure) {
+		log, key = p.cfg.Logger.Info, "starting: "+reason // the first warning does not wait for sameReasonEvery
+	}
+	if p.warnings.Allow(key) {
 		p.loggedDown = true
-		p.cfg.Logger.Warn("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
+		log("member unreachable", "member", fmt.Sprintf("%x", p.id), "reason", reason)
 	}
 }

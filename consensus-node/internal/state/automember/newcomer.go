@@ -67,7 +67,7 @@ func (n *Newcomer) Decide(reports Reports, quiet bool) Step {
 	case wait != "":
 		return Step{Wait: wait}
 	case !quiet:
-		return Step{Wait: "all listed members are empty, but a member of an existing cluster may be dialling this one: " +
+		return Step{Wait: "all listed members are empty; confirming that no other member is dialling this one: " +
 			"if this lasts, add that cluster's members to --initial-cluster"}
 	case !slices.Equal(previous, tickets):
 		return Step{Wait: "confirming that all listed members are empty"}

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/logging"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -117,6 +118,7 @@ type Config struct {
 // hubs is healthy. It is safe for concurrent use.
 type Checker struct {
 	config  Config
+	began   time.Time
 	watched atomic.Bool
 
 	mu       sync.Mutex
@@ -130,7 +132,7 @@ type Checker struct {
 func New(config Config) *Checker {
 	now := time.Now()
 	return &Checker{
-		config: config, evidence: evidence{routed: now, quorum: now}, changed: make(chan struct{}), lost: make(chan struct{}),
+		config: config, began: now, evidence: evidence{routed: now, quorum: now}, changed: make(chan struct{}), lost: make(chan struct{}),
 		verdict: verdict{checked: now, quorum: now},
 	}
 }
@@ -262,7 +264,11 @@ func (f *Checker) check() (used bool) {
 		return used
 	case after >= NoHub && before < NoHub:
 		close(f.lost)
-		f.config.Log.Warn("watches are stale; ending those that require a leader", "cause", after.String())
+		log := f.config.Log.Warn
+		if !f.watched.Load() && logging.MayBeStarting(f.began) { // a member that starts before the others has no quorum at first
+			log = f.config.Log.Info
+		}
+		log("watches are stale; ending those that require a leader", "cause", after.String())
 	case after < NoHub && before >= NoHub:
 		f.lost = make(chan struct{})
 		f.config.Log.Info("watches are current again")
