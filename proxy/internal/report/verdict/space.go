@@ -15,9 +15,9 @@ const (
 	quotaShareHigh = 0.8
 	// compactionOverdue is how long a client that compacts may pause. Kubernetes compacts every 5 minutes.
 	compactionOverdue = 30 * time.Minute
-	// A forecast needs supersededMin superseded revisions in a period of at least growthPeriodMin.
-	supersededMin   = 100
-	growthPeriodMin = 10 * time.Minute
+	// A forecast needs supersededMin superseded revisions in a period of at least growthPeriodLeast.
+	supersededMin     = 100
+	growthPeriodLeast = 10 * time.Minute
 	// growthHorizon is how many times the observed period a forecast looks ahead: a week for the longest period, an hour.
 	growthHorizon = 7 * 24
 )
@@ -119,7 +119,7 @@ func (c cluster) uncompacted() *statusv1.Finding {
 	m, period := c.fullest(), milliseconds(growth.GetPeriodMs())
 	free := m.Status.GetDbSizeQuota() - m.Status.GetDbSizeInUse()
 	compacts := c.current().GetGrowth().GetAutoCompaction() || growth.GetCompacted() && period < compactionOverdue
-	evident := period >= growthPeriodMin && growth.GetSuperseded() >= supersededMin && growth.GetBytes() > 0
+	evident := period >= growthPeriodLeast && growth.GetSuperseded() >= supersededMin && growth.GetBytes() > 0
 	if compacts || !evident || free <= 0 || m.reports("NOSPACE") {
 		return nil
 	}
