@@ -79,6 +79,10 @@ func besideUndo(count int) steps {
 		if err != nil {
 			return err
 		}
+		// The members take seconds to store a large deletion, which would count against the undo.
+		if err := pause(ctx, idleTime+time.Duration(count)*2*idleTime/million); err != nil {
+			return err
+		}
 		group, running := errgroup.WithContext(ctx)
 		loading, stopLoad := context.WithCancel(running)
 		defer stopLoad()
