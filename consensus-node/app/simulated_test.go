@@ -25,13 +25,14 @@ import (
 func simulateHost() {
 	machine, network := host.Current(), &memoryNetwork{}
 	bubbleBegins := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
-	simulated := *machine
-	simulated.Dial, simulated.Listen, simulated.ProcDir = network.dial, network.listen, os.DevNull
-	simulated.Uptime = func() time.Duration { return time.Hour + time.Since(bubbleBegins) }
-	simulated.CPUTime = func() time.Duration { return 0 }
+	simulated := &host.Host{
+		Dial: network.dial, Listen: network.listen, Resolver: machine.Resolver, Name: machine.Name, Now: machine.Now,
+		Uptime: func() time.Duration { return time.Hour + time.Since(bubbleBegins) },
+		Sync:   machine.Sync, Statfs: machine.Statfs, CPUTime: func() time.Duration { return 0 }, ProcDir: os.DevNull,
+	}
 	host.Replace(func() *host.Host {
 		if time.Since(bubbleBegins) < 365*24*time.Hour {
-			return &simulated
+			return simulated
 		}
 		return machine
 	})

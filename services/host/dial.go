@@ -23,16 +23,22 @@ const (
 // names remembers the last answer for each host name.
 type names struct {
 	mu      sync.Mutex
-	lookups map[string]*lookup
+	answers map[string][]netip.Addr
 }
 
-// lookup is one query of the resolver.
-type lookup struct {
-	// earlier is the last answer before this query, or nil.
-	earlier []netip.Addr
-	done    chan struct{} // closed when ips and err are set
-	ips     []netip.Addr
-	err     error
+func (n *names) last(name string) []netip.Addr {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.answers[name]
+}
+
+func (n *names) remember(name string, ips []netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.answers == nil || len(n.answers) >= namesMax {
+		n.answers = map[string][]netip.Addr{}
+	}
+	n.answers[name] = ips
 }
 
 // LookUp returns the addresses of a host name. It always asks the resolver, but returns the previous
@@ -42,45 +48,30 @@ func (h *Host) LookUp(ctx context.Context, name string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(name); err == nil {
 		return []netip.Addr{ip}, nil
 	}
-	l := h.query(ctx, name)
 	var impatient <-chan time.Time
-	if l.earlier != nil {
+	earlier, done := h.names.last(name), make(chan struct{})
+	if earlier != nil {
 		impatient = time.After(lookupPatience)
 	}
+	var ips []netip.Addr
+	var err error
+	go func() {
+		defer close(done)
+		ips, err = h.Resolver.LookupNetIP(context.WithoutCancel(ctx), "ip", name) // the resolver has its own timeouts
+		if failure, ok := errors.AsType[*net.DNSError](err); err == nil || ok && failure.IsNotFound {
+			h.names.remember(name, ips)
+		} else if earlier != nil {
+			ips, err = earlier, nil
+		}
+	}()
 	select {
-	case <-l.done:
-		return l.ips, l.err
+	case <-done:
+		return ips, err
 	case <-impatient:
-		return l.earlier, nil
+		return earlier, nil
 	case <-ctx.Done():
 		return nil, &net.DNSError{UnwrapErr: ctx.Err(), Err: "no answer yet", Name: name, IsTimeout: true}
 	}
-}
-
-// query returns the lookup of name that is in progress, and starts one if there is none.
-func (h *Host) query(ctx context.Context, name string) *lookup {
-	h.names.mu.Lock()
-	defer h.names.mu.Unlock()
-	l := &lookup{done: make(chan struct{})}
-	if last := h.names.lookups[name]; last != nil {
-		select {
-		case <-last.done:
-			l.earlier = last.ips
-		default:
-			return last
-		}
-	} else if h.names.lookups == nil || len(h.names.lookups) >= namesMax {
-		h.names.lookups = map[string]*lookup{}
-	}
-	h.names.lookups[name] = l
-	go func() {
-		defer close(l.done)
-		l.ips, l.err = h.Resolver.LookupNetIP(context.WithoutCancel(ctx), "ip", name) // the resolver has its own timeouts
-		if failure, ok := errors.AsType[*net.DNSError](l.err); ok && !failure.IsNotFound && l.earlier != nil {
-			l.ips, l.err = l.earlier, nil
-		}
-	}()
-	return l
 }
 
 // DialWithin is like Dial, and gives up after timeout. That does not include the time to look up the name.
