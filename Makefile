@@ -318,6 +318,12 @@ test-faults: test-programs
 	@failed=0; for round in $(call rounds,ROUNDS); do go test -count=1 -v -vet=off -timeout 0 ./tests/robustness \
 	-run TestAvailability -clusters $(CLUSTERS) -duration $(DURATION) || failed=1; done; exit $$failed
 
+## test-sim: Play generated faults on clusters in simulated time for DURATION (10m), with new seeds or from SEED on
+.PHONY: test-sim
+test-sim: test-programs
+	go test -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
+	-run TestSimulation -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
+
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
 .PHONY: test-fuzz
 test-fuzz:

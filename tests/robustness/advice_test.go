@@ -130,18 +130,26 @@ func (x *trial) holdfast(t *testing.T, args ...string) (string, error) {
 	return launch.Output(t.Context(), x.build(t, "holdfast"), args...)
 }
 
+// finding is one line of the verdict of `holdfast status`.
+type finding struct {
+	Severity, Text string
+	NextStep       string `json:"next_step"`
+}
+
+// findings runs `holdfast status`. There are none if it gets no answer. It also returns an error if a finding is a failure.
+func (x *trial) findings(t *testing.T) ([]finding, error) {
+	t.Helper()
+	var status struct{ Findings []finding }
+	output, err := x.holdfast(t, "status", "--write-out=json")
+	err = errors.Join(json.Unmarshal([]byte(output), &status), err)
+	return status.Findings, err
+}
+
 // advisedCommands returns the commands in the next steps of what `holdfast status` lists as failed.
 func (x *trial) advisedCommands(t *testing.T) (commands [][]string) {
 	t.Helper()
-	var status struct {
-		Findings []struct {
-			Severity string
-			NextStep string `json:"next_step"`
-		}
-	}
-	output, _ := x.holdfast(t, "status", "--write-out=json") // it exits with 1 if something has failed
-	_ = json.Unmarshal([]byte(output), &status)              // without an answer there is no advice
-	for _, finding := range status.Findings {
+	findings, _ := x.findings(t) // without an answer there is no advice
+	for _, finding := range findings {
 		for _, match := range regexp.MustCompile("`holdfast ([^`]+)`").FindAllStringSubmatch(finding.NextStep, -1) {
 			if finding.Severity == "failed" {
 				commands = append(commands, strings.Fields(match[1]))
@@ -168,7 +176,9 @@ func fillQuota(t *testing.T, x *trial, _ []string) {
 		return x.Do(t.Context(), client, history.Request{Then: []history.Action{action}})
 	}
 	put := func(size int) history.Op {
-		return write(history.Action{Kind: history.Put, Key: "filler", Value: fmt.Sprint(x.Now(), incompressible(uint64(x.Now()), size))})
+		random := size / (1 + x.rng.IntN(3)) // the rest compresses well
+		value := fmt.Sprint(x.Now(), incompressible(uint64(x.Now()), random), strings.Repeat("a", size-random))
+		return write(history.Action{Kind: history.Put, Key: "filler", Value: value})
 	}
 	x.eventually(t, 2*impairedBound, func() error {
 		if op := put(96 << 10); op.Code != codes.ResourceExhausted {

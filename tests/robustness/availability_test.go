@@ -199,9 +199,11 @@ func TestConsecutiveSeedsPlayEveryActionAndDisaster(t *testing.T) {
 	const kind = "standalone"
 	c, first := config{}.with(t, "plain,replica=on,auth=on,tls=on,small-quota=on"), seed(t)/coverSeeds*coverSeeds
 	var played []string
-	for i := range uint64(coverSeeds) {
-		for _, s := range drawScenarios(kind, func(uint64) config { return c }, first+i) {
-			played = append(played, s.name)
+	for _, c := range []config{c, c.in(true)} { // each runtime has actions that the other lacks
+		for i := range uint64(coverSeeds) {
+			for _, s := range drawScenarios(kind, func(uint64) config { return c }, first+i) {
+				played = append(played, s.name)
+			}
 		}
 	}
 	for _, s := range slices.Concat(disasters()...) {

@@ -203,6 +203,7 @@ func (c config) allows(kind, scenario string) bool {
 	}
 	// The previous release neither detects wrong data nor gives advice on it.
 	checked := !c.on("mixed") && kind != "etcd"
+	current := checked && *releaseFlag == ""
 	switch words[0] {
 	case "volume", "replace-member":
 		return c.voters() >= 3
@@ -210,6 +211,14 @@ func (c config) allows(kind, scenario string) bool {
 		return c.voters() == 3 && !c.on("auto-membership")
 	case "change-address": // of two voters, the one that has yet to restart is not reached
 		return c.voters() != 2
+	case "clock":
+		return c.on("simulated")
+	case "move": // the relay of real processes accepts connections at the old address, so that never looks vacant
+		return c.on("simulated") && c.voters() >= 3
+	case "rename": // with automatic membership, an empty process replaces the member of its name
+		return current && (words[1] == "new" || c.voters() > 1 && !c.on("auto-membership"))
+	case "stranger": // a service takes it for its cluster's successor if half of its endpoints lead there
+		return current && c.voters() >= 3
 	case "enable-auth": // it ends all tokens
 		return c.on("auth") && c.on("tls") && (c.voters() != 2 || words[1] == "healthy")
 	case "rolling-upgrade": // the latest release refuses compressed data, loses far leases, and promotes an operator's learner by itself

@@ -126,6 +126,8 @@ type experience struct {
 	slow    bool
 	healthy bool
 	reason  string
+	// ready and unready are the result of /readyz. Neither is set if that is not checked.
+	ready, unready bool
 }
 
 // suspicion is a state that is a violation if it lasts for the bound.
@@ -180,6 +182,8 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 	}
 	suspect(e.healthy && failing, "is healthy although its clients fail", healthBound)
 	suspect(!e.healthy && serves, "is unhealthy although it serves its clients", healthBound)
+	suspect(e.ready && failing, "is ready although its clients fail", healthBound)
+	suspect(e.unready && serves, "is not ready although it serves its clients", healthBound)
 	return list
 }
 

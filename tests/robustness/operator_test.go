@@ -33,6 +33,9 @@ func operatorActions(kind string) [][]scenario {
 		variants("replace-member", replaceMember, "leader follower"),
 		variants("fill-quota", fillQuota),
 		variants("change-address", changeAddress, moved),
+		variants("move", moveWithoutUpdate, "leader follower"),
+		variants("rename", rename, "new equal", "leader follower"),
+		variants("stranger", meetStranger, moved),
 		variants("scale-up", scaleUp, added, "reachable dropped refused"),
 		variants("raise-replicas", raiseReplicas, sizes),
 		variants("enable-auth", reenableAuth, "healthy link-fault"),
@@ -106,12 +109,18 @@ func changeAddress(t *testing.T, x *trial, args []string) {
 		x.Restart(t, name, flags...)
 		x.hold()
 	}
+	move(x.otherPort(t, name))
+	move(x.Ports[name].Peer, x.PeerURL(name))
+}
+
+// otherPort returns a free peer port for a process, and the URL at which the others reach it there.
+func (x *trial) otherPort(t *testing.T, name string) (port int, url string) {
+	t.Helper()
 	free, err := runner.FreePorts(t.Context(), "127.0.0.1")
 	require.NoError(t, err)
 	via, err := x.network.Listen(t.Context(), name, localAddress(free["n1"].Peer))
 	require.NoError(t, err)
-	move(free["n1"].Peer, x.url(via))
-	move(x.Ports[name].Peer, x.PeerURL(name))
+	return free["n1"].Peer, x.url(via)
 }
 
 // scaleUp adds a learner, a replica or an instance of a service, which may be unreachable from its start, and later

@@ -184,7 +184,7 @@ type processFault struct {
 
 func processFaults(standalone bool) (list []condition) {
 	for _, r := range roles(standalone) {
-		list = append(list, processFault{syscall.SIGKILL, r}, processFault{syscall.SIGTERM, r})
+		list = append(list, processFault{syscall.SIGKILL, r}, processFault{syscall.SIGTERM, r}, clockFault{r})
 	}
 	return list
 }

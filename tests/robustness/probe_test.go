@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -41,7 +42,9 @@ type probe struct {
 	awaitedSince  time.Duration
 	watching      bool
 	healthy       bool
-	reason        string
+	// ready and unready are both false if /readyz is not checked.
+	ready, unready bool
+	reason         string
 	// excused is the last time at which a keepalive could not be expected to arrive.
 	excused  time.Duration
 	failures map[string]error
@@ -74,6 +77,16 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	p.repeat("read", p.get)
 	if !endpoint {
 		return
+	}
+	if world.Current() != nil && !slices.Contains(r.nonvoters, name) { // as in etcd, a learner is never ready
+		p.repeat("ready", func(ctx context.Context) error {
+			ready, reason := askHealth(ctx, web, strings.TrimSuffix(healthURL, "/health")+"/readyz")
+			p.locked(func() { p.ready, p.unready = ready, !ready })
+			if !ready {
+				return errors.New(reason)
+			}
+			return nil
+		})
 	}
 	p.repeat("write", p.write)
 	p.repeat("watch", p.watch)
@@ -127,7 +140,7 @@ func (p *probe) experience() experience {
 		endpoint: p.endpoint, reads: isRecent(p.read), writes: isRecent(p.written), watches: isRecent(p.delivered) && !silent,
 		renewals: len(kept) > 0 && !slices.ContainsFunc(kept, func(l *keptLease) bool { return !isRecent(l.renewed) }),
 		overdue:  slices.ContainsFunc(kept, func(l *keptLease) bool { return p.now-l.renewed > probeTTL }),
-		silent:   silent, healthy: p.healthy, reason: p.reason,
+		silent:   silent, healthy: p.healthy, reason: p.reason, ready: p.ready, unready: p.unready,
 	}
 }
 

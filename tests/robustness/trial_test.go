@@ -93,6 +93,9 @@ func (x *trial) checkHistory(t *testing.T) {
 	if x.ended {
 		return
 	}
+	if x.config.on("simulated") { // real processes would take minutes
+		x.checkStatus(t)
+	}
 	x.ended = true
 	x.monitor.stop()
 	t.Logf("the monitor counted %v of %v", (x.monitor.counted * x.scale).Round(tick), x.Now().Round(tick))
