@@ -6,3 +6,6 @@ const MemberFaultPrefix = "holdfast: member is unhealthy: "
 
 // LowDiskSpace starts the cause if the member is low on disk space.
 const LowDiskSpace = "low on disk space"
+
+// EditedDatabase begins the fault of a member whose database a tool has changed, until the other members confirm it.
+const EditedDatabase = "another program has changed this member's database"

@@ -104,6 +104,67 @@ func TestMembersThatWereAllEditedServe(t *testing.T) {
 	})
 }
 
+func TestMembersAreEditedInTurn(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false)
+		for _, m := range c.members[1:] {
+			c.launch(m.stop().edit("key", "right", "fixed"))
+			m.answers("/health", http.StatusServiceUnavailable, differs)
+		}
+		time.Sleep(timeout)
+		for _, m := range c.members {
+			m.neverServes("fixed")
+		}
+		c.start(c.members[0].stop().edit("key", "right", "fixed"))
+		c.works()
+		c.members[1].neverServes("right")
+	})
+}
+
+func TestAnEditedLeaderSendsNoSnapshot(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false, "--snapshot-count=10", "--snapshot-catchup-entries=5")
+		a, behind, edited := c.members[0], c.members[1].stop(), c.members[2]
+		client := a.client()
+		for range 40 {
+			_, err := client.Put(t.Context(), "other", "value")
+			require.NoError(t, err)
+			time.Sleep(poll)
+		}
+		c.launch(edited.stop().edit("key", "right", "wrong"))
+		edited.answers("/health", http.StatusServiceUnavailable, differs)
+		a.run.Kill()
+		c.launch(behind)
+		time.Sleep(timeout)
+		require.Contains(t, edited.run.Output(), "became leader")
+		c.start(a)
+		serves(a, behind)
+		for _, m := range c.members {
+			m.neverServes("wrong")
+		}
+	})
+}
+
+func TestReplicasDoNotOutvoteTheOnlyVoter(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := newCluster(t, false, "prod", "a").startAll("--auto-membership")
+		voter, replicas := c.members[0], []*process{c.newMember("r1"), c.newMember("r2")}
+		_, err := voter.client().Put(t.Context(), "key", "right")
+		require.NoError(t, err)
+		for _, r := range replicas {
+			r.flags = []string{"--auto-membership", "--replica"}
+			c.start(r)
+		}
+		c.launch(voter.stop().edit("key", "right", "fixed"))
+		voter.answers("/health", http.StatusServiceUnavailable, differs)
+		require.NoFileExists(t, filepath.Join(voter.data, "member", "rejected"))
+		for _, r := range replicas {
+			r.stop()
+		}
+		serves(voter)
+	})
+}
+
 func TestAutomaticMembershipReplacesAnEditedMember(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := withValue(t, false, "--auto-membership")

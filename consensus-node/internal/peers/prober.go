@@ -220,9 +220,9 @@ func (p *Prober) publish(now Findings) {
 	if now.Stranger != "" && now.Stranger != before.Stranger {
 		log.Warn("an address of this cluster leads to another one", "warning", now.Stranger)
 	}
-	switch {
-	case now.Conflict == before.Conflict:
-	case now.Conflict == "":
+	switch now.Conflict {
+	case before.Conflict:
+	case "":
 		p.logged = rate.Sometimes{}
 		log.Info("no listed peer belongs to another generation any more")
 	default:

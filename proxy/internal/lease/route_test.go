@@ -148,8 +148,8 @@ func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
 	})
 }
 
-// An owner that the proxy alone does not reach is reached through another instance, not the one in the proxy's process, although that was moved
-// since the start, until the direct way works again.
+// An owner that the proxy alone does not reach is reached through another instance, not the one in the proxy's process,
+// until the direct way works again.
 func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		owner, nobody := &owning{}, &owning{}
@@ -157,7 +157,7 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 			"own": serve(t, passing{&owning{}, nobody}), "far": serve(t, owner), "near": serve(t, passing{&owning{}, owner}),
 		}
 		pool := cluster.NewPool(func(address string) (cluster.Conn, error) { return links[address], nil })
-		follower := topology.New(topology.Config{Own: "own before", Log: slog.New(slog.DiscardHandler)})
+		follower := topology.New(topology.Config{Own: "own", Log: slog.New(slog.DiscardHandler)})
 		names := []string{"own", "far", "near"}
 		view := &feedv1.View{Epoch: 1}
 		for _, name := range names {

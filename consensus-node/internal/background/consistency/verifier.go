@@ -15,18 +15,19 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/health"
 )
 
-var errNotCompared = errors.New("another program has changed this member's database, so it serves no keys until it has compared the content with another member")
+var errNotCompared = errors.New(health.EditedDatabase + ", so it serves no keys until it has compared the content with another member")
 
 // verifyBackoff paces the comparisons, each of which reads the whole key space of every member.
-var verifyBackoff = clock.Backoff{First: 100 * time.Millisecond, Max: 30 * time.Second}
+var verifyBackoff = clock.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // Verifier compares a database that a tool has changed with those of the other members. The member's own
 // checksum cannot tell a repair from damage.
 type Verifier struct {
 	Dir datadir.Dir
-	// Replace makes Run reject the data if a majority differs. Otherwise it keeps comparing, because an operator may
+	// Replace makes Run reject the data if a majority of the voters is healthy and differs. Otherwise it keeps comparing, because an operator may
 	// be making the same change on each member.
 	Replace bool
 	// Changed is called when the result of Err has changed.
@@ -59,21 +60,21 @@ func (v *Verifier) Run(ctx context.Context, m Members) error {
 	}
 	v.Log.Warn(errNotCompared.Error())
 	for attempts := 0; clock.Pause(ctx, verifyBackoff.Delay(attempts)) == nil; attempts++ {
-		others := slices.DeleteFunc(slices.Clone(m.Node.Members().Members()), func(o member.Member) bool { return o.ID == m.MemberID || !o.Started() })
-		if len(others) > 0 && !slices.ContainsFunc(others, func(o member.Member) bool { return m.Connected(o.ID) }) {
+		voters := slices.DeleteFunc(slices.Clone(m.Node.Members().Members()), func(o member.Member) bool { return o.ID == m.MemberID || o.Learner })
+		if len(voters) > 0 && !slices.ContainsFunc(voters, func(o member.Member) bool { return m.Connected(o.ID) }) {
 			attempts = 0
 			continue
 		}
-		switch agreeing, differing := compareContent(ctx, m); {
-		case len(others) == 0, agreeing > 0 && agreeing >= len(differing):
-			v.Log.Info("the content of the changed database is accepted", "members_that_agree", agreeing)
+		found, err := compareContent(ctx, m)
+		switch cause := health.EditedDatabase + ", which now differs from that of " + strings.Join(found.differing, ", "); {
+		case err != nil:
+		case found.confirms(len(voters)):
+			v.Log.Info("the content of the changed database is accepted")
 			v.set(nil)
 			return v.Dir.ClearEdited()
-		case len(differing) > 0:
-			cause := "another program has changed this member's database, which now differs from that of " + strings.Join(differing, ", ")
-			if v.Replace && 2*len(differing) > len(others)+1 {
-				return v.Dir.Reject(cause)
-			}
+		case v.Replace && 2*found.healthyVotersDiffer > len(voters)+1:
+			return v.Dir.Reject(cause)
+		case len(found.differing) > 0:
 			v.set(fmt.Errorf("%s, so it serves no keys: replace this member, or make the same change on the others", cause))
 		}
 	}
@@ -88,27 +89,60 @@ func (v *Verifier) set(err error) {
 	v.Changed()
 }
 
-// compareContent returns how many other members have this member's content, and the names of those that do not.
-// A member that cannot be compared at present is in neither group.
-func compareContent(ctx context.Context, m Members) (agreeing int, differing []string) {
+// comparison is the result of comparing the content with that of every other member. A healthy member reports no
+// fault, so its own database is not in question.
+type comparison struct {
+	// differing has the names of the members with other content.
+	differing                        []string
+	healthyAgree, healthyDiffer      int
+	votersAgree, healthyVotersDiffer int
+}
+
+// confirms reports whether the member may serve, given the number of other voters. It never may beside a healthy
+// member with other content. Members that were edited in the same way confirm each other only if all voters were.
+func (c comparison) confirms(voters int) bool {
+	return c.healthyDiffer == 0 && (c.healthyAgree > 0 || c.votersAgree == voters)
+}
+
+// compareContent leaves out the members that cannot be compared at present.
+func compareContent(ctx context.Context, m Members) (c comparison, _ error) {
 	hash, err := m.Own(0)
 	if err != nil {
-		return 0, nil
+		return c, err
 	}
 	self := Sample{Member: m.MemberID, Hash: hash}
+	count := func(n *int, condition bool) {
+		if condition {
+			*n++
+		}
+	}
 	for _, sample := range m.Others(ctx, hash.Revision, true) {
 		if !self.comparable(sample) {
 			continue
 		}
 		other, _ := m.Node.Members().Get(sample.Member)
-		switch same, known := m.sameTables(ctx, other); {
+		same, known := m.sameTables(ctx, other)
+		healthy := m.healthy(ctx, other)
+		switch {
 		case sample.Hash.Sum != hash.Sum, known && !same:
-			differing = append(differing, cmp.Or(other.Name, fmt.Sprintf("%x", other.ID)))
+			c.differing = append(c.differing, cmp.Or(other.Name, fmt.Sprintf("%x", other.ID)))
+			count(&c.healthyDiffer, healthy)
+			count(&c.healthyVotersDiffer, healthy && !other.Learner)
 		case known:
-			agreeing++
+			count(&c.healthyAgree, healthy)
+			count(&c.votersAgree, !other.Learner)
 		}
 	}
-	return agreeing, differing
+	return c, nil
+}
+
+func (m Members) healthy(ctx context.Context, other member.Member) bool {
+	for _, report := range m.Client.Inspect(ctx, m.Client.URLsOf(other)) {
+		if report.GetMemberId() == other.ID {
+			return !report.GetFaulty()
+		}
+	}
+	return false
 }
 
 // sameTables compares the users, roles and leases with those of another member.

@@ -100,6 +100,8 @@ type Config struct {
 	// ClaimCopy reserves disk space for a snapshot until release is called, or returns an error. If
 	// nil, space is not checked.
 	ClaimCopy func(bytes int64) (release func(), err error)
+	// Unverified, if set, returns an error while the database must not be sent to another member.
+	Unverified func() error
 	// StallTimeout aborts a stream that has data to send but makes no progress. The default is 10 timing.T.
 	StallTimeout time.Duration
 	// InstallTimeout is how long a sender waits, after the last byte of a snapshot, for it to be

@@ -36,11 +36,16 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 			p.counts.sentFailures.Inc()
 		}
 	}()
+	if t.cfg.Unverified != nil {
+		if err := t.cfg.Unverified(); err != nil {
+			return err
+		}
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	//nolint:contextcheck // both the caller's and the transport's context cancel the transfer
 	defer context.AfterFunc(t.ctx, func() { cancel(errors.New("the transport is closed")) })()
-	to := p.nextTarget()
+	to := p.lastTarget()
 	conn, err := t.cfg.dialBulk(to)
 	if err != nil {
 		return err
