@@ -53,7 +53,7 @@ func withHealth(rows []*statusv1.Instance, health statusv1.Health) (c cluster) {
 func (c cluster) without(others cluster) cluster {
 	return c.where(func(i Instance) bool {
 		return !slices.ContainsFunc(others, func(o Instance) bool {
-			return o.GetRole() == i.GetRole() && o.GetName() == i.GetName() && o.GetMemberId() == i.GetMemberId()
+			return o.GetRole() == i.GetRole() && o.GetMemberId() == i.GetMemberId() && (o.GetMemberId() != 0 || o.GetName() == i.GetName())
 		})
 	})
 }

@@ -54,7 +54,7 @@ func (c cluster) servicesIn(member Instance) cluster {
 
 // absorb adds a service's problem and warnings to the row of its member.
 func absorb(row *statusv1.Instance, service Instance) {
-	row.Version = cmp.Or(row.GetVersion(), service.GetVersion())
+	row.Name, row.Version = cmp.Or(row.GetName(), service.GetName()), cmp.Or(row.GetVersion(), service.GetVersion()) // a joining member has no name yet
 	// The services repeat the member's warnings up to a second late, so theirs count only if it did not answer.
 	if row.GetHealth() == down && len(row.GetWarnings()) == 0 {
 		row.Warnings = service.GetWarnings()
