@@ -28,7 +28,7 @@ type restoreFlags struct {
 func declareRestore(f *pflag.FlagSet) subcommand.Action {
 	r := &restoreFlags{set: f, from: DeclareLocation(f, "from"), cluster: connect.Declare(f, ""), tempDir: declareTempDir(f)}
 	f.Int64Var(&r.target.Revision, "revision", 0, "Revision to restore. Without it or --time, the end of the backup is restored.")
-	f.StringVar(&r.time, "time", "", "The point to restore, `WHEN`: "+history.WhenForms+".")
+	f.StringVar(&r.time, "time", "", "The point to restore: "+history.WhenForms+".")
 	f.Uint32Var(&r.target.Timeline, "timeline", 0, "Timeline to restore from, as numbered by backup list; a restored cluster starts a new one. Needed if timelines of different generations have the revision, or the end.")
 	f.StringVar(&r.output, "output", "", "New snapshot `file` to write.")
 	f.BoolVar(&r.target.Compact, "compact", false, "With --output, drop the history before the restored revision, which gives the smallest file.")
