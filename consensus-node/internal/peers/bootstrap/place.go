@@ -82,7 +82,7 @@ func (p *placement) decide(ctx context.Context) (wait string, _ error) {
 	case p.Token != DefaultToken && p.Dir.HasOtherToken(p.Token):
 		return "", refuse("%s, and of a cluster with another --initial-cluster-token: %s", elsewhere, advice)
 	case p.name != "" && p.name != p.Name && !sameURLs(p.PeerURLs.Strings(), []string{DefaultPeerURL}):
-		return "", refuse("%s, and its name is %q, so --data-dir may be another member's: %s", elsewhere, p.name, advice)
+		return "", refuse("%s, and its name is %q: if it belongs to another cluster or member, choose another --data-dir; %s", elsewhere, p.name, advice)
 	}
 	original, allMoved := p.inspectOthers(ctx)
 	switch foreign := p.foreignList(ctx); {
