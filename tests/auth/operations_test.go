@@ -103,7 +103,11 @@ func corruptionRaisesAnAlarm(t *testing.T, s *system) {
 		return keys.Put(bytes.Clone(key), bytes.Replace(value, []byte("/original"), []byte("/modified"), 1))
 	}))
 	require.NoError(t, db.Close())
-	s.Start(t, follower)
+	if s.split() { // the health check of a node cannot exclude the corruption
+		s.Launch(t, follower)
+	} else {
+		s.Start(t, follower)
+	}
 	s.connect(t)
 	s.awaitAlarm(t, s.root(t), pb.AlarmType_CORRUPT)
 }
