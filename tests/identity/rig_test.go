@@ -102,16 +102,16 @@ func (p *process) answers(path string, code int, text string) {
 
 func (p *process) client() *clientv3.Client { return harness.Login(p.t, "", "", p.clientURL()) }
 
-func (p *process) status() (*pb.StatusResponse, error) {
+func (p *process) status(ctx context.Context) (*pb.StatusResponse, error) {
 	conn := framework.Dial(p.t, framework.HostPort(p.t, p.clientURL()))
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(p.t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 }
 
 func (p *process) id() uint64 {
-	status, err := p.status()
+	status, err := p.status(p.t.Context())
 	require.NoError(p.t, err)
 	return status.GetHeader().GetMemberId()
 }
@@ -239,7 +239,7 @@ func (c *cluster) lead(m *process) {
 			_, _ = pb.NewMaintenanceClient(conn).MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: id}) // only the leader accepts it
 			_ = conn.Close()
 		}
-		if status, err := m.status(); err != nil || status.GetLeader() != id {
+		if status, err := m.status(ctx); err != nil || status.GetLeader() != id {
 			return fmt.Errorf("%s follows %x: %w", m.machine, status.GetLeader(), err)
 		}
 		return nil

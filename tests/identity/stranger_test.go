@@ -36,7 +36,7 @@ func TestServicesStartBesideAStranger(t *testing.T) {
 		misdirect("c", "x")
 		for range 3 {
 			c.start(proxy.stop())
-			status, err := proxy.status()
+			status, err := proxy.status(t.Context())
 			require.NoError(t, err)
 			require.Contains(t, []uint64{c.members[0].id(), c.members[1].id()}, status.GetHeader().GetMemberId())
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 func TestOutputOmitsALogRecordThatIsBeingWritten(t *testing.T) {
-	const whole, begun = `{"msg":"first"}` + "\n", `{"msg":"second","err`
+	const whole, begun = "first line\n", `{"msg":"second","err`
 	p := &Process{log: filepath.Join(t.TempDir(), "log"), exited: make(chan struct{})}
 	require.NoError(t, os.WriteFile(p.log, []byte(whole+"Password: "), 0o600))
 	require.Equal(t, whole+"Password: ", p.Output())
