@@ -3,6 +3,7 @@ package undo
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -102,8 +103,12 @@ func restoresAPrefix(t *testing.T, s store) {
 	s.put("/p/deleted", "gone")
 	s.put("/p/same", "")
 	then := s.put("/p/json", `{"a":1,"b":2}`)
+	note := regexp.MustCompile(fmt.Sprintf(`Revision %d was written at .*\n$`, then)) // only where times are recorded
+	diff := func(code int) string {
+		return note.ReplaceAllString(s.run(code, "diff", "--prefix=/p/", "--since", then), "")
+	}
 	want := s.contents()
-	require.Empty(t, s.run(success, "diff", "--prefix=/p/", "--since", then))
+	require.Empty(t, diff(success))
 	s.do(clientv3.OpDelete("/p/deleted"), clientv3.OpPut("/p/json", `{"a":1,"b":3}`), clientv3.OpPut("/p/new", "here"))
 	now := s.put("/p0", "outside")
 	want["/p0"] = "outside"
@@ -123,11 +128,11 @@ func restoresAPrefix(t *testing.T, s store) {
 +++ /p/new	at revision %[2]d
 @@ -0,0 +1 @@
 +here
-`, then, now), s.run(differs, "diff", "--prefix=/p/", "--since", then))
+`, then, now), diff(differs))
 	require.Contains(t, s.run(success, "undo", "--prefix=/p/", "--since", then, "--yes"), "The undo will restore 1 key, revert 1 key and delete 1 key.")
 	require.Equal(t, want, s.contents())
 	require.Equal(t, now+1, s.revision(), "it is one transaction")
-	require.Empty(t, s.run(success, "diff", "--prefix=/p/", "--since", then))
+	require.Empty(t, diff(success))
 	require.Contains(t, s.run(differs, "diff", "/p/new", "--since", then, "--until", now), "+here")
 }
 
@@ -189,7 +194,7 @@ func respectsPermissions(t *testing.T, c *framework.Cluster, s store) {
 	require.Contains(t, app.run(success, "history", "--prefix=/mine/"), "deleted /mine/a")
 	require.Contains(t, app.run(differs, "diff", "--prefix=/mine/", "--since", then), "-1\n")
 	require.Contains(t, app.run(failed, "history", "--prefix=/theirs/"), "permission denied")
-	require.Contains(t, app.run(failed, "undo", readOnly, "--yes"), "permission denied")
+	require.Regexp(t, "permission denied.* another user", app.run(failed, "undo", readOnly, "--yes"))
 	require.NotContains(t, app.run(success, "undo", deleted, "--yes"), "theirs")
 	delete(want, "/theirs/a")
 	want["/read/a"] = "1"

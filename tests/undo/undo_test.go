@@ -31,10 +31,51 @@ func TestAnInterruptedUndoCanBeRepeated(t *testing.T) {
 		require.Len(t, (<-written).Events, 1, "watchers see ordinary puts")
 		require.NoError(t, undo.Signal(syscall.SIGINT))
 		require.Equal(t, failed, undo.ExitCode(t))
-		require.Regexp(t, fmt.Sprintf(`interrupted; the undo has changed \d+ keys, and has at most \S+ keys left; .* again with revision %d`, deleted), undo.Output())
+		require.Regexp(t, fmt.Sprintf(`interrupted; the undo has changed at least \d+ keys, and has at most \S+ keys left; .* again with revision %d`, deleted), undo.Output())
 		require.Less(t, len(s.contents()), len(want))
 		s.run(success, "undo", deleted, "--yes")
 		require.Equal(t, want, s.contents())
+	})
+}
+
+func TestAnUndoThatFillsTheQuota(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t, "--quota-backend-bytes=3500000")
+		s.fill("/app/", 2000, 1000)
+		deleted := s.deletePrefix("/app/")
+		time.Sleep(time.Second) // simulated; Status counts only what is committed to the file
+		keep := fmt.Sprintf("do NOT compact beyond revision %d,", deleted-1)
+		require.Regexp(t, "Warning: the undo may need .*"+keep, s.run(success, "undo", deleted, "--dry-run"))
+		require.Regexp(t, "database space exceeded; .* alarm disarm.*"+keep, s.run(failed, "undo", deleted, "--yes"))
+	})
+}
+
+func TestALargeUndoCanBeTakenBack(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		s.fill("/app/a", 100, 10)
+		s.fill("/app/b", 100, 10)
+		deleted := s.deletePrefix("/app/")
+		output := s.run(success, "undo", deleted, "--yes")
+		require.Contains(t, output, fmt.Sprintf("\n  holdfast undo --prefix /app/ --since %d\n", deleted))
+		require.NotContains(t, output, "Warning")
+		s.run(success, "undo", "--prefix", "/app/", "--since", deleted, "--yes")
+		require.Empty(t, s.contents())
+	})
+}
+
+func TestOneKey(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		s.put("/app/a", "old")
+		then := s.put("/app/ab", "old")
+		s.do(clientv3.OpPut("/app/a", "new"), clientv3.OpPut("/app/ab", "new"))
+		require.Contains(t, s.run(success, "undo", "/app/a", "--since", then, "--yes"), fmt.Sprintf("Returning /app/a to revision %d.", then))
+		require.Equal(t, map[string]string{"/app/a": "old", "/app/ab": "new"}, s.contents())
+		for _, command := range []string{"history", "diff", "undo"} {
+			require.Contains(t, s.run(success, command, "/app/", "--since", then), "use --prefix", command)
+			require.NotContains(t, s.run(success, command, "/app/a", "--since", then), "use --prefix", command)
+		}
 	})
 }
 
@@ -100,6 +141,11 @@ func TestTimes(t *testing.T) {
 		require.NoError(t, err)
 		require.WithinDuration(t, deletedAt, shown, 2*time.Second)
 
+		written := fmt.Sprintf("Revision %d was written at 20", first)
+		require.Contains(t, s.run(success, "history", "--since", first), written)
+		require.Contains(t, s.run(success, "diff", "--prefix=/other/", "--since", first), written)
+		require.Contains(t, s.run(success, "undo", "--prefix=/app/", "--since", first, "--dry-run"), written)
+
 		require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=2999-01-01", "--yes"), "is in the future")
 		require.Contains(t, s.run(success, "undo", "--prefix=/app/", "--since=5s", "--yes"), fmt.Sprintf("the cluster was at revision %d.", first))
 		require.Equal(t, map[string]string{"/app/a": "first"}, s.contents())
@@ -127,10 +173,12 @@ func TestFromABackup(t *testing.T) {
 		require.NoError(t, backup.Signal(syscall.SIGTERM))
 		require.Zero(t, backup.ExitCode(t))
 		s.compact(last)
+		from := s.with("--from", bucket)
+		require.Contains(t, from.run(success, "undo", "last", "--dry-run"), "Revision 6 created /app/changed")
 		s.put("/app/old", "after the backup has stopped")
 		s.do(clientv3.OpDelete("/app/old"))
 
-		from := s.with("--from", bucket)
+		require.Contains(t, from.run(failed, "undo", "last", "--yes"), `"last" is revision 6 in the backup, but revision 8 in the cluster`)
 		require.Regexp(t, `CHANGE\n6 +20.* created /app/changed\n5 .* deleted 3 keys under /app/\n4 .*\n3 .* created /app/leased\n`+
 			`The list ends here because timeline 1 of the backup begins at revision 2`, from.run(success, "history", "--prefix=/app/"))
 		require.Contains(t, from.run(differs, "diff", "--prefix=/app/", "--since", before.Format(time.RFC3339)), "-1\n+2\n")
@@ -141,6 +189,8 @@ func TestFromABackup(t *testing.T) {
 		require.Equal(t, []any{int64(900), 1}, []any{ttl.GrantedTTL, len(ttl.Keys)})
 		require.Contains(t, from.run(success, "undo", "--prefix=/app/", "--since", before.Format(time.RFC3339), "--yes"), "was at revision 4.")
 		require.Equal(t, want, s.contents())
+		s.compact(s.revision())
+		require.Contains(t, from.run(failed, "undo", "last", "--yes"), "the cluster has compacted newer changes")
 	})
 }
 
@@ -176,7 +226,7 @@ func TestKeysAndValuesStayText(t *testing.T) {
 func TestBadInputChangesNothing(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		s := standalone(t)
-		last := s.put("/app/a", "1")
+		last, missing := s.put("/app/a", "1"), t.TempDir()+"/nope"
 		for line, want := range map[string]string{
 			"undo":                                "pass either a revision",
 			"undo --prefix=/app/":                 "pass either a revision",
@@ -195,6 +245,11 @@ func TestBadInputChangesNothing(t *testing.T) {
 			"undo --prefix=/app/ --since=-5m":     "must be positive",
 			"undo 2 --from=":                      "--from is required",
 			"undo 2 --from=" + t.TempDir():        "holds no backup",
+			"undo 2 --from=" + missing:            missing,
+			"undo last --since=1":                 "pass either a revision",
+			"undo /app/a --prefix=/a --since=1":   "either a key or --prefix",
+			"undo /app/a":                         "for a key, add --since",
+			"diff --since=2 --until=1":            "--until is before --since",
 			"undo 2 --timeline=1":                 "need --from",
 			"history /app/a --prefix=/app/":       "either a key or --prefix",
 			"history --limit=-1":                  "must not be negative",

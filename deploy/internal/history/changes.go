@@ -25,10 +25,13 @@ func (c *Cluster) Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
 			q.Until = change.Revision - 1 // the next page may come from a member of an earlier release
 			return emit(change)
 		})
-		if status.Code(err) == codes.Unimplemented {
-			return c.replayChanges(ctx, q, emit)
+		switch {
+		case status.Code(err) != codes.Unimplemented:
+			return err
+		case q.NeedsTimes:
+			return nil
 		}
-		return err
+		return c.replayChanges(ctx, q, emit)
 	})
 }
 

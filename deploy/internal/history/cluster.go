@@ -19,6 +19,7 @@ import (
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Cluster is a running cluster. It is the [Source] of the revisions that it has not compacted, and the
@@ -83,6 +84,19 @@ func (c *Cluster) resolve(ctx context.Context, at When) (Point, error) {
 			FormatTime(point.Time), r.GetRevision(), r.GetMaxRevision())
 	}
 	return point, err
+}
+
+// Space returns the bytes that a member's database uses, and its quota. Both are 0 if the member refuses the
+// request or does not answer promptly, and the quota is 0 before etcd 3.6.
+func (c *Cluster) Space(ctx context.Context) (usedBytes, quotaBytes int64) {
+	const timeout = 3 * timing.T
+	ctx, cancel := context.WithTimeout(ctx, c.Client.Wait(timeout))
+	defer cancel()
+	response, err := pb.NewMaintenanceClient(c.Client).Status(ctx, &pb.StatusRequest{})
+	if err != nil {
+		return 0, 0
+	}
+	return response.GetDbSizeInUse(), response.GetDbSizeQuota()
 }
 
 // Readable returns the keys that the client's user may read. Users may ask that about themselves.

@@ -1,12 +1,14 @@
 package history
 
 import (
+	"bytes"
 	"context"
 	"iter"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // Action is what an undo does with a key.
@@ -71,6 +73,8 @@ type Plan struct {
 	Counts Counts
 	// Leased is the number of writes that attach a lease.
 	Leased int64
+	// Prefix is the longest common prefix of the keys that are written.
+	Prefix []byte
 
 	cluster  *Cluster
 	reporter *progress.Reporter
@@ -92,19 +96,29 @@ func (p *Plan) Close() { p.spool.close() }
 // Steps returns the writes and the skipped keys.
 func (p *Plan) Steps() iter.Seq2[Step, error] { return p.spool.steps() }
 
+// SpaceBytes estimates how much the writes add to a database. It errs on the high side: it allows for pages
+// that are partly filled, and not for compression.
+func (p *Plan) SpaceBytes() int64 { return p.writeBytes + p.writeBytes/2 }
+
 // Restore describes the return of a prefix to an earlier state.
 type Restore struct {
 	// The keys are written with To in place of Prefix, and without their leases if the two differ.
 	Prefix, To string
 	// KeepExtra keeps the keys that did not exist then.
 	KeepExtra bool
+	// OneKey selects only the key that equals the prefix.
+	OneKey bool
 }
 
 // AddRestore adds the steps that give a prefix the state then, which must be a view of that prefix. It returns
 // the point at which it read the cluster.
 func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (point Point, err error) {
 	defer p.endProgress()
-	err = p.cluster.View(ctx, When{}, Prefix(r.To), func(now State) error {
+	keys := Prefix(r.To)
+	if r.OneKey {
+		keys = access.Range{Key: r.To}
+	}
+	err = p.cluster.View(ctx, When{}, keys, func(now State) error {
 		point = now.Point()
 		for d, err := range Compare(r.move(then.Scan(ctx)), now.Scan(ctx)) {
 			if err != nil {
@@ -171,6 +185,12 @@ func (p *Plan) add(action Action, d Difference, then State) error {
 		step.Value, step.Lease, step.LeaseTTL = d.Then.GetValue(), d.Then.GetLease(), then.LeaseTTL(d.Then.GetLease())
 		if p.writeBytes += int64(step.bytes()); step.Lease != 0 {
 			p.Leased++
+		}
+		if p.Counts.Writes() == 1 {
+			p.Prefix = bytes.Clone(step.Key)
+		}
+		for !bytes.HasPrefix(step.Key, p.Prefix) {
+			p.Prefix = p.Prefix[:len(p.Prefix)-1]
 		}
 	}
 	return p.spool.add(step)

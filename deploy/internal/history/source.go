@@ -46,6 +46,8 @@ type Query struct {
 	Limit int
 	// OnlyDeletions makes Events leave out puts.
 	OnlyDeletions bool
+	// NeedsTimes lets Changes return nothing if the source records no times.
+	NeedsTimes bool
 }
 
 // State is the keys of a cluster at one revision. Its reads return a *CutError if that revision is compacted.

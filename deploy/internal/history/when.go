@@ -55,8 +55,16 @@ func ParseDuration(text string) (time.Duration, error) {
 
 var longUnit = regexp.MustCompile(`(\d) ?(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)(?:ou)?r|(d)ay|(w)eek)s?\b`)
 
-// shortenUnits turns "1 hour 10 minutes ago" into "1h10m".
+var numberWords = map[string]int{
+	"a": 1, "an": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eight": 8, "nine": 9,
+	"ten": 10, "fifteen": 15, "twenty": 20, "thirty": 30,
+}
+
+// shortenUnits turns "one hour 10 minutes ago" into "1h10m". Only the first number may be a word.
 func shortenUnits(text string) string {
+	if word, rest, _ := strings.Cut(text, " "); numberWords[word] != 0 {
+		text = fmt.Sprint(numberWords[word], " ", rest)
+	}
 	text = longUnit.ReplaceAllString(strings.TrimSuffix(text, " ago"), "$1$2$3$4$5$6")
 	return unitGap.ReplaceAllString(text, "$1$2")
 }

@@ -18,6 +18,8 @@ func TestParseWhen(t *testing.T) {
 		"1h30m":                           "2026-02-10T12:30:00Z",
 		"2d":                              "2026-02-08T14:00:00Z",
 		"10 minutes ago":                  "2026-02-10T13:50:00Z",
+		"ten minutes ago":                 "2026-02-10T13:50:00Z",
+		"an hour ago":                     "2026-02-10T13:00:00Z",
 		"1 hour 5 min":                    "2026-02-10T12:55:00Z",
 		"14:05":                           "2026-02-10T13:05:00Z",
 		"9:05:30":                         "2026-02-10T08:05:30Z",
@@ -56,6 +58,7 @@ func TestParseWhen(t *testing.T) {
 	for want, texts := range map[string][]string{
 		"must be a revision": {
 			"", "yesterday", "25:00", "14:65", "01/02/2026", "2026-02-30", "10 months", "99999999999999999999", "0001-01-01T00:00:00Z", "14:05 15:05", "1.5",
+			"ten", "twenty five minutes ago", "twenty 5 minutes ago",
 		},
 		"at least 1":       {"0", "-3"},
 		"must be positive": {"-10m", "0s"},

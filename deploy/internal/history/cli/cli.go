@@ -1,13 +1,14 @@
 // Package cli implements `holdfast history`, `holdfast diff` and `holdfast undo` with package history.
 //
-// Keys and values are untrusted. They reach the output only through showKey and the renderers of values, which
-// let no control character through.
+// Keys and values are untrusted. They reach the output only through showKey, shellPrefix and the renderers of
+// values, which let no control character through.
 package cli
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -91,11 +92,35 @@ func (o *options) when(flag string) (history.When, error) {
 		return history.When{}, nil
 	}
 	text := o.set.Lookup(flag).Value.String()
-	at, err := history.ParseWhen(text, host.Now())
+	at, err := parseWhen(flag, text, host.Now())
 	if err != nil {
 		return at, subcommand.BadInput("--%s is %q: %v", flag, text, err)
 	}
 	return at, nil
+}
+
+// parseWhen is history.ParseWhen with three more words, for the ends of an interval: "now", and "today" and
+// "yesterday" for the start of those days.
+func parseWhen(flag, text string, now time.Time) (history.When, error) {
+	switch strings.ToLower(text) {
+	case "now":
+		if flag == "until" {
+			return history.When{}, nil
+		}
+		text = "1ms"
+	case "today", "yesterday":
+		text += " 00:00"
+	}
+	return history.ParseWhen(text, now)
+}
+
+var errUntilBeforeSince = subcommand.BadInput("--until is before --since")
+
+// hintAtPrefix is for a command that has found nothing. If it was given a key, that may have been meant as a prefix.
+func (o *options) hintAtPrefix(c subcommand.Console) {
+	if o.set.NArg() > 0 {
+		fmt.Fprintf(c.Stderr, "Only the key %s itself was selected. For all keys that start with it, use --prefix.\n", showKey([]byte(o.set.Arg(0))))
+	}
 }
 
 // session has the source of the past, and the cluster if it is needed.
@@ -137,7 +162,32 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 	if s.source == nil {
 		s.source = s.cluster
 	}
-	return advise(use(s))
+	err := use(s)
+	if errors.Is(err, replay.ErrEmpty) {
+		return fmt.Errorf("--from is %q: %w", o.set.Lookup("from").Value, err)
+	}
+	return advise(err)
+}
+
+// readsBackup reports whether the past comes from a backup.
+func (s session) readsBackup() bool { return s.source != history.Source(s.cluster) }
+
+// explainRevision prints the time of a point that is a revision, if that is known, because 10 may be a mistyped
+// 10m. It ignores errors, which the command's own reads report.
+func (s session) explainRevision(ctx context.Context, at history.When, keys access.Range) {
+	if at.Revision == 0 {
+		return
+	}
+	// The user may not be allowed to read all keys, so the selected ones come first.
+	for _, keys := range []access.Range{keys, history.Prefix("")} {
+		q := history.Query{Keys: keys, Since: at.Revision - 1, Until: at.Revision, Limit: 1, NeedsTimes: true}
+		for change, err := range s.source.Changes(ctx, q) {
+			if err == nil && !change.Time.At.IsZero() {
+				fmt.Fprintf(s.Stderr, "Revision %d was written at %s.\n", at.Revision, history.FormatTime(change.Time.At))
+			}
+			return
+		}
+	}
 }
 
 // view is Source.View, and says what a time was understood to mean.

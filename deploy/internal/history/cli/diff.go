@@ -64,14 +64,20 @@ func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
 	} else if !d.set.Changed("since") {
 		return subcommand.BadInput("--since is required: pass %s", history.WhenForms)
 	}
-	withPresent := !d.set.Changed("until")
+	withPresent := until == history.When{}
 	return d.open(ctx, c, withPresent, func(s session) error {
 		viewLater := s.view
 		if withPresent {
 			viewLater = s.cluster.View
 		}
+		s.explainRevision(ctx, since, keys)
 		return s.view(ctx, since, keys, func(then history.State) error {
-			return viewLater(ctx, until, keys, func(now history.State) error { return d.write(ctx, c, then, now) })
+			return viewLater(ctx, until, keys, func(now history.State) error {
+				if !withPresent && now.Point().Revision < then.Point().Revision {
+					return errUntilBeforeSince
+				}
+				return d.write(ctx, c, then, now)
+			})
 		})
 	})
 }
@@ -79,13 +85,18 @@ func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
 func (d *diffCommand) write(ctx context.Context, c subcommand.Console, then, now history.State) (result error) {
 	out := bufio.NewWriter(c.Stdout)
 	patch := patchWriter{out: out, colour: c.Colour, showSecrets: d.showSecrets, then: then.Point().Revision, now: now.Point().Revision}
+	found := false
 	for difference, err := range history.Compare(then.Scan(ctx), now.Scan(ctx)) {
+		found = true
 		if err == nil && !difference.None() {
 			result, err = errDiffers, patch.write(difference)
 		}
 		if err != nil {
 			return cmp.Or(err, out.Flush())
 		}
+	}
+	if !found {
+		d.hintAtPrefix(c)
 	}
 	return cmp.Or(out.Flush(), result)
 }

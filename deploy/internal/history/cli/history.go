@@ -59,8 +59,9 @@ func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
 		if q.Until, err = s.revisionAt(ctx, until, q); err != nil {
 			return err
 		} else if q.Until != 0 && q.Until < q.Since {
-			return subcommand.BadInput("--until is before --since")
+			return errUntilBeforeSince
 		}
+		s.explainRevision(ctx, since, keys)
 		return h.list(ctx, s, q)
 	})
 }
@@ -101,5 +102,9 @@ func (h *historyCommand) list(ctx context.Context, s session, q history.Query) e
 		end.listed++
 	}
 	page.finish(end)
-	return out.Flush()
+	err := out.Flush()
+	if end.listed == 0 {
+		h.hintAtPrefix(s.Console)
+	}
+	return err
 }

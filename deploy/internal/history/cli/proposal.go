@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/dustin/go-humanize"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
@@ -28,6 +31,8 @@ type proposal struct {
 	heading []string
 	// repeat names the same undo by its revision, because "last" and "10m" mean something else later.
 	repeat string
+	// needs is the revision whose state the undo reads. A compaction beyond it discards the old values.
+	needs int64
 }
 
 func (p *proposal) noteClusters(source, destination uint64) {
@@ -39,6 +44,10 @@ func (p *proposal) noteClusters(source, destination uint64) {
 func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 	if err := p.preview(dryRun); err != nil {
 		return err
+	}
+	if p.plan.Counts.Writes() > p.plan.Counts[history.Delete] {
+		used, quota := p.cluster.Space(ctx)
+		fmt.Fprint(p.Stdout, p.quotaWarning(p.plan.SpaceBytes(), used, quota))
 	}
 	skipped := p.plan.Counts.Skips()
 	if p.plan.Counts.Writes() > 0 && !dryRun {
@@ -102,6 +111,25 @@ func (p *proposal) preview(all bool) error {
 	return out.Flush()
 }
 
+// quotaWarning returns a line if the bytes that the undo needs may exceed the quota, which is 0 if it is unknown.
+func (p *proposal) quotaWarning(needed, used, quota int64) string {
+	if quota <= 0 || used+needed <= quota {
+		return ""
+	}
+	size := func(n int64) string { return humanize.Bytes(uint64(n)) }
+	return fmt.Sprintf("Warning: the undo may need %s, and the database already uses %s of its quota of %s. "+
+		"A full database refuses the writes of all clients. Raise --quota-backend-bytes first%s.\n",
+		size(needed), size(used), size(quota), p.compactionWarning())
+}
+
+// compactionWarning returns a clause against the usual remedy for a full database, unless a backup has the old values.
+func (p *proposal) compactionWarning() string {
+	if p.readsBackup() {
+		return ""
+	}
+	return fmt.Sprintf("; do NOT compact beyond revision %d, which would discard the values that the undo needs", p.needs)
+}
+
 var stepFormats = map[history.Action]string{
 	history.Recreate:       "  restore  %s\n",
 	history.Revert:         "  revert   %s\n",
@@ -134,7 +162,7 @@ func (p *proposal) report(o history.Outcome) {
 	case o.Last:
 		fmt.Fprintf(p.Stdout, "Changed %s in revision %d. To take that back, undo revision %[2]d.\n", changed, o.First)
 	default:
-		fmt.Fprintf(p.Stdout, "Changed %s in revisions %d to %d. To take that back, undo their prefix with --since %d.\n", changed, o.First, o.Last, o.First-1)
+		fmt.Fprintf(p.Stdout, "Changed %s in revisions %d to %d. %s\n", changed, o.First, o.Last, takeBack(p.plan.Prefix, o))
 	}
 	if o.Estimated > 0 {
 		fmt.Fprintf(p.Stdout, "Granted %s again for %d s, because only a backup records the TTL.\n", count(o.Estimated, "ended lease"), follow.EstimatedTTL)
@@ -143,13 +171,30 @@ func (p *proposal) report(o history.Outcome) {
 	}
 }
 
+// takeBack says how to revert an undo of several revisions, whose keys have a common prefix that may be empty.
+func takeBack(prefix []byte, o history.Outcome) string {
+	const text = "To take that back, run this with the same connection flags. It also reverts what other clients %s.\n  %s"
+	if word, ok := shellPrefix(prefix); ok {
+		return fmt.Sprintf(text, "have written under the prefix since", fmt.Sprintf("holdfast undo --prefix %s --since %d", word, o.First-1))
+	}
+	return fmt.Sprintf(text, "wrote in those revisions", fmt.Sprintf("for r in $(seq %d -1 %d); do holdfast undo $r --yes; done", o.Last, o.First))
+}
+
 // stopped returns the error for an undo that did not finish.
 func (p *proposal) stopped(o history.Outcome, cause error) error {
-	reason := plain(cause).Error()
-	if errors.Is(cause, context.Canceled) {
+	reason, changed := plain(cause).Error(), count(o.Counts.Writes(), "key")
+	advice := "run the command again " + p.repeat
+	switch {
+	case errors.Is(cause, rpctypes.ErrGRPCNoSpace):
+		advice = `raise --quota-backend-bytes (or free disk space), run "holdfast ctl alarm disarm", and ` + advice + p.compactionWarning()
+	case denied(cause):
+		advice = "run it as another user " + p.repeat + ", or limit the undo with --prefix to keys that this user may write"
+	case errors.Is(cause, context.Canceled):
 		reason = "interrupted"
+		fallthrough
+	default: // the last transaction may have taken effect
+		changed = "at least " + changed
 	}
 	left := p.plan.Counts.Writes() - o.Counts.Writes() - o.Counts.Skips()
-	return fmt.Errorf("%s; the undo has changed %s, and has at most %s left; to finish it, run the command again %s",
-		reason, count(o.Counts.Writes(), "key"), count(left, "key"), p.repeat)
+	return fmt.Errorf("%s; the undo has changed %s, and has at most %s left; to finish it, %s", reason, changed, count(left, "key"), advice)
 }

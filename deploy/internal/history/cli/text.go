@@ -3,8 +3,11 @@ package cli
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 
@@ -17,6 +20,22 @@ func showKey(key []byte) string {
 		return quoted
 	}
 	return string(key)
+}
+
+var plainWord = regexp.MustCompile(`^[\w/.:-]+$`)
+
+// shellPrefix returns a prefix as one word for a shell, without an incomplete last character. It reports false
+// if the prefix is empty or not printable.
+func shellPrefix(prefix []byte) (string, bool) {
+	text := strings.ToValidUTF8(string(prefix), "")
+	if text == "" || !bytes.HasPrefix(prefix, []byte(text)) || len(prefix)-len(text) >= utf8.UTFMax ||
+		strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return "", false
+	}
+	if plainWord.MatchString(text) {
+		return text, true
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'", true
 }
 
 // count returns a number with its noun, as in "4,312 keys".

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,12 +14,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
-const undoDetails = `Reverts one revision, or returns a prefix to an earlier state, with ordinary new writes. It shows what it will do
-and asks first. Exits with 4 if it skipped keys, which it lists.
+const undoDetails = `Reverts one revision, or returns a key or prefix to an earlier state, with ordinary new writes. It shows what it
+will do and asks first. Exits with 4 if it skipped keys, which it lists.
 
   holdfast undo 42                            Revert revision 42, except for keys that have changed since
   holdfast undo last --prefix /app/           Revert the newest revision that changed a key under /app/
-  holdfast undo --prefix /app/ --since 10m    Revert everything under /app/, and delete the keys that are newer`
+  holdfast undo --prefix /app/ --since 10m    Revert everything under /app/, and delete the keys that are newer
+  holdfast undo /app/config --since 10m       The same for one key`
 
 type undoCommand struct {
 	*options
@@ -35,20 +37,20 @@ func declareUndo(f *pflag.FlagSet) subcommand.Action {
 
 // check validates the flags. It returns the revision to revert, which is 0 for the last one and with --since.
 func (u *undoCommand) check() (revision int64, _ error) {
-	argument := u.set.Arg(0)
+	argument, hasArgument := u.set.Arg(0), u.set.NArg() > 0
+	revision, err := strconv.ParseInt(argument, 10, 64)
+	isRevision := err == nil || argument == "last"
 	switch since := u.set.Changed("since"); {
 	case u.set.Changed("prefix") && u.prefix == "":
 		return 0, subcommand.BadInput("--prefix must not be empty")
-	case since == (u.set.NArg() > 0):
-		return 0, subcommand.BadInput(`pass either a revision or "last", or --prefix with --since; "holdfast history" lists the revisions`)
-	case since && u.prefix == "":
-		return 0, subcommand.BadInput("--since needs --prefix")
+	case since && isRevision, !since && !hasArgument:
+		return 0, subcommand.BadInput(`pass either a revision or "last", or --since with a key or --prefix; "holdfast history" lists the revisions`)
+	case since && u.prefix == "" && !hasArgument:
+		return 0, subcommand.BadInput("--since needs --prefix or a key")
 	case since, argument == "last":
 		return 0, nil
-	}
-	revision, err := strconv.ParseInt(argument, 10, 64)
-	if err != nil || revision < 1 {
-		return 0, subcommand.BadInput(`the revision is %q: must be a positive number or "last"; for a time, use --prefix with --since`, argument)
+	case err != nil || revision < 1:
+		return 0, subcommand.BadInput(`the revision is %q: must be a positive number or "last"; for a time, use --prefix with --since; for a key, add --since`, argument)
 	}
 	return revision, nil
 }
@@ -58,7 +60,11 @@ func (u *undoCommand) run(ctx context.Context, c subcommand.Console) error {
 	if err != nil {
 		return err
 	}
+	keys, keysErr := u.keys()
 	since, err := u.when("since")
+	if u.set.Changed("since") { // otherwise the argument is a revision
+		err = cmp.Or(keysErr, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -66,12 +72,12 @@ func (u *undoCommand) run(ctx context.Context, c subcommand.Console) error {
 		p := &proposal{session: s, plan: history.NewPlan(s.cluster, c.Reporter, u.tempDir)}
 		defer p.plan.Close()
 		if u.set.Changed("since") {
-			err = u.planRestore(ctx, p, since)
+			err = u.planRestore(ctx, p, keys, since)
 		} else {
 			err = u.planRevert(ctx, p, revision)
 		}
 		if _, cut := errors.AsType[*history.CutError](err); cut {
-			return fmt.Errorf("nothing was changed, so all of the undo is left to do: %w", err)
+			return fmt.Errorf("nothing was changed: %w", err)
 		} else if err != nil {
 			return err
 		}
@@ -79,12 +85,22 @@ func (u *undoCommand) run(ctx context.Context, c subcommand.Console) error {
 	})
 }
 
-func (u *undoCommand) planRestore(ctx context.Context, p *proposal, since history.When) error {
-	return p.view(ctx, since, history.Prefix(u.prefix), func(then history.State) error {
-		now, err := p.plan.AddRestore(ctx, then, history.Restore{Prefix: u.prefix, To: u.prefix})
-		p.heading = []string{fmt.Sprintf("Returning the keys under %s to revision %d.", showKey([]byte(u.prefix)), then.Point().Revision)}
-		p.repeat = fmt.Sprint("with --since ", then.Point().Revision)
+func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys access.Range, since history.When) error {
+	name, oneKey := cmp.Or(u.prefix, keys.Key), u.prefix == ""
+	subject := showKey([]byte(name))
+	if !oneKey {
+		subject = "the keys under " + subject
+	}
+	p.explainRevision(ctx, since, keys)
+	return p.view(ctx, since, keys, func(then history.State) error {
+		now, err := p.plan.AddRestore(ctx, then, history.Restore{Prefix: name, To: name, OneKey: oneKey})
+		p.needs = then.Point().Revision
+		p.heading = []string{fmt.Sprintf("Returning %s to revision %d.", subject, p.needs)}
+		p.repeat = fmt.Sprint("with --since ", p.needs)
 		p.noteClusters(then.Point().ClusterID, now.ClusterID)
+		if err == nil && p.plan.Counts == (history.Counts{}) {
+			u.hintAtPrefix(p.Console)
+		}
 		return err
 	})
 }
@@ -96,11 +112,11 @@ type part struct {
 }
 
 func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int64) error {
-	parts, err := u.find(ctx, p.source, access.Ranges{history.Prefix(u.prefix)}, revision)
+	parts, err := u.findCurrent(ctx, p.session, access.Ranges{history.Prefix(u.prefix)}, revision)
 	if denied(err) && u.prefix == "" {
 		var readable access.Ranges
 		if readable, err = p.cluster.Readable(ctx); err == nil {
-			parts, err = u.find(ctx, p.source, readable, revision)
+			parts, err = u.findCurrent(ctx, p.session, readable, revision)
 			p.heading = append(p.heading, "Only the keys that this user may read are considered.")
 		}
 	}
@@ -117,10 +133,43 @@ func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int6
 			at = " at " + history.FormatTime(part.change.Time.At)
 		}
 		p.heading = append(p.heading, fmt.Sprintf("Revision %d %s%s.", part.change.Revision, describe(part.change, u.prefix), at))
-		p.repeat = fmt.Sprint("with revision ", part.change.Revision)
+		p.repeat, p.needs = fmt.Sprint("with revision ", part.change.Revision), part.change.Revision-1
 	}
 	p.noteClusters(from, to)
 	return nil
+}
+
+// findCurrent is find, but refuses a backup's last revision if the cluster has, or may have had, a newer one.
+func (u *undoCommand) findCurrent(ctx context.Context, s session, ranges access.Ranges, revision int64) ([]part, error) {
+	parts, err := u.find(ctx, s.source, ranges, revision)
+	if err != nil || revision != 0 || !s.readsBackup() {
+		return parts, err
+	}
+	last := parts[0].change.Revision
+	const refusal = `"last" is revision %d in the backup, but %s; pass the revision that you mean`
+	for _, keys := range ranges {
+		newest, err := newestRevision(ctx, s.cluster, keys)
+		if cut, ok := errors.AsType[*history.CutError](err); ok {
+			// The backup must cover what the cluster has compacted.
+			if newest, err = newestRevision(ctx, s.source, history.Prefix("")); err == nil && newest < cut.Oldest {
+				return nil, fmt.Errorf(refusal, last, fmt.Sprintf("the cluster has compacted newer changes, up to revision %d", cut.Oldest))
+			}
+		} else if newest > last {
+			return nil, fmt.Errorf(refusal, last, fmt.Sprintf("revision %d in the cluster", newest))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return parts, nil
+}
+
+// newestRevision returns the last revision that changed one of the keys, or 0 if none did.
+func newestRevision(ctx context.Context, source history.Source, keys access.Range) (int64, error) {
+	for change, err := range source.Changes(ctx, history.Query{Keys: keys, Limit: 1}) {
+		return change.Revision, err
+	}
+	return 0, nil
 }
 
 // find returns what a revision did to each range that it changed. Revision 0 is the last one that changed any.
