@@ -194,10 +194,14 @@ func (p *peer) nextTarget() target {
 	return p.current
 }
 
+// lastTarget returns the address that was tried last or, if the member no longer has that, the next one.
 func (p *peer) lastTarget() target {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.current
+	if slices.Contains(p.targets, p.current) {
+		return p.current
+	}
+	return p.targets[p.next%len(p.targets)]
 }
 
 // move replaces the member's addresses. It ends the current session, unless that is connected at an address that
