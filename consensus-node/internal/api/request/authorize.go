@@ -62,7 +62,8 @@ func (a *arrival) executeIfAllowed(call *consensusv1.Call, w work) {
 func (a *arrival) retryUpToDate(call *consensusv1.Call, w work) {
 	d := a.dispatcher
 	var id authorize.Identity
-	view, err := d.lag.view(a.ctx, call, true, 0)
+	wait := waitFor(readTraits{linear: true}, min(d.lag.state(), catchingUp)) // even a late member tries
+	view, err := d.lag.await(a.ctx, call, wait, 0)
 	if err == nil {
 		_, id, err = d.decide(view.View, call, true)
 		view.Release()
@@ -82,7 +83,7 @@ func (a *arrival) retryUpToDate(call *consensusv1.Call, w work) {
 // operator needs its status and its defragmentation.
 func (d *Dispatcher) leaderDecides(call *consensusv1.Call) bool {
 	method := call.GetMethod()
-	return methods.ByID(method).ServedByLearner && method != consensusv1.Method_METHOD_AUTHORIZE && d.lag.mayLag()
+	return methods.ByID(method).ServedByLearner && method != consensusv1.Method_METHOD_AUTHORIZE && d.lag.state() != current
 }
 
 // retryAtLeader runs askLeader in the background, unless too many calls are waiting.

@@ -182,7 +182,7 @@ func TestAReadBecomesLong(t *testing.T) {
 	answers := make(chan *consensusv1.Answer, 2)
 	a := d.arrive(ctx, fromProxy, &d.long, func(_ *consensusv1.Call, answer *consensusv1.Answer) { answers <- answer })
 	tries := 0
-	d.readLocal([]read{
+	d.runLocal([]read{
 		{
 			arrival: a, call: &consensusv1.Call{Id: 1},
 			run: func(ctx context.Context, _ *node.View) (proto.Message, error) {
@@ -194,7 +194,7 @@ func TestAReadBecomesLong(t *testing.T) {
 			},
 		},
 		{arrival: a, call: &consensusv1.Call{Id: 2}, run: func(context.Context, *node.View) (proto.Message, error) { return nil, nil }},
-	})
+	}...)
 	require.EqualValues(t, 2, (<-answers).GetId())
 	d.Cancel(1)
 	require.Equal(t, codes.Canceled, codes.Code((<-answers).GetCode()))

@@ -3,8 +3,9 @@
 //
 // Dispatcher.admit decides whether the call may run. The method's entry in the handler table then
 // validates the request as etcd's API layer does, and fixes the values that apply must not choose, such as
-// generated lease IDs and the minimum TTL. The caller's permission is checked next (authorize.go). Reads
-// run on a read snapshot (node.View), and writes go to the packer, which batches them into Raft entries.
+// generated lease IDs and the minimum TTL. The caller's permission is checked next (authorize.go). Writes
+// go to the packer, which batches them into Raft entries. For a read, waitFor decides what it must wait for. It
+// then waits, alone or in a round with others, and runs on a read snapshot (node.View).
 //
 // To add an RPC, add a row to services/methods and an entry to Dispatcher.newHandlers.
 package request
@@ -105,30 +106,36 @@ func (d *Dispatcher) Dispatch(ctx context.Context, calls []*consensusv1.Call, lo
 }
 
 func (a *arrival) startAll(calls []*consensusv1.Call) {
-	d, long := a.dispatcher, a.long
-	var linear, local []read
+	var local, round []read
 	for _, call := range calls {
 		if len(call.GetRequest()) > largeRequest {
-			go long.isolate(call.GetId(), a, callerTimeout(call)).startLarge(call)
+			go a.long.isolate(call.GetId(), a, callerTimeout(call)).startLarge(call)
 			continue
 		}
-		r := a.start(call)
-		if r.long {
-			r = long.begin(call.GetId(), r)
-		}
-		switch {
+		switch r := a.start(call); {
 		case r.call == nil:
-		case r.linear:
-			linear = append(linear, r)
-		default:
+		case r.wait == waitRevision:
 			local = append(local, r)
+		default:
+			round = append(round, r)
 		}
 	}
 	if len(local) > 0 {
-		go d.readLocal(local)
+		go a.dispatcher.runLocal(local...)
 	}
-	if len(linear) > 0 {
-		d.readLinear(linear...)
+	if len(round) > 0 {
+		a.dispatcher.joinRound(round...)
+	}
+}
+
+// schedule continues a single read that start returned. A read that need not wait is answered before it returns.
+func (d *Dispatcher) schedule(r read) {
+	switch {
+	case r.call == nil:
+	case r.wait == waitRevision:
+		d.runLocal(r)
+	default:
+		d.joinRound(r)
 	}
 }
 
@@ -144,13 +151,7 @@ func (a *arrival) startLarge(call *consensusv1.Call) {
 	}
 	r := a.start(call)
 	<-d.checking
-	switch {
-	case r.call == nil:
-	case r.linear:
-		d.readLinear(r)
-	default:
-		d.readLocal([]read{r})
-	}
+	d.schedule(r)
 }
 
 // Take starts one call of the proxy in this process and answers it, possibly before returning. There is
@@ -160,20 +161,7 @@ func (d *Dispatcher) Take(call *consensusv1.Call, answer func(*consensusv1.Call,
 	a := d.arrive(context.Background(), fromProxy, &d.long, answer)
 	id = d.long.newID()
 	call.Id = id
-	r := a.start(call)
-	if r.long {
-		r = d.long.begin(id, r)
-	}
-	switch {
-	case r.call == nil:
-	case r.linear:
-		d.readLinear(r)
-	case r.long:
-		go d.readSerializable(r)
-	default:
-		a.one[0] = r
-		d.readLocal(a.one[:])
-	}
+	d.schedule(a.start(call))
 	return id
 }
 
@@ -189,14 +177,13 @@ type arrival struct {
 	long       *Cancels // shared by the stream
 	origin     origin
 	role       role
-	one        [1]read // avoids allocating a slice for a single read
 }
 
 func (d *Dispatcher) arrive(ctx context.Context, from origin, long *Cancels, answer Reply) *arrival {
 	return &arrival{dispatcher: d, ctx: ctx, began: time.Now(), answer: answer, long: long, origin: from, role: d.role()}
 }
 
-// start admits, parses and starts a call. A read is returned instead, for the caller to schedule.
+// start admits, parses and starts a call. It may return a read for the caller to schedule; see startRead.
 func (a *arrival) start(call *consensusv1.Call) read {
 	d := a.dispatcher
 	var work work
@@ -215,20 +202,7 @@ func (a *arrival) start(call *consensusv1.Call) read {
 	case work.read == nil && work.keys == (keyRead{}), d.leaderDecides(call):
 		a.executeIfAllowed(call, work)
 	default: // run checks the permission, against the snapshot that answers the read
-		linear, mayLag := work.linear, false
-		if linear || work.keys != (keyRead{}) { // requests about this member are served even if it lags
-			if d.lag.redirects() {
-				a.answer(call, d.backend.Redirect(a.ctx, call, d.backend.Raft.Status().Leader))
-				return read{}
-			}
-			mayLag = !linear && d.lag.mayLag()
-		}
-		long := work.long || work.keys.visitsMany(d.backend.Node.Keys(), call)
-		r := read{arrival: a, call: call, keys: work.keys, run: work.read, linear: linear || mayLag, mayLag: mayLag, long: long}
-		if !linear || long || !call.GetPeriodic() || d.lag.mayLag() {
-			return r
-		}
-		go d.readPeriodic(r)
+		return a.startRead(call, work)
 	}
 	return read{}
 }
@@ -240,7 +214,7 @@ func (a *arrival) execute(call *consensusv1.Call, w work, id authorize.Identity)
 	case w.full != nil:
 		a.overQuota(call, w.full)
 	case w.read != nil:
-		go d.readSerializable(a.long.begin(call.GetId(), read{arrival: a, call: call, run: w.read, allowed: true}))
+		go d.runAlone(a.long.begin(call.GetId(), read{arrival: a, call: call, run: w.read, allowed: true}), waitRevision, nil)
 	case w.write != nil:
 		id.Sign(w.write)
 		d.submit(a, call, w)

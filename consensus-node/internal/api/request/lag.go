@@ -26,27 +26,37 @@ type lag struct {
 	probing  atomic.Bool // a goroutine is checking whether it has caught up
 }
 
-// mayLag reports whether another member leads and this one is not known to have caught up.
-// Serializable reads then wait like linearizable ones.
-func (l *lag) mayLag() bool {
+// lagState says whether this member may lack writes that were acknowledged before it started.
+type lagState uint8
+
+const (
+	current    lagState = iota // it has caught up, or no other member leads
+	catchingUp                 // it is not known to have caught up
+	late                       // it is not known to have caught up, and has kept reads waiting for too long
+)
+
+func (l *lag) state() lagState {
 	if l.backend.Raft.Fault() != nil { // it may stop applying, and must catch up again when it recovers
 		l.caughtUp.Store(false)
 		l.late.Store(true)
 	}
 	if l.caughtUp.Load() {
-		return false
+		return current
 	}
-	leader := l.backend.Raft.Status().Leader
-	return leader != 0 && leader != l.backend.MemberID
+	switch leader := l.backend.Raft.Status().Leader; {
+	case leader == 0, leader == l.backend.MemberID:
+		return current
+	case l.late.Load():
+		return late
+	}
+	return catchingUp
 }
 
-// redirects reports whether reads go to the leader. If so, it probes in the background whether this
-// member has caught up.
-func (l *lag) redirects() bool {
-	if !l.mayLag() || !l.late.Load() {
-		return false
-	}
-	if l.backend.Raft.Fault() == nil && l.probing.CompareAndSwap(false, true) {
+// waitFor returns what a read that arrives now must wait for. While reads are redirected, it probes in the
+// background whether this member has caught up.
+func (l *lag) waitFor(read readTraits) readWait {
+	wait := waitFor(read, l.state())
+	if wait == redirectToLeader && l.backend.Raft.Fault() == nil && l.probing.CompareAndSwap(false, true) {
 		go func() {
 			defer l.probing.Store(false)
 			if view, err := l.backend.LinearView(context.Background()); err == nil {
@@ -55,30 +65,32 @@ func (l *lag) redirects() bool {
 			}
 		}()
 	}
-	return true
+	return wait
 }
 
-// view returns a read snapshot as Backend.ViewFor does, but first lets a member that may lag catch up. It
-// returns ErrGRPCNotLeader if the call should go to another member.
-func (l *lag) view(ctx context.Context, call *consensusv1.Call, linear bool, asked int64) (*node.View, error) {
-	if !l.mayLag() {
-		return l.backend.ViewFor(ctx, call, linear, asked)
-	}
-	if l.backend.Raft.Fault() != nil {
+// await does the wait of one call and returns a read snapshot, which the caller must release. asked is as in
+// Backend.ViewFor. It returns ErrGRPCNotLeader if the call should go to another member.
+func (l *lag) await(ctx context.Context, call *consensusv1.Call, wait readWait, asked int64) (*node.View, error) {
+	b, timeout := l.backend, l.backend.Limits.RequestTimeout
+	switch {
+	case wait == waitRevision, wait == waitReadIndex:
+		return b.ViewFor(ctx, call, wait == waitReadIndex, asked)
+	case wait == waitHeartbeat:
+	case wait == redirectToLeader, b.Raft.Fault() != nil:
 		return nil, rpctypes.ErrGRPCNotLeader
+	default:
+		timeout = min(b.Timeout(call), b.Timing().Of(catchUpTimeout/2)) // the proxy soon tries another member
 	}
-	bounded, cancel := l.backend.Within(ctx, catchUpTimeout/2) // the proxy soon tries another member
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	view, err := l.backend.ViewFor(bounded, call, true, asked)
-	if err == nil {
+	switch view, err := b.Linearize(bounded, wait == waitHeartbeat); {
+	case err == nil:
 		l.caughtUp.Store(true)
 		return view, nil
-	}
-	if ctx.Err() != nil {
+	case wait == waitHeartbeat, ctx.Err() != nil:
 		return nil, err
-	}
-	if !linear && l.backend.Raft.Status().Leader == 0 {
-		return l.backend.ViewFor(ctx, call, false, asked)
+	case wait == waitCatchUpIfLeader && b.Raft.Status().Leader == 0:
+		return l.await(ctx, call, waitRevision, asked)
 	}
 	l.late.Store(true)
 	return nil, rpctypes.ErrGRPCNotLeader

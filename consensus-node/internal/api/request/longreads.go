@@ -67,15 +67,15 @@ func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k
 	return read(view, turn)
 }
 
-// readLong answers a long read of keys.
-func (d *Dispatcher) readLong(r read) {
+// runLong answers a long read of keys.
+func (d *Dispatcher) runLong(r read) {
 	err := d.whenAdmitted(r.ctx, r.call, r.keys, func(view *node.View, turn *longread.Read) error {
 		r.turn = turn
 		d.run(r, view)
 		return nil
 	})
 	if err != nil {
-		d.failReads([]read{r}, err)
+		fail(err, r)
 	}
 }
 
@@ -112,12 +112,10 @@ func (d *Dispatcher) sendParts(ctx context.Context, call *consensusv1.Call, send
 
 // catchUp waits until this member's state is recent enough for a streamed read of keys.
 func (d *Dispatcher) catchUp(ctx context.Context, call *consensusv1.Call, w work) error {
-	if d.lag.redirects() { //nolint:contextcheck // the probe serves all reads
-		return rpctypes.ErrGRPCNotLeader
-	}
 	var asked int64
 	w.keys.eachRange(func(r *pb.RangeRequest) { asked = max(asked, r.GetRevision()) })
-	view, err := d.lag.view(ctx, call, w.linear, asked)
+	wait := d.lag.waitFor(readTraits{linear: w.linear, keys: true}) //nolint:contextcheck // its probe serves all reads
+	view, err := d.lag.await(ctx, call, wait, asked)
 	if err == nil {
 		view.Release()
 	}

@@ -40,7 +40,7 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	var r *rangePages
 	for {
 		var page *pb.RangeResponse
-		err := d.readStreamed(ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) (err error) {
+		err := d.runStreamed(ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) (err error) {
 			if r == nil {
 				r = newRangePages(request, view.KV.Revision(), d.backend.Limits.RequestBytesMax)
 			}
@@ -59,8 +59,8 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	}
 }
 
-// readStreamed calls read as a long read with the memory of k, on the current read snapshot.
-func (d *Dispatcher) readStreamed(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
+// runStreamed calls read as a long read with the memory of k, on the current read snapshot.
+func (d *Dispatcher) runStreamed(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
 	return d.whenAdmitted(ctx, call, k, func(view *node.View, turn *longread.Read) error {
 		began := time.Now()
 		err := read(view, turn)
@@ -73,7 +73,7 @@ func (d *Dispatcher) readStreamed(ctx context.Context, call *consensusv1.Call, k
 // from a key, so the whole range is read first, as Range does.
 func (d *Dispatcher) sendSorted(ctx context.Context, call *consensusv1.Call, request *pb.RangeRequest, send backend.SendFunc) error {
 	var response *pb.RangeResponse
-	err := d.readStreamed(ctx, call, keyRead{one: request}, func(view *node.View, turn *longread.Read) (err error) {
+	err := d.runStreamed(ctx, call, keyRead{one: request}, func(view *node.View, turn *longread.Read) (err error) {
 		response, err = view.KV.Paced(turn.Step).Range(request, &keyValues{values: view.Values, turn: turn})
 		return cmp.Or(turn.Err(), err)
 	})

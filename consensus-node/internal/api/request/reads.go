@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -20,9 +21,8 @@ type read struct {
 	call    *consensusv1.Call
 	keys    keyRead
 	run     readFunc // set if keys is not
-	linear  bool
-	mayLag  bool // a serializable read that is linearizable only while this member may lag
-	long    bool
+	wait    readWait
+	long    bool           // it runs on its own goroutine, and can be cancelled
 	turn    *longread.Read // set once a long read of keys has been admitted
 	allowed bool           // the permission has been checked; never set for a read of keys
 }
@@ -41,24 +41,78 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	return data, revisionOf(response), err
 }
 
-// readLinear answers reads from a read snapshot that includes every write acknowledged before the call.
-func (d *Dispatcher) readLinear(reads ...read) {
+// startRead decides what a read must wait for. It returns the read if that can share a snapshot with others: the
+// caller passes it to runLocal if it has waitRevision, and otherwise to joinRound. Any other read is started or
+// redirected here, and the result is zero.
+func (a *arrival) startRead(call *consensusv1.Call, w work) read {
+	d := a.dispatcher
+	r := read{arrival: a, call: call, keys: w.keys, run: w.read, long: w.long || w.keys.visitsMany(d.backend.Node.Keys(), call)}
+	r.wait = d.lag.waitFor(readTraits{linear: w.linear, keys: w.read == nil, periodic: call.GetPeriodic() && !r.long})
+	if r.wait == redirectToLeader {
+		a.answer(call, d.backend.Redirect(a.ctx, call, d.backend.Raft.Status().Leader))
+		return read{}
+	}
+	if r.long {
+		r = a.long.begin(call.GetId(), r)
+	}
+	if r.wait == waitHeartbeat || r.wait == waitRevision && r.long { // it would delay the others
+		go d.runAlone(r, r.wait, nil)
+		return read{}
+	}
+	return r
+}
+
+// runLocal answers reads from the current snapshot. One that needs a later revision gets its own goroutine.
+func (d *Dispatcher) runLocal(reads ...read) {
+	view, err := d.backend.Node.Current()
+	if err != nil {
+		fail(err, reads...)
+		return
+	}
+	defer view.Release()
+	for _, r := range reads {
+		if r.wait == waitRevision && r.call.GetMinRevision() > view.KV.Revision() {
+			go d.runAlone(r, waitRevision, nil)
+		} else {
+			d.run(r, view)
+		}
+	}
+}
+
+// runAlone does a wait for one read, and then answers it.
+//
+// A serializable read that failed with the error first is repeated with waitReadIndex, and fails with first if that
+// wait does. Followers learn of commits late, so the client may know of a revision or a permission that this member
+// does not have yet. STM clients read this way.
+func (d *Dispatcher) runAlone(r read, wait readWait, first error) {
+	r.wait, r.turn = wait, nil // a turn ends with the first attempt
+	view, err := d.lag.await(r.ctx, r.call, wait, 0)
+	if err != nil {
+		fail(cmp.Or(first, err), r)
+		return
+	}
+	defer view.Release()
+	d.run(r, view)
+}
+
+// joinRound queues reads for the next read index.
+func (d *Dispatcher) joinRound(reads ...read) {
 	if d.round.add(reads) {
 		go func() {
 			for reads := d.round.take(); len(reads) > 0; reads = d.round.take() {
-				d.readRound(reads)
+				d.runRound(reads)
 			}
 		}()
 	}
 }
 
-// readRound answers reads that share a read index. A long read gets its own goroutine, so that it does
-// not delay the others.
-func (d *Dispatcher) readRound(reads []read) {
-	timeout, mayLag := d.backend.Limits.RequestTimeout, d.lag.mayLag()
+// runRound waits for one read index and answers the reads that share it. The member may have caught up or begun to lag
+// while they were queued, so its state at the start of the round sets the timeout.
+func (d *Dispatcher) runRound(reads []read) {
+	timeout, mayLag := d.backend.Limits.RequestTimeout, d.lag.state() != current
 	if mayLag {
 		timeout = min(timeout, d.backend.Timing().Of(catchUpTimeout))
-	} else if reads = d.readWithoutBarrier(reads); len(reads) == 0 {
+	} else if reads = d.releaseSerializable(reads); len(reads) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -73,133 +127,59 @@ func (d *Dispatcher) readRound(reads []read) {
 		d.lag.late.Store(true)
 		leader := d.backend.Raft.Status().Leader
 		if leader == 0 {
-			reads = d.readWithoutBarrier(reads)
+			reads = d.releaseSerializable(reads)
 		}
 		for _, r := range reads {
 			r.answerRead(r.call, d.backend.Redirect(r.ctx, r.call, leader))
 		}
 		return
 	default:
-		d.failReads(reads, err)
+		fail(err, reads...)
 		return
 	}
 	defer view.Release()
 	for _, r := range reads {
 		if r.long && r.run != nil { // run starts the goroutine for a long read of keys
-			go d.readCurrent(r)
-			continue
+			go func(r read) { d.runLocal(r) }(r) // the current snapshot is at least as recent as view
+		} else {
+			d.run(r, view)
 		}
-		d.run(r, view)
 	}
 }
 
-// readPeriodic answers a read that can wait for the leader's next heartbeats. It stays out of the rounds, where it
-// would delay other reads.
-func (d *Dispatcher) readPeriodic(r read) {
-	ctx, cancel := context.WithTimeout(r.ctx, d.backend.Limits.RequestTimeout)
-	defer cancel()
-	view, err := d.backend.Linearize(ctx, true)
-	if err != nil {
-		d.failReads([]read{r}, err)
-		return
-	}
-	defer view.Release()
-	d.lag.caughtUp.Store(true)
-	d.run(r, view)
-}
-
-// readWithoutBarrier serves, without a read index, the serializable reads that were queued for one only
-// because this member might lag. It returns the other reads.
-func (d *Dispatcher) readWithoutBarrier(reads []read) []read {
+// releaseSerializable starts the serializable reads of a round without a read index, and returns the other reads.
+func (d *Dispatcher) releaseSerializable(reads []read) []read {
 	return slices.DeleteFunc(reads, func(r read) bool {
-		if r.mayLag {
-			r.linear = false
-			go d.readSerializable(r)
+		if r.wait == waitCatchUpIfLeader {
+			go d.runAlone(r, waitRevision, nil)
 		}
-		return r.mayLag
+		return r.wait == waitCatchUpIfLeader
 	})
 }
 
-func (d *Dispatcher) failReads(reads []read, err error) {
+// fail answers reads with an error.
+func fail(err error, reads ...read) {
 	for _, r := range reads {
-		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, err))
+		r.answerRead(r.call, r.dispatcher.backend.Failed(r.ctx, r.call, err))
 	}
-}
-
-// readCurrent answers a read from the current read snapshot, which is at least as recent as the one that the
-// read's batch was given.
-func (d *Dispatcher) readCurrent(r read) {
-	view, err := d.backend.Node.Current()
-	if err != nil {
-		d.failReads([]read{r}, err)
-		return
-	}
-	defer view.Release()
-	d.run(r, view)
-}
-
-// readLocal answers serializable reads. One that is long or must wait gets its own goroutine.
-func (d *Dispatcher) readLocal(reads []read) {
-	view, err := d.backend.Node.Current()
-	if err != nil {
-		d.failReads(reads, err)
-		return
-	}
-	defer view.Release()
-	for _, r := range reads {
-		if r.long || r.call.GetMinRevision() > view.KV.Revision() {
-			go d.readSerializable(r)
-			continue
-		}
-		d.run(r, view)
-	}
-}
-
-// readSerializable answers a serializable read once this member has the revision that the client saw.
-func (d *Dispatcher) readSerializable(r read) {
-	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
-	defer cancel()
-	view, err := d.backend.Node.AtRevision(bounded, r.call.GetMinRevision())
-	if err != nil {
-		d.failReads([]read{r}, err)
-		return
-	}
-	defer view.Release()
-	d.run(r, view)
-}
-
-// readAhead repeats a serializable read that failed, after catching up, and fails with the first error if
-// it cannot. Followers learn of commits late, so the client may know of a revision or a permission that
-// this member does not have yet. STM clients read this way.
-func (d *Dispatcher) readAhead(r read, first error) {
-	r.linear, r.turn = true, nil // the turn ends with the first attempt
-	bounded, cancel := context.WithTimeout(r.ctx, d.backend.Timeout(r.call))
-	defer cancel()
-	view, err := d.backend.Node.Linearize(bounded)
-	if err != nil {
-		d.failReads([]read{r}, first)
-		return
-	}
-	defer view.Release()
-	d.run(r, view)
 }
 
 // run checks the caller's permission and answers a read from the read snapshot view.
 func (d *Dispatcher) run(r read, view *node.View) {
-	switch v, _, refusal := d.decide(view.View, r.call, r.linear); {
+	switch v, _, refusal := d.decide(view.View, r.call, r.wait != waitRevision); {
 	case v == allow, r.allowed:
 		d.answerFrom(r, view)
 	case v == catchUp:
-		go d.readAhead(r, refusal)
+		go d.runAlone(r, waitReadIndex, refusal)
 	default:
-		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, refusal))
+		fail(refusal, r)
 	}
 }
 
 // answerFrom answers a permitted read, or moves it to the queue of long reads.
 func (d *Dispatcher) answerFrom(r read, view *node.View) {
 	if r.long && r.run == nil && r.turn == nil {
-		go d.readLong(r)
+		go d.runLong(r)
 		return
 	}
 	span := d.backend.StartSpan(r.call, "holdfast.consensus/read")
@@ -210,11 +190,11 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 	}
 	if errors.Is(err, errLong) {
 		r.long = true
-		go d.readLong(r.arrival.long.begin(r.call.GetId(), r))
+		go d.runLong(r.arrival.long.begin(r.call.GetId(), r))
 		return
 	}
-	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && !r.linear && d.backend.Raft.Status().Leader != 0 {
-		go d.readAhead(r, err)
+	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && r.wait == waitRevision && d.backend.Raft.Status().Leader != 0 {
+		go d.runAlone(r, waitReadIndex, err)
 		return
 	}
 	if bytes := withheldBytes(err); bytes > 0 { // not observed, because the caller repeats the read
@@ -222,7 +202,7 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		return
 	}
 	if err != nil {
-		r.answerRead(r.call, d.backend.Failed(r.ctx, r.call, err))
+		fail(err, r)
 		return
 	}
 	r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), Response: response, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
