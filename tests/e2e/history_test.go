@@ -131,12 +131,21 @@ func TestTimesSurviveFailures(t *testing.T) {
 		c.Wait(t, leader)
 		client := c.ClientAt(t, c.ClientURL(followers[0]))
 		putAndWait(t, c, c.ClientURL(followers[0]), written)
+		missed, err := client.Status(t.Context(), c.ClientURL(followers[0]))
+		require.NoError(t, err)
 		for range 50 {
 			_, err := client.Put(t.Context(), "filler", "")
 			require.NoError(t, err)
 		}
 		putAndWait(t, c, c.ClientURL(followers[0]), written)
-		time.Sleep(5 * time.Second) // the log is truncated once the database has these writes
+		for _, name := range followers {
+			harness.Await(t, func(context.Context) error {
+				if begins := harness.Metric(t, c, name, "holdfast_raft_log_begins_index"); begins <= float64(missed.RaftIndex) {
+					return fmt.Errorf("the log of %s begins at %v", name, begins)
+				}
+				return nil
+			})
+		}
 		c.Start(t, leader)
 		historianAt(t, c, c.ClientURL(leader)).requireTimes(written)
 		harness.AwaitMetrics(t, c, leader, `etcd_network_snapshot_receive_success\{.*\} [1-9]`)

@@ -13,7 +13,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
@@ -47,7 +46,10 @@ func withValue(t *testing.T, split bool, flags ...string) *cluster {
 	require.NoError(t, err)
 	_, err = client.RoleGrantPermission(t.Context(), "reader", "key", "", clientv3.PermissionType(clientv3.PermRead))
 	require.NoError(t, err)
-	time.Sleep(time.Second)
+	applied := c.members[0].appliedIndex()
+	for _, m := range c.members {
+		require.Eventually(t, func() bool { return m.appliedIndex() >= applied }, timeout, poll)
+	}
 	return c
 }
 
@@ -176,22 +178,30 @@ func TestAutomaticMembershipReplacesAnEditedMember(t *testing.T) {
 	})
 }
 
-func TestThePeriodicCheckRaisesItsAlarmWithinOneInterval(t *testing.T) {
-	sim.Parallel(t, func(t *testing.T) {
-		c := withValue(t, false, "--corrupt-check-time=1s")
-		m, client := c.members[2], c.members[0].client()
-		id := m.id()
-		c.launch(m.stop().edit("key", "right", "wrong"))
-		m.await(ready)
-		time.Sleep(1100 * time.Millisecond)
-		harness.Await(t, func(ctx context.Context) error {
-			list, err := client.AlarmList(ctx)
-			if err == nil {
-				require.Len(t, list.Alarms, 1)
-				require.Equal(t, id, list.Alarms[0].GetMemberID())
-				require.Equal(t, pb.AlarmType_CORRUPT, list.Alarms[0].GetAlarm())
+func TestCorruptionChecksRaiseTheirAlarmWithinOneInterval(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string][]string{
+		"periodic":           {"--corrupt-check-time=1s"},
+		"after a compaction": {"--feature-gates=CompactHashCheck=true", "--compact-hash-check-time=1s"},
+	} {
+		sim.Run(t, name, func(t *testing.T) {
+			c := withValue(t, false, flags...)
+			m, client := c.members[2], c.members[0].client()
+			id := m.id()
+			c.launch(m.stop().edit("key", "right", "wrong"))
+			m.await(ready)
+			if name != "periodic" {
+				put, err := client.Put(t.Context(), "other", "value")
+				require.NoError(t, err)
+				_, err = client.Compact(t.Context(), put.Header.GetRevision())
+				require.NoError(t, err)
 			}
-			return err
+			time.Sleep(1100 * time.Millisecond) // the bound under test
+			list, err := client.AlarmList(t.Context())
+			require.NoError(t, err)
+			require.Len(t, list.Alarms, 1)
+			require.Equal(t, id, list.Alarms[0].GetMemberID())
+			require.Equal(t, pb.AlarmType_CORRUPT, list.Alarms[0].GetAlarm())
 		})
-	})
+	}
 }

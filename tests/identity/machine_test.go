@@ -30,7 +30,9 @@ func TestTheFirstNameServerIsDead(t *testing.T) {
 		if split {
 			c.services[0].await(ready)
 		}
-		time.Sleep(15 * time.Second)
+		for _, p := range c.endpoints() {
+			p.answers("/health", http.StatusOK, "")
+		}
 		w.SetLookupTime(0) // for the test's own clients
 		c.works()
 

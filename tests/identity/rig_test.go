@@ -116,6 +116,11 @@ func (p *process) id() uint64 {
 	return status.GetHeader().GetMemberId()
 }
 
+func (p *process) appliedIndex() uint64 {
+	status, _ := p.status(p.t.Context()) // nil on failure
+	return status.GetRaftAppliedIndex()
+}
+
 // cluster has members and, in the split shape, a proxy, a watch-hub and a lease-service.
 type cluster struct {
 	t                 *testing.T
