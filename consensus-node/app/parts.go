@@ -167,7 +167,9 @@ func (n *Node) initialCheck(ctx context.Context) error {
 	if !n.cfg.Consistency.checksAtStart() {
 		return nil
 	}
-	if err := consistency.New(n.hashes, n.log).Initial(ctx); err != nil {
+	if err := consistency.New(n.hashes, n.log).Initial(ctx); ctx.Err() != nil {
+		return ctx.Err()
+	} else if err != nil {
 		return failure.Wrap(failure.Storage, "the data in "+n.cfg.DataDir+" cannot be served", err)
 	}
 	return nil

@@ -89,7 +89,7 @@ func (c Client) RoleOf(ctx context.Context, peerURLs []string, name string) (ope
 	})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, nil //nolint:nilnil // the role is unknown
+		return nil, nil // the role is unknown
 	case err != nil:
 		return nil, err
 	}

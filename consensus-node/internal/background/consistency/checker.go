@@ -17,7 +17,7 @@ type Cluster interface {
 	// Self returns this member's ID.
 	Self() uint64
 	// Own hashes this member's key space at a revision; 0 means the latest.
-	Own(revision int64) (Hash, error)
+	Own(ctx context.Context, revision int64) (Hash, error)
 	// Now returns this member's head revision and compact revision.
 	Now() (head, compact int64)
 	// Others concurrently asks every other member for its hash at a revision. If wait is set, each
@@ -73,7 +73,7 @@ func (e *DifferenceError) Error() string {
 // *DifferenceError on a mismatch. Any other error means that this member's data cannot be read.
 // Members with another history do not count: the running hash finds which side has the majority, and keeps the other's data.
 func (c *Checker) Initial(ctx context.Context) error {
-	own, err := c.cluster.Own(0)
+	own, err := c.cluster.Own(ctx, 0)
 	if err != nil {
 		return fmt.Errorf("hashing the key space: %w", err)
 	}
@@ -98,7 +98,7 @@ func (c *Checker) Compare(ctx context.Context) error {
 	if err := c.cluster.Confirm(ctx); err != nil {
 		return err
 	}
-	own, err := c.cluster.Own(0)
+	own, err := c.cluster.Own(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -111,12 +111,12 @@ func (c *Checker) Compacted(ctx context.Context) error {
 	if err := c.cluster.Confirm(ctx); err != nil {
 		return err
 	}
-	own, err := c.cluster.Own(0)
+	own, err := c.cluster.Own(ctx, 0)
 	if err != nil || own.Compact <= 0 || own.Compact <= c.agreed {
 		return err
 	}
 	compact := own.Compact
-	if own, err = c.cluster.Own(compact); err != nil {
+	if own, err = c.cluster.Own(ctx, compact); err != nil {
 		return err
 	}
 	agreed, err := c.compare(ctx, own)
@@ -138,7 +138,7 @@ func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error
 	}
 	head, compact := c.cluster.Now()
 	if compact != own.Compact { // the others may have answered on either side of the compaction
-		if self.Hash, err = c.cluster.Own(own.Revision); errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		if self.Hash, err = c.cluster.Own(ctx, own.Revision); errors.Is(err, rpctypes.ErrGRPCCompacted) {
 			return false, nil // retry in the next round
 		} else if err != nil {
 			return false, err

@@ -58,7 +58,7 @@ type fake struct {
 
 func (f *fake) Self() uint64 { return 1 }
 
-func (f *fake) Own(revision int64) (Hash, error) {
+func (f *fake) Own(_ context.Context, revision int64) (Hash, error) {
 	if revision > 0 {
 		f.own.Revision = revision
 	}

@@ -38,13 +38,13 @@ type Members struct {
 func (m Members) Self() uint64 { return m.MemberID }
 
 // Own implements [Cluster].
-func (m Members) Own(revision int64) (Hash, error) {
+func (m Members) Own(ctx context.Context, revision int64) (Hash, error) {
 	view, err := m.Node.Current()
 	if err != nil {
 		return Hash{}, err
 	}
 	defer view.Release()
-	hash, err := view.Hash(context.Background(), revision) // the timeout applies to the other members only
+	hash, err := view.Hash(ctx, revision)
 	return Hash{Sum: hash.Hash, Revision: hash.Revision, Compact: hash.CompactRevision, Head: view.KV.Revision()}, err
 }
 

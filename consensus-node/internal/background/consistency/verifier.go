@@ -106,7 +106,7 @@ func (c comparison) confirms(voters int) bool {
 
 // compareContent leaves out the members that cannot be compared at present.
 func compareContent(ctx context.Context, m Members) (c comparison, _ error) {
-	hash, err := m.Own(0) //nolint:contextcheck // hashing this member has no deadline
+	hash, err := m.Own(ctx, 0)
 	if err != nil {
 		return c, err
 	}
