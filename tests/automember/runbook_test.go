@@ -215,6 +215,36 @@ func TestAnOperatorsLearnerDoesNotJoinAForcedClusterAsAVoter(t *testing.T) {
 	})
 }
 
+func TestARestoredClusterKnowsTheRolesOfLearners(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "listed", "removed", "voter")
+		a, listed, removed, voter := all[:1].found()[0], all[1], all[2], all[3]
+		id := a.addMember(removed, true)
+		removed.start(members{a, removed}, stateExisting).await("ready to serve client requests")
+		removed.stop(syscall.SIGTERM)
+		a.removeMember(id)
+		voter.start(members{a, voter}, stateExisting)
+		members{a, voter}.whole()
+		a.addMember(listed, true)
+		listed.start(members{a, listed, voter}, stateExisting).await("ready to serve client requests")
+
+		for range 2 { // the second snapshot is one of a restored cluster
+			snapshot := filepath.Join(t.TempDir(), "saved.db")
+			a.put("key", "value")
+			a.save(snapshot)
+			all.wipe()
+			a.restore(snapshot, all[:1])
+			a.start(all[:1]).await("ready to serve client requests")
+			for _, m := range all[1:] {
+				m.start(members{a, m}, stateExisting)
+			}
+			listed.waits("is a learner that an operator added")
+			removed.waits("is a learner that an operator added")
+			members{a, voter}.whole()
+		}
+	})
+}
+
 func TestOperatorRecoversFromADisaster(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		all := newMembers(t, "a", "b").found()

@@ -19,11 +19,11 @@ const firstTerm = 1
 
 // conversion converts the rows of the old cluster into rows for the new one.
 type conversion struct {
-	plan        Plan
-	latest      mvcc.Revision // latest stored revision
-	auth        auth.Import
-	predecessor []store.Row
-	lost        []store.LostValue
+	plan      Plan
+	latest    mvcc.Revision // latest stored revision
+	auth      auth.Import
+	inherited []store.Row // what the new cluster remembers about the old one
+	lost      []store.LostValue
 }
 
 // importOf returns the store.Import that converts the snapshot's rows.
@@ -42,7 +42,7 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 		}
 	}
 	return store.Import{
-		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.predecessor) },
+		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.inherited) },
 		Lost:  func(lost []store.LostValue) { c.lost = lost },
 		Index: c.index(), Term: c.term(), ConfState: c.confState(), MapBytes: mapBytes,
 	}, nil

@@ -14,8 +14,8 @@
 //     snapshot as it is. It then becomes a deletion of its key, which [Result] lists.
 //   - The result is a new cluster. Its members, cluster ID, consistent index and log are identical
 //     on all members restored from the same file and member list. The old cluster's members,
-//     versions, lease-service membership and import state are discarded. Every lease is reset to
-//     its full TTL.
+//     versions, lease-service membership and import state are discarded, except for the names of
+//     learners that an operator added. Every lease is reset to its full TTL.
 //   - The restored database has been loaded once, as at node startup, to verify that a node can
 //     start from it.
 //

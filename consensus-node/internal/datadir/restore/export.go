@@ -57,6 +57,13 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 	if err != nil {
 		return nil, err
 	}
+	kept, err := learnerRows(source, nil)
+	if err != nil {
+		return nil, err
+	}
+	if view != nil {
+		kept = append(kept, store.Row{Bucket: lease.ClusterBucket, Key: []byte(lease.ViewKey), Value: view})
+	}
 	var users auth.Import
 	err = source.Import(path, store.Import{
 		Expand: true,
@@ -67,12 +74,7 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 			}
 			return value, true, ctx.Err()
 		},
-		End: func() []store.Row {
-			if view == nil {
-				return users.Rows()
-			}
-			return append(users.Rows(), store.Row{Bucket: lease.ClusterBucket, Key: []byte(lease.ViewKey), Value: view})
-		},
+		End: func() []store.Row { return append(users.Rows(), kept...) },
 	})
 	return lost, err
 }

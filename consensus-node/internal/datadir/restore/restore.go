@@ -205,7 +205,11 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 	if err != nil {
 		return nil, damaged(p, err)
 	}
-	c := &conversion{plan: p, predecessor: predecessor}
+	learners, err := learnerRows(source, p.Members)
+	if err != nil {
+		return nil, damaged(p, err)
+	}
+	c := &conversion{plan: p, inherited: slices.Concat(predecessor, learners)}
 	im, err := c.importOf(p.MapBytes)
 	if err != nil {
 		return nil, err

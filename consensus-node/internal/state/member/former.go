@@ -16,6 +16,12 @@ const (
 	formerPrefix = dbformat.HistoryPrefix + "_member_"
 )
 
+// FormerRow returns the row of FormerBucket that records the ID, name and role of m.
+func FormerRow(m Member) (key, value []byte, err error) {
+	key, value, err = Row(Member{ID: m.ID, Name: m.Name, Learner: m.Learner})
+	return append([]byte(formerPrefix), key...), value, err
+}
+
 // RecordFormer returns a list in which the removed member m is the former member of its name, and adds the rows
 // that store this to b. It ignores a member that never started, which has no name.
 func (l *List) RecordFormer(m Member, b *dbformat.Batch) (*List, error) {
@@ -23,11 +29,11 @@ func (l *List) RecordFormer(m Member, b *dbformat.Batch) (*List, error) {
 		return l, nil
 	}
 	m = Member{ID: m.ID, Name: m.Name, Learner: m.Learner}
-	key, value, err := Row(m)
+	key, value, err := FormerRow(m)
 	if err != nil {
 		return nil, err
 	}
-	b.Put(FormerBucket, append([]byte(formerPrefix), key...), value)
+	b.Put(FormerBucket, key, value)
 	former := slices.Clone(l.former)
 	if i := slices.IndexFunc(former, func(other Member) bool { return other.Name == m.Name }); i >= 0 {
 		b.Remove(FormerBucket, append([]byte(formerPrefix), RowKey(former[i].ID)...))
