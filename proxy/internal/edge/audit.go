@@ -19,9 +19,9 @@ import (
 )
 
 // audited runs a unary call and logs it.
-func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, do answering) error {
+func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, serve serving) error {
 	entry := audit.Call{Method: m, Request: x.Data, User: e.userBefore(ctx, m)}
-	if entry.Err = e.call(ctx, x, do); entry.Err == nil {
+	if entry.Err = serve(ctx, x, e.identify(ctx, &x.call)); entry.Err == nil {
 		entry.Response, entry.Revision = x.Data, x.revision
 	}
 	e.audit(ctx, &entry)

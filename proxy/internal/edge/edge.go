@@ -109,7 +109,7 @@ type Request struct {
 // unary returns the handler of one method.
 func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	if r.serve == nil {
-		r.serve = e.config.Calls.Do
+		r.serve = e.answer(e.config.Calls.Do)
 	}
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
@@ -119,7 +119,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		began := time.Now()
 		var err error
 		if e.config.Audit == nil {
-			err = e.call(ctx, x, r.serve)
+			err = r.serve(ctx, x, e.identify(ctx, &x.call))
 		} else {
 			err = e.audited(ctx, m, x, r.serve)
 		}
@@ -140,19 +140,6 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		}
 		return chain(ctx, x, info, handle)
 	}
-}
-
-// call performs the call.
-func (e *Edge) call(ctx context.Context, x *Request, serve answering) error {
-	conn := e.identify(ctx, &x.call)
-	if x.call.Work.ReadsKeys() {
-		return e.read(ctx, x, conn)
-	}
-	answer, err := serve(ctx, &x.call)
-	if err == nil {
-		x.respond(e.config.Reads.Reply(answer), conn, e.config.Buffers)
-	}
-	return err
 }
 
 // identify adds what depends on the client to a call, and returns the client's connection, which may be nil. A

@@ -12,15 +12,18 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// answering serves one unary call.
+// serving serves one unary call and stores its response in x. conn may be nil.
+type serving = func(ctx context.Context, x *Request, conn *connection) error
+
+// answering serves a unary call whose response is one answer; see Edge.answer.
 type answering = func(context.Context, *calls.Call) (*consensusv1.Answer, error)
 
 // route says how the proxy serves one unary method of package methods.
 type route struct {
 	// describe sets the fields of the call that say whether it reads or writes, and how much.
 	describe describer
-	// serve, if set, replaces the single call to a node. A read of keys goes to Edge.read instead.
-	serve answering
+	// serve, if set, replaces the single call to a node.
+	serve serving
 }
 
 type describer = func(call *calls.Call, table *routing.Table)
@@ -28,35 +31,35 @@ type describer = func(call *calls.Call, table *routing.Table)
 // routes returns the unary methods that the proxy serves, by name.
 func (e *Edge) routes() map[string]route {
 	return map[string]route{
-		"Range":       {describe: describeRange},
-		"Put":         {describe: writes, serve: e.write},
-		"DeleteRange": {describe: describeDelete, serve: e.write},
-		"Txn":         {describe: describeTxn, serve: e.write},
+		"Range":       {describe: describeRange, serve: e.read},
+		"Put":         {describe: writes, serve: e.answer(e.write)},
+		"DeleteRange": {describe: describeDelete, serve: e.answer(e.write)},
+		"Txn":         {describe: describeTxn, serve: e.txn()},
 		"Compact":     {describe: describeCompact},
 
 		"LeaseGrant":      {describe: writes},
-		"LeaseRevoke":     {describe: writes, serve: e.permitted(e.config.Leases.Revoke)},
-		"LeaseTimeToLive": {describe: reads, serve: e.config.Leases.TimeToLive},
-		"LeaseLeases":     {describe: describeLeases, serve: e.config.Calls.DoOrLocal},
+		"LeaseRevoke":     {describe: writes, serve: e.answer(e.permitted(e.config.Leases.Revoke))},
+		"LeaseTimeToLive": {describe: reads, serve: e.answer(e.config.Leases.TimeToLive)},
+		"LeaseLeases":     {describe: describeLeases, serve: e.answer(e.config.Calls.DoOrLocal)},
 
-		"MemberList":    {describe: describeMemberList, serve: e.memberList},
+		"MemberList":    {describe: describeMemberList, serve: e.answer(e.memberList)},
 		"MemberAdd":     {describe: writes},
 		"MemberRemove":  {describe: writes},
 		"MemberUpdate":  {describe: writes},
 		"MemberPromote": {describe: writes},
 
-		"Status":     {describe: describeStatus, serve: e.statusWithUnreachable},
+		"Status":     {describe: describeStatus, serve: e.answer(e.statusWithUnreachable)},
 		"Alarm":      {describe: describeAlarm},
-		"HashKV":     {describe: describeHash, serve: e.config.Calls.DoOrLocal},
-		"Hash":       {describe: describeHash, serve: e.config.Calls.DoOrLocal},
-		"Defragment": {describe: writes, serve: e.permitted(defragment(e))},
+		"HashKV":     {describe: describeHash, serve: e.answer(e.config.Calls.DoOrLocal)},
+		"Hash":       {describe: describeHash, serve: e.answer(e.config.Calls.DoOrLocal)},
+		"Defragment": {describe: writes, serve: e.answer(e.permitted(defragment(e)))},
 		"MoveLeader": {describe: ofMember},
 		"Downgrade":  {describe: writes},
 		"Changes":    {describe: reads},
 
-		"Authenticate":         {describe: writes, serve: e.authenticate},
-		"AuthStatus":           {describe: reads, serve: e.orAuthOff(authStatus)},
-		"AuthDisable":          {describe: writes, serve: e.orAuthOff(authDisable)},
+		"Authenticate":         {describe: writes, serve: e.answer(e.authenticate)},
+		"AuthStatus":           {describe: reads, serve: e.answer(e.orAuthOff(authStatus))},
+		"AuthDisable":          {describe: writes, serve: e.answer(e.orAuthOff(authDisable))},
 		"AuthEnable":           {describe: writes},
 		"UserAdd":              {describe: writes},
 		"UserGet":              {describe: reads},
@@ -90,6 +93,28 @@ func (e *Edge) streams() map[string]grpc.StreamHandler {
 		handlers[methods.ByID(r.method).Name] = func(_ any, stream grpc.ServerStream) error { return e.serveStreamed(r, stream) }
 	}
 	return handlers
+}
+
+// answer returns a handler that responds with the answer of serve.
+func (e *Edge) answer(serve answering) serving {
+	return func(ctx context.Context, x *Request, conn *connection) error {
+		answer, err := serve(ctx, &x.call)
+		if err == nil {
+			x.respond(e.config.Reads.Reply(answer), conn, e.config.Buffers)
+		}
+		return err
+	}
+}
+
+// txn returns the handler of Txn, which serves a read-only transaction like a Range.
+func (e *Edge) txn() serving {
+	write := e.answer(e.write)
+	return func(ctx context.Context, x *Request, conn *connection) error {
+		if x.call.Work.ReadsKeys() {
+			return e.read(ctx, x, conn)
+		}
+		return write(ctx, x, conn)
+	}
 }
 
 // memberList serves MemberList, which needs a quorum only if it is linearizable.
