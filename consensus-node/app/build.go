@@ -220,7 +220,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Timing:  n.cfg.timing(),
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.announcedURLs(applied.Members), Hints: n.hints, OnHints: n.takeHints,
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
-		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherHistory: n.prober.Called, Replica: n.cfg.auto.Replica,
+		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
 		Compress: n.cfg.storage.compress, Confidential: n.confidential,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,

@@ -69,7 +69,7 @@ func reportIn(err error) *consensusv1.Topology {
 	if undecided, ok := errors.AsType[*undecidedError](err); ok {
 		return undecided.report
 	}
-	if other, ok := errors.AsType[*otherHistoryError](err); ok {
+	if other, ok := errors.AsType[*otherGenerationError](err); ok {
 		return other.report
 	}
 	return nil
@@ -79,7 +79,7 @@ func reportIn(err error) *consensusv1.Topology {
 // not known yet.
 func (s *State) choice() (chosen lineage.ID) {
 	for _, err := range s.failures {
-		if id := historyOf(reportIn(err)); id.Cluster != 0 && s.hasMost(id.Cluster) && (chosen.Cluster == 0 || id.Generation > chosen.Generation) {
+		if id := generationOf(reportIn(err)); id.Cluster != 0 && s.hasMost(id.Cluster) && (chosen.Cluster == 0 || id.Generation > chosen.Generation) {
 			chosen = id
 		}
 	}

@@ -10,9 +10,9 @@ import (
 )
 
 func TestChoice(t *testing.T) {
-	ours, alone := inHistory(9, 5, report(1, 1, 1, 3, "a", "b", "c")), inHistory(9, 6, report(1, 1, 1, 5, "a"))
-	stranger := inHistory(8, 7, report(3, 3, 1, 1, "c"))
-	forced := inHistory(9, 6, report(1, 1, 1, 5, "a"))
+	ours, alone := inGeneration(9, 5, report(1, 1, 1, 3, "a", "b", "c")), inGeneration(9, 6, report(1, 1, 1, 5, "a"))
+	stranger := inGeneration(8, 7, report(3, 3, 1, 1, "c"))
+	forced := inGeneration(9, 6, report(1, 1, 1, 5, "a"))
 	forced.InitialPeerUrls = []string{"http://a:1", "http://b:1", "http://c:1"}
 	// An answer is nil for an endpoint that is down. One without an entry has not been tried.
 	type answers = map[string]*consensusv1.Topology
@@ -45,10 +45,10 @@ func TestChoice(t *testing.T) {
 
 func TestAStrangerDoesNotReplaceAClusterThatIsDown(t *testing.T) {
 	s := track(t, "", "a:1", "b:1", "c:1")
-	s.joined("a:1", inHistory(9, 5, report(1, 1, 1, 3, "a", "b", "c")))
+	s.joined("a:1", inGeneration(9, 5, report(1, 1, 1, 3, "a", "b", "c")))
 	s.lost("a:1")
 	s.lost("b:1")
-	_, err := s.Joined("c:1", inHistory(8, 7, report(3, 3, 1, 1, "c")))
+	_, err := s.Joined("c:1", inGeneration(8, 7, report(3, 3, 1, 1, "c")))
 	require.Error(t, err)
 	require.False(t, s.failed("c:1", err).replaced(err, true))
 }

@@ -84,7 +84,7 @@ func (c *Client) Dial(address string) (conn Conn, err error) {
 		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers, Timing: state.Timing}, state.withAlternatives(address)...)
 	}
 	if remote, ok := conn.(networkConn); ok && err == nil {
-		return historyConn{remote, c}, nil
+		return generationConn{remote, c}, nil
 	}
 	return conn, err
 }

@@ -31,8 +31,8 @@ func (p *Pool) Check(address string, err error) {
 }
 
 func wrongProcess(err error) bool {
-	_, otherHistory := errors.AsType[*otherHistoryError](err)
-	return otherHistory || errors.Is(err, errNoNode) || errors.Is(err, errOtherMember) ||
+	_, otherGeneration := errors.AsType[*otherGenerationError](err)
+	return otherGeneration || errors.Is(err, errNoNode) || errors.Is(err, errOtherMember) ||
 		errors.Is(err, lineage.ErrOtherGeneration) || status.Code(err) == codes.Unimplemented
 }
 

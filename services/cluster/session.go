@@ -103,7 +103,7 @@ func (s *session) run(ctx context.Context) {
 // may be gone for good.
 func (s *session) matters(err error) bool {
 	state, _ := s.client.State()
-	_, other := errors.AsType[*otherHistoryError](err)
+	_, other := errors.AsType[*otherGenerationError](err)
 	return other || index(state.Endpoints, s.endpoint.Address) >= 0
 }
 

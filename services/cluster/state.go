@@ -22,7 +22,7 @@ var errConnecting = errors.New("connecting")
 type State struct {
 	// ClusterID is 0 until the service has chosen its cluster.
 	ClusterID uint64
-	// History is that of the node in this process, or else the one that the service chose when it started.
+	// History is the generation of the node in this process, or else the one that the service chose when it started.
 	History lineage.ID
 	// Term is the highest term ever reported, unless no reachable node has it and a majority follows a leader
 	// in a lower one. Leader is the member that a reachable node reports as the leader of that term, or 0.
@@ -84,7 +84,7 @@ func (s *State) Joined(address string, report *consensusv1.Topology) (*State, er
 	}
 	next := s.clone()
 	next.ClusterID, next.Term = report.GetClusterId(), max(s.Term, report.GetTerm())
-	next.History = cmp.Or(historyOf(report), s.History)
+	next.History = cmp.Or(generationOf(report), s.History)
 	next.Reports[address] = report
 	delete(next.failures, address)
 	if address == s.own {

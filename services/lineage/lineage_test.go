@@ -33,7 +33,7 @@ func (echo) Join(stream consensusv1.Consensus_JoinServer) error {
 	}
 }
 
-func TestServerComparesTheCallersHistory(t *testing.T) {
+func TestServerComparesTheCallersGeneration(t *testing.T) {
 	ours := lineage.ID{Cluster: 1, Generation: 5}
 	for name, c := range map[string]struct {
 		own, caller      lineage.ID

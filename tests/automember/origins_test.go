@@ -78,7 +78,7 @@ func TestClusterConvertedFromEtcd(t *testing.T) {
 }
 
 // The restore gives a the ID that the old generation has removed, and c of that generation keeps running.
-func TestRestoreBesideTheOldHistory(t *testing.T) {
+func TestRestoreBesideTheOldGeneration(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		all := newMembers(t, "a", "b", "c").found()
 		all[:1].wipe().start(all)

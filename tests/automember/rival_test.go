@@ -15,13 +15,13 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-const otherHistory = "belongs to another generation"
+const otherGeneration = "belongs to another generation"
 
 // reportsConflict waits until the member reports another generation everywhere, with the status code of /health.
 func (m *member) reportsConflict(code int, texts ...string) {
 	m.t.Helper()
 	m.await("two generations run on the listed peers")
-	m.answers("/health", code, append(texts, otherHistory)...)
+	m.answers("/health", code, append(texts, otherGeneration)...)
 	m.answers("/metrics", http.StatusOK, "\nholdfast_history_conflict 1")
 	m.answers("/livez", http.StatusOK)
 	output, exit := harness.Holdfast(m.t, "status", "--endpoints", m.client)
@@ -61,7 +61,7 @@ func TestASideWithoutALeaderNamesTheOther(t *testing.T) {
 		a.restore(snapshot, all[:1])
 		all[:1].start(all[:1]).ready()
 		all[1].start(all).await("two generations run on the listed peers")
-		all[1].answers("/health", http.StatusServiceUnavailable, "NO LEADER", otherHistory, "have them join", "member add --learner")
+		all[1].answers("/health", http.StatusServiceUnavailable, "NO LEADER", otherGeneration, "have them join", "member add --learner")
 	})
 }
 
@@ -127,7 +127,7 @@ func TestOutsiderChangesNothing(t *testing.T) {
 		outsider.reportsConflict(http.StatusServiceUnavailable)
 		require.Never(t, func() bool {
 			_, body := framework.Get(t, a.metrics+"/health")
-			return strings.Contains(body, otherHistory)
+			return strings.Contains(body, otherGeneration)
 		}, 3*time.Second, poll)
 		a.answers("/health", http.StatusOK)
 		a.put("key", "value")

@@ -137,7 +137,7 @@ func watchAnonymously(t *testing.T, c *framework.Cluster) (events int) {
 }
 
 // The services last saw auth disabled, at a higher auth revision than the snapshot's, which has it enabled.
-func TestServicesDoNotOutliveTheirHistory(t *testing.T) {
+func TestServicesDoNotOutliveTheirGeneration(t *testing.T) {
 	t.Parallel()
 	for name, how := range map[string]struct{ program, token string }{
 		"restore":                 {program: "holdfast"},
@@ -171,7 +171,7 @@ func TestServicesDoNotOutliveTheirHistory(t *testing.T) {
 }
 
 // The restored cluster reaches the auth revision at which the lost history issued the token.
-func TestJWTDoesNotOutliveItsHistory(t *testing.T) {
+func TestJWTDoesNotOutliveItsGeneration(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		secret := filepath.Join(t.TempDir(), "secret")
 		require.NoError(t, os.WriteFile(secret, []byte("a secret"), 0o600))
@@ -203,7 +203,7 @@ func TestJWTDoesNotOutliveItsHistory(t *testing.T) {
 
 // The member keeps running, and has a longer log and a higher term than the restored ones, so it would win the
 // first election. It leads, and still says so when the first restored member starts.
-func TestMemberOfAnEarlierHistoryIsRefused(t *testing.T) {
+func TestMemberOfAnEarlierGenerationIsRefused(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := framework.StandaloneCluster(t, framework.Options{Args: []string{cheapLogins}})
 		snapshot, root := saveWithAuth(t, c), asRoot(t, c)

@@ -119,9 +119,9 @@ type Config struct {
 	StartedEmpty func() bool
 	// Witness may be nil.
 	Witness Witness
-	// OnOtherHistory, if set, is called with the advertised URLs of each caller that belongs to another cluster or
+	// OnOtherGeneration, if set, is called with the advertised URLs of each caller that belongs to another cluster or
 	// generation. It must not block.
-	OnOtherHistory func(peerURLs []string)
+	OnOtherGeneration func(peerURLs []string)
 	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
 	// stream is accepted. It must not block.
 	OnHello func(id uint64, peerURLs []string)
@@ -169,8 +169,8 @@ func (c *Config) hello(to uint64) *peerv1.Hello {
 	return h
 }
 
-// otherHistory reports whether the sender of a is known to have another generation than the sender of b.
-func otherHistory(a, b *peerv1.Hello) bool {
+// otherGeneration reports whether the sender of a is known to have another generation than the sender of b.
+func otherGeneration(a, b *peerv1.Hello) bool {
 	return a.Lineage != nil && (b.Lineage != nil && a.GetLineage() != b.GetLineage() || b.Predecessor != nil && a.GetLineage() == b.GetPredecessor())
 }
 
@@ -194,11 +194,11 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
 	// generation does not: a restore can give it an ID that this generation has removed.
 	own := c.hello(h.GetFrom())
-	unrelated := otherHistory(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage() || c.StartedEmpty != nil && c.StartedEmpty())
+	unrelated := otherGeneration(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage() || c.StartedEmpty != nil && c.StartedEmpty())
 	if err := c.checkMember(h.GetFrom()); err != nil && !unrelated {
 		return err
 	}
-	if otherHistory(own, h) || otherHistory(h, own) {
+	if otherGeneration(own, h) || otherGeneration(h, own) {
 		return refuse("member %x belongs to another generation of the cluster than member %x: "+
 			"keep the data of both until holdfast status has shown which is wanted", h.GetFrom(), c.ID)
 	}

@@ -57,8 +57,8 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 		s.cfg.OnHints(hello.GetFrom(), request.GetHints())
 		response.Hints, response.WallMs = s.cfg.Hints(), host.Now().UnixMilli()
 	}
-	if s.cfg.OnOtherHistory != nil && (hello.GetClusterId() != s.cfg.ClusterID || otherHistory(hello, s.cfg.hello(0))) {
-		s.cfg.OnOtherHistory(hello.GetPeerUrls())
+	if s.cfg.OnOtherGeneration != nil && (hello.GetClusterId() != s.cfg.ClusterID || otherGeneration(hello, s.cfg.hello(0))) {
+		s.cfg.OnOtherGeneration(hello.GetPeerUrls())
 	}
 	return response, nil
 }

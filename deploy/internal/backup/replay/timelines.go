@@ -32,7 +32,7 @@ func (r *Replayer) choose(ctx context.Context, all []archive.Timeline, t Target)
 	}
 	first, last := ends[0].timeline, ends[len(ends)-1].timeline
 	between := slices.DeleteFunc(slices.Clone(all), func(c archive.Timeline) bool { return c.ID < first.ID || c.ID > last.ID })
-	if one, err := r.oneHistory(ctx, between); one || err != nil {
+	if one, err := r.oneLineOfDescent(ctx, between); one || err != nil {
 		return last, err
 	}
 	choices := make([]string, len(ends))
@@ -99,10 +99,10 @@ func (r *Replayer) ends(ctx context.Context, timelines []archive.Timeline, revis
 	return found, nil
 }
 
-// oneHistory reports whether each timeline descends from the one before it, and so follows only a gap. The
+// oneLineOfDescent reports whether each timeline descends from the one before it, and so follows only a gap. The
 // reason alone does not show that: the backup may have been unable to compare the cluster with its last
 // segments, and a timeline in between may have no snapshot.
-func (r *Replayer) oneHistory(ctx context.Context, timelines []archive.Timeline) (bool, error) {
+func (r *Replayer) oneLineOfDescent(ctx context.Context, timelines []archive.Timeline) (bool, error) {
 	var previous *segment.Segment
 	for i, timeline := range timelines {
 		s, err := r.Archive.Segment(ctx, timeline.Snapshots[0].Sequence)

@@ -13,7 +13,7 @@ import (
 
 // experience returns what does not work for clients, or else one finding that everything does.
 func (c cluster) experience() []*statusv1.Finding {
-	if f := c.otherHistory(); f != nil {
+	if f := c.otherCluster(); f != nil {
 		leaderless := c.noLeader()
 		if leaderless != nil { // the voters that seem down may run in the other generation
 			leaderless.NextStep = "Choose a generation first; see docs/generations.md."
@@ -33,8 +33,8 @@ func (c cluster) experience() []*statusv1.Finding {
 	return present(finding(ok, "", "Reads, writes, watches and leases work"))
 }
 
-// otherHistory returns the first member's report of a second cluster, or nil.
-func (c cluster) otherHistory() *statusv1.Finding {
+// otherCluster returns the first member's report of a second cluster, or nil.
+func (c cluster) otherCluster() *statusv1.Finding {
 	for _, m := range c {
 		if conflict := m.Description.GetConflict(); conflict != "" {
 			return finding(failed, "", "Two generations run on the peers of %s: %s", label(m.Instance), conflict)

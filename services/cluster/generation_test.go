@@ -13,13 +13,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
-func inHistory(cluster, generation uint64, report *consensusv1.Topology) *consensusv1.Topology {
+func inGeneration(cluster, generation uint64, report *consensusv1.Topology) *consensusv1.Topology {
 	report.ClusterId, report.View = cluster, &feedv1.View{Lineage: generation}
 	return report
 }
 
 // The service follows generation 5 of cluster 9 at a, and then b reports another generation.
-func TestOtherHistory(t *testing.T) {
+func TestOtherGeneration(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster, generation, leader uint64
 		oursIsDown, wasOurs         bool
@@ -39,13 +39,13 @@ func TestOtherHistory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for _, own := range []string{"", "a:1"} {
 				s := track(t, own, "a:1", "b:1")
-				ours := inHistory(9, 5, report(1, 1, 1, 1, "a", "b"))
+				ours := inGeneration(9, 5, report(1, 1, 1, 1, "a", "b"))
 				ours.Members[1].ClientUrls = []string{"http://b:2"}
 				s.joined("a:1", ours)
 				if c.oursIsDown {
 					s.lost("a:1")
 				}
-				_, err := s.Joined("b:1", inHistory(c.cluster, c.generation, report(2, c.leader, 7, 9, "b")))
+				_, err := s.Joined("b:1", inGeneration(c.cluster, c.generation, report(2, c.leader, 7, 9, "b")))
 				require.Error(t, err)
 				after := s.failed("b:1", err)
 				require.Equal(t, lineage.ID{Cluster: 9, Generation: 5}, after.History)
@@ -59,29 +59,29 @@ func TestOtherHistory(t *testing.T) {
 // The members were bootstrapped while b, which has the data, was down.
 func TestInitialMemberInAnotherCluster(t *testing.T) {
 	s := track(t, "a:1", "a:1", "b:1")
-	s.joined("a:1", inHistory(9, 5, report(1, 1, 1, 1, "a", "b")))
-	_, err := s.Joined("b:1", inHistory(8, 4, report(2, 2, 1, 1, "b")))
+	s.joined("a:1", inGeneration(9, 5, report(1, 1, 1, 1, "a", "b")))
+	_, err := s.Joined("b:1", inGeneration(8, 4, report(2, 2, 1, 1, "b")))
 	require.ErrorContains(t, s.failed("b:1", err).Conflict(), `second cluster beside that of the initial member "b"`)
 }
 
-func TestJoiningMemberHasNoHistory(t *testing.T) {
+func TestJoiningMemberHasNoGeneration(t *testing.T) {
 	s := track(t, "", "a:1", "b:1")
-	s.joined("b:1", inHistory(9, 4, report(2, 1, 1, 0)))
+	s.joined("b:1", inGeneration(9, 4, report(2, 1, 1, 0)))
 	require.Zero(t, s.History)
-	s.joined("a:1", inHistory(9, 5, report(1, 1, 1, 2, "a", "b")))
-	s.joined("b:1", inHistory(9, 4, report(2, 1, 2, 0)))
+	s.joined("a:1", inGeneration(9, 5, report(1, 1, 1, 2, "a", "b")))
+	s.joined("b:1", inGeneration(9, 4, report(2, 1, 2, 0)))
 	require.Equal(t, lineage.ID{Cluster: 9, Generation: 5}, s.History)
 }
 
 // A member that the restore left out answers, while the restored node a has had no leader yet.
-func TestPendingHistoryIsAwaited(t *testing.T) {
+func TestPendingGenerationIsAwaited(t *testing.T) {
 	for _, own := range []string{"", "a:1"} {
 		simtime.Test(t, func(t *testing.T) {
 			nodes, pending := &fakeNodes{}, report(1, 0, 1, 2, "a", "b")
 			pending.LineagePending = true
 			a := nodes.add("a:1", pending)
 			if own != "" {
-				nodes.add("b:1", inHistory(9, 4, report(2, 0, 8, 2, "a", "b")))
+				nodes.add("b:1", inGeneration(9, 4, report(2, 0, 8, 2, "a", "b")))
 			}
 			c, _, _ := start(t, Config{Endpoints: []string{"a:1", "b:1"}, Own: own, Dial: nodes.dial})
 			time.Sleep(2 * time.Duration(silenceTimeout))
@@ -91,7 +91,7 @@ func TestPendingHistoryIsAwaited(t *testing.T) {
 				require.ErrorContains(t, state.Err(), "a:1: waiting for the first leader")
 			}
 			a.mu.Lock()
-			a.report = inHistory(9, 5, report(1, 1, 2, 2, "a", "b"))
+			a.report = inGeneration(9, 5, report(1, 1, 2, 2, "a", "b"))
 			a.mu.Unlock()
 			time.Sleep(2 * time.Second)
 			synctest.Wait()

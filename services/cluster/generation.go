@@ -17,25 +17,25 @@ import (
 // nothing of it, because it could not notice another restore.
 var errPending = errors.New("waiting for the first leader of a new or restored cluster")
 
-// historyOf returns the generation of the node that sent a report. It is unknown for a node that reports
+// generationOf returns the generation of the node that sent a report. It is unknown for a node that reports
 // no members, which has just joined and may be replaying the log of earlier generations.
-func historyOf(report *consensusv1.Topology) lineage.ID {
+func generationOf(report *consensusv1.Topology) lineage.ID {
 	if len(report.GetMembers()) == 0 || report.GetLineagePending() {
 		return lineage.ID{}
 	}
 	return lineage.ID{Cluster: report.GetClusterId(), Generation: report.GetView().GetLineage()}
 }
 
-// otherHistoryError rejects a node of another cluster, or of another generation of the same cluster.
-type otherHistoryError struct {
+// otherGenerationError rejects a node of another cluster, or of another generation of the same cluster.
+type otherGenerationError struct {
 	theirs, ours lineage.ID
 	report       *consensusv1.Topology
 	standalone   bool
 }
 
-func (e *otherHistoryError) hasLeader() bool { return e.report.GetLeader() != 0 }
+func (e *otherGenerationError) hasLeader() bool { return e.report.GetLeader() != 0 }
 
-func (e *otherHistoryError) Error() string {
+func (e *otherGenerationError) Error() string {
 	if e.theirs.Cluster == e.ours.Cluster {
 		return fmt.Sprintf("node belongs to another generation of the cluster (generation %d, expected %d, has a leader: %t): "+
 			"keep the data of both until holdfast status has shown which is wanted", e.theirs.Generation, e.ours.Generation, e.hasLeader())
@@ -51,14 +51,14 @@ func (e *otherHistoryError) Error() string {
 // admit returns an error if the service must not use the node at address. The node in the service's own
 // process is always right.
 func (s *State) admit(address string, report *consensusv1.Topology) error {
-	theirs, unknown := historyOf(report), lineage.ID{}
+	theirs, unknown := generationOf(report), lineage.ID{}
 	switch {
 	case s.own != "" && address == s.own:
 		return nil
 	case report.GetLineagePending():
 		return errPending
 	case s.ClusterID != 0 && report.GetClusterId() != s.ClusterID, s.History != unknown && theirs != unknown && theirs != s.History:
-		return &otherHistoryError{
+		return &otherGenerationError{
 			theirs: lineage.ID{Cluster: report.GetClusterId(), Generation: theirs.Generation},
 			ours:   lineage.ID{Cluster: s.ClusterID, Generation: s.History.Generation},
 			report: report, standalone: s.own != "",
@@ -72,7 +72,7 @@ func (s *State) admit(address string, report *consensusv1.Topology) error {
 // so it must have a leader, answer at an address that was ours, and be all that the service can reach. The service
 // must also choose that node's cluster when it starts again.
 func (s *State) replaced(rejection error, wasOurs bool) bool {
-	other, ok := errors.AsType[*otherHistoryError](rejection)
+	other, ok := errors.AsType[*otherGenerationError](rejection)
 	if !ok || s.own != "" { // the service exits with its node
 		return false
 	}
@@ -105,7 +105,7 @@ func (s *State) Conflict() error {
 
 func (s *State) secondCluster() error {
 	for _, m := range s.list.GetMembers() {
-		other, ok := errors.AsType[*otherHistoryError](s.Member(m.GetId()).Err)
+		other, ok := errors.AsType[*otherGenerationError](s.Member(m.GetId()).Err)
 		if ok && other.hasLeader() && m.GetName() != "" && len(m.GetClientUrls()) == 0 &&
 			slices.ContainsFunc(other.report.GetMembers(), func(theirs *consensusv1.Member) bool { return theirs.GetName() == m.GetName() }) {
 			return fmt.Errorf("this is a second cluster beside that of the initial member %q: %w", m.GetName(), other)
@@ -116,9 +116,9 @@ func (s *State) secondCluster() error {
 
 // strangers yields the endpoints of --consensus-endpoints that belong to another cluster or generation. A member
 // without a leader that is left of an earlier generation of the same cluster does not count.
-func (s *State) strangers(yield func(Endpoint, *otherHistoryError) bool) {
+func (s *State) strangers(yield func(Endpoint, *otherGenerationError) bool) {
 	for _, e := range s.configured {
-		other, ok := errors.AsType[*otherHistoryError](s.failures[e.Address])
+		other, ok := errors.AsType[*otherGenerationError](s.failures[e.Address])
 		if ok && s.own == "" && (other.hasLeader() || other.theirs.Cluster != other.ours.Cluster) && !yield(e, other) {
 			return
 		}
@@ -127,10 +127,10 @@ func (s *State) strangers(yield func(Endpoint, *otherHistoryError) bool) {
 
 // ServerOptions returns the options with which the service's own server refuses callers of another generation.
 func (c *Client) ServerOptions() []grpc.ServerOption {
-	return lineage.ServerOptions(func() (lineage.ID, bool) { return c.history(), true })
+	return lineage.ServerOptions(func() (lineage.ID, bool) { return c.generation(), true })
 }
 
-func (c *Client) history() lineage.ID {
+func (c *Client) generation() lineage.ID {
 	state, _ := c.State()
 	return state.History
 }
@@ -141,16 +141,16 @@ type networkConn interface {
 	GetState() connectivity.State
 }
 
-// historyConn names the service's generation in each call.
-type historyConn struct {
+// generationConn names the service's generation in each call.
+type generationConn struct {
 	networkConn
 	client *Client
 }
 
-func (c historyConn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
-	return c.networkConn.Invoke(c.client.history().Attach(ctx), method, request, reply, options...)
+func (c generationConn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	return c.networkConn.Invoke(c.client.generation().Attach(ctx), method, request, reply, options...)
 }
 
-func (c historyConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	return c.networkConn.NewStream(c.client.history().Attach(ctx), desc, method, options...)
+func (c generationConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	return c.networkConn.NewStream(c.client.generation().Attach(ctx), desc, method, options...)
 }
