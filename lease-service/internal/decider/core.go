@@ -17,7 +17,7 @@ import (
 // Core is the state of one lease-service instance. Create one with New.
 type Core struct {
 	self      assignment.Identity
-	history   *assignment.History
+	views     *assignment.Views
 	ownership assignment.OwnershipLease
 	clocks    *expiry.Clocks
 	timing    timing.Model
@@ -43,7 +43,7 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
 	clocks := expiry.New(checkpoint)
 	return &Core{
-		self: identity, history: assignment.NewHistory(identity, rendezvous.RemovalTimeout), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
+		self: identity, views: assignment.NewViews(identity, rendezvous.RemovalTimeout), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
 		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
@@ -56,10 +56,10 @@ func (c *Core) SetTiming(model timing.Model) { c.timing, c.clocks.Timing = model
 func (c *Core) Sequence() (sequence uint64, ok bool) { return c.sequence, c.loaded }
 
 // View returns the newest known lease-service membership, or nil. The caller must not modify it.
-func (c *Core) View() *feedv1.View { return c.history.View() }
+func (c *Core) View() *feedv1.View { return c.views.View() }
 
 // Epoch returns the version number of the newest known lease-service membership.
-func (c *Core) Epoch() uint64 { return c.history.View().GetEpoch() }
+func (c *Core) Epoch() uint64 { return c.views.View().GetEpoch() }
 
 // Owned returns the number of leases that the instance owns.
 func (c *Core) Owned() int { return c.clocks.Running() }
@@ -73,14 +73,14 @@ func (c *Core) Known() int { return c.clocks.Len() }
 // Holds reports whether the instance's ownership lease, its permission to acknowledge keepalives, is valid at
 // now.
 func (c *Core) Holds(now time.Duration) bool {
-	epoch, ok := c.history.Epoch()
+	epoch, ok := c.views.Epoch()
 	return ok && c.ownership.Holds(now, epoch)
 }
 
 // Serving reports whether the instance is in the lease-service membership, has loaded the lease table and has
 // a valid ownership lease (its permission to acknowledge keepalives).
 func (c *Core) Serving(now time.Duration) bool {
-	return c.loaded && c.history.Present() && c.Holds(now)
+	return c.loaded && c.views.Present() && c.Holds(now)
 }
 
 // HeartbeatAge returns the time since the last confirmed heartbeat was sent, and false if there is
@@ -89,7 +89,7 @@ func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.
 
 // Confirmed applies a heartbeat response at now.
 func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation) {
-	if c.history.Lengthen(now, confirmation.Removal) {
+	if c.views.Lengthen(now, confirmation.Removal) {
 		c.clocks.Each(func(lease expiry.Lease) {
 			c.clocks.SetLimit(lease.ID, c.limit(now, lease.ID, lease.TTLS, lease.RemainingS))
 		})
@@ -138,7 +138,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) [
 		c.cancelStaleDecisions()
 	}
 	if table.SettledInMs != nil {
-		c.history.SettledBy(now + time.Duration(*table.SettledInMs)*time.Millisecond)
+		c.views.SettledBy(now + time.Duration(*table.SettledInMs)*time.Millisecond)
 	}
 	c.clocks.BeginLoad()
 	for _, entry := range leases {
@@ -219,8 +219,8 @@ func (c *Core) Apply(now time.Duration, change *feedv1.LeaseChange, events []Eve
 func (c *Core) granted(now time.Duration, id, ttlS int64, span []byte, events []Event) []Event {
 	c.clocks.Put(id, c.sequence, ttlS, 0)
 	event := Event{Kind: leasev1.Kind_KIND_GRANTED, Lease: id, Sequence: c.sequence, TTLS: ttlS, RemainingS: ttlS, Span: span}
-	if !c.history.Mine(id) {
-		c.recent.remember(c.history, now, event)
+	if !c.views.Mine(id) {
+		c.recent.remember(c.views, now, event)
 		return events
 	}
 	// Another instance may have acknowledged a keepalive for this lease, mistaking it for an
@@ -245,7 +245,7 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 			Kind: kind, Lease: id, Sequence: c.sequence, TTLS: lease.TTLS, Revision: revoked.GetRevision(), Span: span,
 		}
 		if lease.State == expiry.Foreign {
-			c.recent.remember(c.history, now, event)
+			c.recent.remember(c.views, now, event)
 			continue
 		}
 		event.RemainingS = remainingS(now, lease.Deadline)
@@ -254,13 +254,13 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 	return events
 }
 
-// adopt wraps History.Adopt; leases is the number of leases. If there are none and the sequence has
+// adopt wraps Views.Adopt; leases is the number of leases. If there are none and the sequence has
 // contained only views, no lease ever existed, so the instances of a new cluster need not wait for
 // each other as they join.
 func (c *Core) adopt(now time.Duration, view *feedv1.View, leases int) (news, contiguous bool) {
-	news, contiguous = c.history.Adopt(now, view)
+	news, contiguous = c.views.Adopt(now, view)
 	if news && leases == 0 && c.sequence == view.GetEpoch() {
-		c.history.Blank()
+		c.views.Blank()
 	}
 	return news, contiguous
 }
@@ -275,7 +275,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	clear(c.clears)
 	c.reassign(now, contiguous)
 	c.planCheckpoints(now)
-	return c.recent.inherited(c.history, now-c.timing.Of(recentFor), view, events)
+	return c.recent.inherited(c.views, now-c.timing.Of(recentFor), view, events)
 }
 
 // reassign updates ownership for the newest view. If that is the known view or its successor
@@ -284,7 +284,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 // owner, so all of this instance's leases count as newly taken over.
 func (c *Core) reassign(now time.Duration, contiguous bool) {
 	c.clocks.Each(func(lease expiry.Lease) {
-		switch mine, had := c.history.Mine(lease.ID), lease.State != expiry.Foreign; {
+		switch mine, had := c.views.Mine(lease.ID), lease.State != expiry.Foreign; {
 		case mine && (!had || !contiguous):
 			c.takeOver(now, lease)
 		case !mine && had:
@@ -338,7 +338,7 @@ func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
 // base returns the time from which to count the TTL of a lease whose last keepalive is unknown:
 // when no other instance can acknowledge one any more.
 func (c *Core) base(now time.Duration, id int64) time.Duration {
-	return max(now, c.history.Settled(id))
+	return max(now, c.views.Settled(id))
 }
 
 // remainingS returns the remaining TTL in whole seconds, rounded down as in etcd, or 0 if overdue.

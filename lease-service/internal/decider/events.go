@@ -66,20 +66,20 @@ func (r *recent) all() iter.Seq[*recentEvent] {
 }
 
 // remember stores an event that another instance should publish.
-func (r *recent) remember(history *assignment.History, now time.Duration, event Event) {
-	if owner, ok := history.Owner(event.Lease); ok {
+func (r *recent) remember(views *assignment.Views, now time.Duration, event Event) {
+	if owner, ok := views.Owner(event.Lease); ok {
 		r.add(recentEvent{event, now, owner})
 	}
 }
 
 // inherited appends the recent events of leases that this instance has taken over from departed owners,
 // because those owners may have died before publishing them.
-func (r *recent) inherited(history *assignment.History, since time.Duration, view *feedv1.View, events []Event) []Event {
+func (r *recent) inherited(views *assignment.Views, since time.Duration, view *feedv1.View, events []Event) []Event {
 	for recent := range r.all() {
 		departed := slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool {
 			return d.GetName() == recent.owner.Name && d.GetIncarnation() == recent.owner.Incarnation
 		})
-		if departed && recent.at >= since && history.Mine(recent.Lease) {
+		if departed && recent.at >= since && views.Mine(recent.Lease) {
 			events = append(events, recent.Event)
 		}
 	}
