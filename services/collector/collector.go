@@ -91,12 +91,12 @@ func (p *pacer) adjust(live uint64) {
 
 // Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the headroom grows
 // by a quarter. It shrinks by a fifth below half the target, or if an interval lasted at least the constant
-// long and collection took under 5% of its wall time. The headroom changes by one step per judgedS seconds of
+// long and collection took under 5% of its wall time. The headroom changes by one step per cpuSecondsPerStep of
 // CPU time, so that a short burst does not leave a heap sized for sustained load.
 const (
-	shareOfTime = 10
-	judgedS     = 0.1
-	long        = 5 * time.Second
+	shareOfTime       = 10
+	cpuSecondsPerStep = 0.1
+	long              = 5 * time.Second
 )
 
 // budget is the current and the maximum heap headroom, in bytes.
@@ -108,7 +108,7 @@ type budget struct{ headroom, headroomMax uint64 }
 func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) bool {
 	allowed := (gcS + otherS) / shareOfTime
 	switch {
-	case passed < long && gcS+otherS < judgedS:
+	case passed < long && gcS+otherS < cpuSecondsPerStep:
 		return false
 	case passed >= long && gcS < passed.Seconds()/(2*shareOfTime), gcS < allowed/2:
 		b.headroom = b.headroom / 5 * 4

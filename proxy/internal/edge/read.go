@@ -23,9 +23,9 @@ func (e *Edge) read(ctx context.Context, x *Request, conn *connection) error {
 		read.Limit(call, e.clientOf(ctx, call.Credentials))
 	}
 	if call.Method == consensusv1.Method_METHOD_RANGE {
-		ticket, company := e.config.Reads.Begin(call.Request)
-		defer e.config.Reads.End(ticket)
-		if company {
+		hash, duplicate := e.config.Reads.Begin(call.Request)
+		defer e.config.Reads.End(hash)
+		if duplicate {
 			if err := e.readShared(ctx, x, conn); !errors.Is(err, rpctypes.ErrGRPCUserEmpty) { // else auth may have just been enabled
 				return err
 			}

@@ -19,14 +19,15 @@ const (
 	rangeDelayMax = time.Second
 )
 
-// Begin counts a read as in progress until End gets the ticket, and reports whether an equal one is.
-func (r *Reader) Begin(request []byte) (ticket uint64, company bool) {
-	ticket = r.reading.Hash(request)
-	return ticket, r.reading.Add(ticket, 1) > 1
+// Begin counts a read as in progress until the caller passes the returned hash of its request to End. duplicate
+// reports whether an equal read is already in progress.
+func (r *Reader) Begin(request []byte) (hash uint64, duplicate bool) {
+	hash = r.reading.Hash(request)
+	return hash, r.reading.Add(hash, 1) > 1
 }
 
-// End follows Begin.
-func (r *Reader) End(ticket uint64) { r.reading.Add(ticket, -1) }
+// End stops counting a read that Begin has counted.
+func (r *Reader) End(hash uint64) { r.reading.Add(hash, -1) }
 
 // Shared makes a read with a fetch that calls with the same request and credentials may use too, and passes the reply
 // to use. The node checks the credentials as for any read.

@@ -70,7 +70,7 @@ func (s *Store) CloseWithIndex(ctx context.Context, index Index) error {
 	if index != nil {
 		err = errors.Join(err, s.saveIndex(ctx, index))
 	}
-	f := s.letGo()
+	f := s.dropReferences()
 	select {
 	case <-f.closed:
 	case <-ctx.Done():
@@ -82,8 +82,8 @@ func (s *Store) CloseWithIndex(ctx context.Context, index Index) error {
 	return errors.Join(err, f.err)
 }
 
-// letGo prevents new Readers and releases the Store's own references. It is idempotent.
-func (s *Store) letGo() *file {
+// dropReferences prevents new Readers and releases the Store's own references. It is idempotent.
+func (s *Store) dropReferences() *file {
 	s.commitMu.Lock() // wait for an install in progress
 	defer s.commitMu.Unlock()
 	s.mu.Lock()

@@ -139,7 +139,7 @@ func (s *Store) defragment(ctx context.Context) (err error) {
 	if err := d.begin(); err != nil {
 		return err
 	}
-	defer d.src.goInOrder()()
+	defer d.src.beginSequentialRead()()
 	if err := d.copyAhead(); err != nil {
 		return err
 	}

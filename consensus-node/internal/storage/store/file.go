@@ -42,16 +42,16 @@ type file struct {
 	// mapBytes is the size of the memory map.
 	mapBytes int
 	// ending is set when the Store is closing, to abort long scans.
-	ending atomic.Bool
-	order  order
+	ending    atomic.Bool
+	readahead readahead
 }
 
-// order counts the users that are reading the file in revision order, and so benefit from kernel
+// readahead counts the users that are reading the file in revision order, and so benefit from kernel
 // readahead: data written together is adjacent on disk. bbolt disables readahead, which suits
 // random access but makes a scan wait for the disk on every uncached page.
-type order struct {
-	mu    sync.Mutex
-	going int
+type readahead struct {
+	mu      sync.Mutex
+	readers int
 	// dropping is the number of further commits for which readahead stays enabled for compaction. Only the
 	// committer uses it.
 	dropping int
@@ -61,18 +61,18 @@ type order struct {
 // considered finished.
 const droppingCommits = 100
 
-// goInOrder enables readahead for a sequential read until done is called.
-func (f *file) goInOrder() (done func()) {
-	f.goesInOrder(1)
-	return func() { f.goesInOrder(-1) }
+// beginSequentialRead enables readahead for a sequential read until done is called.
+func (f *file) beginSequentialRead() (done func()) {
+	f.addSequentialReads(1)
+	return func() { f.addSequentialReads(-1) }
 }
 
-func (f *file) goesInOrder(change int) {
-	f.order.mu.Lock()
-	defer f.order.mu.Unlock()
-	before := f.order.going > 0
-	f.order.going += change
-	if now := f.order.going > 0; now != before {
+func (f *file) addSequentialReads(change int) {
+	f.readahead.mu.Lock()
+	defer f.readahead.mu.Unlock()
+	before := f.readahead.readers > 0
+	f.readahead.readers += change
+	if now := f.readahead.readers > 0; now != before {
 		f.readAround(now)
 	}
 }
@@ -80,15 +80,15 @@ func (f *file) goesInOrder(change int) {
 // drops records whether a commit drops revisions, to enable readahead during compaction.
 func (f *file) drops(some bool) {
 	switch {
-	case some && f.order.dropping == 0:
-		f.goesInOrder(1)
-	case !some && f.order.dropping == 1:
-		f.goesInOrder(-1)
+	case some && f.readahead.dropping == 0:
+		f.addSequentialReads(1)
+	case !some && f.readahead.dropping == 1:
+		f.addSequentialReads(-1)
 	}
 	if some {
-		f.order.dropping = droppingCommits
+		f.readahead.dropping = droppingCommits
 	} else {
-		f.order.dropping = max(0, f.order.dropping-1)
+		f.readahead.dropping = max(0, f.readahead.dropping-1)
 	}
 }
 
