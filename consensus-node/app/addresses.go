@@ -18,7 +18,7 @@ func (c *Config) initialPeerURLs() []string {
 }
 
 // announcedURLs returns the peer URLs that this member gives as its own. A member that has moved runs at the URLs of
-// its flag, whoever has them in the list. Otherwise the flag may be out of date.
+// its flag, even if the list has them for another member. Otherwise the flag may be out of date.
 func (n *Node) announcedURLs(list *member.List) []string {
 	urls := append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.discovered.FlagURLs...)
 	if n.cfg.discovered.Moved {

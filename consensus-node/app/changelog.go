@@ -6,7 +6,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// markCurrent tells the state machine when it applies changes as they are committed. It applies older ones from the
+// markCurrent notifies the state machine when it applies changes as they are committed. It applies older ones from the
 // start, and from each change of leader, until this member has caught up.
 func (n *Node) markCurrent(ctx context.Context) error {
 	for ctx.Err() == nil {

@@ -183,7 +183,7 @@ func TestMembersCommitInStaggeredSlots(t *testing.T) {
 	})
 }
 
-// put writes through whoever leads, and sends again what was surely not proposed.
+// put writes through the current leader, and retries a write that was certainly not proposed.
 func put(t *testing.T, members []*member3, key string) int64 {
 	t.Helper()
 	answer := askLeader(t, members, call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte(key), Value: []byte(key)}))
@@ -359,7 +359,7 @@ func TestALostWriteIsReportedAsNotProposed(t *testing.T) {
 	})
 }
 
-// compact compacts through whoever leads.
+// compact compacts through the current leader.
 func compact(t *testing.T, members []*member3, revision int64) {
 	t.Helper()
 	read[pb.CompactionResponse](t, askLeader(t, members, call(t, consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: revision, Physical: true})))

@@ -217,7 +217,7 @@ func TestAMemberThatMissedItsRemovalIsNotified(t *testing.T) {
 	})
 }
 
-// A member that was away while all others were replaced answers whoever leads now, although its own list does not have it.
+// A member that was away while all others were replaced answers the current leader, although its own list does not have that member.
 func TestAMemberThatWasAwayFindsTheNewOnes(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		members := newCluster(t, "--strict-reconfig-check=false", // with one member away it refuses to grow

@@ -29,7 +29,7 @@ import (
 func shortLogs() []string { return []string{"--snapshot-count=10", "--snapshot-catchup-entries=3"} }
 
 // busy writes what a member that is away will find: keys, some of them deleted, leases and a compaction. It ends once no log holds what
-// was written first: whoever of the others leads then, the member needs a snapshot, whatever its own log had beyond what it had applied.
+// was written first: whichever of the others leads then, the member needs a snapshot, whatever its own log had beyond what it had applied.
 // It returns the last revision.
 func busy(t *testing.T, members []*member3) int64 {
 	t.Helper()

@@ -107,7 +107,7 @@ func (n *node) set(change func(f *faults)) {
 	lost := n.faults.majority
 	change(&n.faults)
 	if lost && !n.faults.majority {
-		// Whoever leads now has just begun to, and removes nobody for a removal time.
+		// The current leader is new, so it removes no instance for one removal timeout.
 		for incarnation, h := range n.heard {
 			h.at = time.Now()
 			n.heard[incarnation] = h

@@ -43,7 +43,7 @@ type Config struct {
 	TLS func(conn net.Conn, serverName string) *tls.Conn
 	// Timing sets the timeouts of connecting and of pings.
 	Timing timing.Model
-	// Host is the machine to dial from. If nil, it is the caller's, which a simulation cannot tell for a timer's goroutine.
+	// Host is the machine to dial from. If nil, it is the caller's, which a simulation cannot determine for a timer's goroutine.
 	Host *host.Host
 	// Options are additional dial options, such as interceptors.
 	Options []grpc.DialOption

@@ -66,8 +66,8 @@ func TestChangesForOutsiders(t *testing.T) {
 	}, f.heard)
 }
 
-// Whoever reaches the address of --bus-listen hears and says nothing: a message that claims revisions of the far future would silence
-// all watches.
+// An outside client of the --bus-listen address can neither subscribe nor publish. A message that claims revisions of the far
+// future would stop all watches.
 func TestOutsidersOnlyListen(t *testing.T) {
 	address := freeAddress(t)
 	c := framework.Standalone(t, framework.Options{Args: []string{"--bus-listen", address}})

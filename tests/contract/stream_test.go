@@ -86,8 +86,8 @@ func prefixed(prefix string) *pb.RangeRequest {
 	return &pb.RangeRequest{Key: []byte(prefix), RangeEnd: append([]byte(prefix[:len(prefix)-1]), prefix[len(prefix)-1]+1)}
 }
 
-// A snapshot comes in etcd's chunks, with its hash. Whoever does not read it holds up nobody, and who goes
-// away ends it.
+// A snapshot comes in etcd's chunks, with its hash. A caller that does not read it delays no other call, and one
+// that disconnects ends it.
 func snapshotSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	c := newCaller(t, conn)
 	fill(c, key(t, "k"), chunksMany)

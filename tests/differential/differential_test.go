@@ -216,7 +216,7 @@ func TestWatches(t *testing.T) {
 	require.Positive(t, rounds)
 }
 
-// Without a leader, whoever asks for one hears at once that there is none, whatever else is asked.
+// Without a leader, every call that requires one fails at once.
 func TestWithoutALeader(t *testing.T) {
 	t.Parallel()
 	s := seed(t)

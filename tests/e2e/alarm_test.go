@@ -12,8 +12,8 @@ import (
 
 func alarmCases() []testCase { return []testCase{{name: "corrupt alarm", run: corruptAlarm}} }
 
-// While any member counts as corrupt, writes are refused and reads, keepalives and everything about members go on. Whoever takes the alarm
-// back gets all of it again.
+// While any member counts as corrupt, writes are refused and reads, keepalives and everything about members go on. Disarming the
+// alarm restores all requests.
 func corruptAlarm(t *testing.T, s *system) {
 	conn := s.Conn(t, s.Endpoints()[0])
 	kv, lease, maintenance := pb.NewKVClient(conn), pb.NewLeaseClient(conn), pb.NewMaintenanceClient(conn)

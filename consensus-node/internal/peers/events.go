@@ -1,6 +1,6 @@
 package peers
 
-// Events tells a Tracker about changes of the membership. Its methods do not block and are safe for concurrent use.
+// Events notifies a Tracker of changes of the membership. Its methods do not block and are safe for concurrent use.
 type Events struct {
 	changed, removed chan struct{}
 }

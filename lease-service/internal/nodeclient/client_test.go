@@ -119,7 +119,7 @@ func TestMembersAreReplaced(t *testing.T) {
 	nodes.lost("d:1")
 	require.Equal(t, []string{"a:1", "b:1", "c:1", "d:1"}, nodes.addresses(), "no stream lives: anything may be true")
 
-	// Whoever is asked is one of them.
+	// The preferred node is one of the remaining members.
 	nodes = newRig()
 	gone := topology(1, 0, "", "", "c")
 	gone.Members = gone.Members[2:]

@@ -22,7 +22,7 @@ const (
 // processesMax limits the processes that are remembered after they have left the node's lists.
 const processesMax = 1024
 
-// presence is whether a process runs, as far as this node can tell.
+// presence is whether a process runs, as far as this node knows.
 type presence uint8
 
 const (

@@ -56,7 +56,7 @@ func (s *Service) defragmentOnce(ctx context.Context) error {
 	return nil
 }
 
-// explainDefragmentation returns the error for the caller of a failed defragmentation. It tells the causes that an operator can
+// explainDefragmentation returns the error for the caller of a failed defragmentation. It reports the causes that an operator can
 // remove, which the caller would otherwise get as an internal error.
 func explainDefragmentation(err error) error {
 	if errors.Is(err, store.ErrExpands) {

@@ -24,7 +24,7 @@ var errNotCompared = errors.New(health.EditedDatabase + ", so it serves no keys 
 var verifyBackoff = clock.Backoff{First: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // Verifier compares a database that a tool has changed with those of the other members. The member's own
-// checksum cannot tell a repair from damage.
+// checksum cannot distinguish a repair from damage.
 type Verifier struct {
 	Dir datadir.Dir
 	// Replace makes Run reject the data if a majority of the voters is healthy and differs. Otherwise it keeps comparing, because an operator may

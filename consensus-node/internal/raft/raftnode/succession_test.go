@@ -33,7 +33,7 @@ func (c *cluster) refusing(id uint64) (stop func()) {
 	return func() { close(done) }
 }
 
-// Whoever sees that the leader's process is gone does not wait for an election timeout.
+// A follower that sees that the leader's process is gone does not wait for an election timeout.
 func TestAGoneLeaderIsSucceededAtOnce(t *testing.T) {
 	for _, size := range []int{2, 3, 5} {
 		for seed := range uint64(20) {

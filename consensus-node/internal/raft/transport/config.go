@@ -125,8 +125,8 @@ type Config struct {
 	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
 	// stream is accepted. It must not block.
 	OnHello func(id uint64, peerURLs []string)
-	// Hints, if set, returns what to tell each member about once a second. OnHints is called with what a member
-	// has told this one, for the first time before any of its messages arrive. Neither may block.
+	// Hints, if set, returns the hints to send to each member about once a second. OnHints is called with those that a
+	// member has sent to this one, for the first time before any of its messages arrive. Neither may block.
 	Hints   func() *peerv1.Hints
 	OnHints func(id uint64, hints *peerv1.Hints)
 	// OnRemoved, if set, is called when a peer reports that this member was removed. It must not

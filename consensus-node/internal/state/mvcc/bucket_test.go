@@ -55,7 +55,7 @@ func (b *bucket) Scan(from, to Revision, fn func(Revision, bool, *mvccpb.KeyValu
 	for i, _ := b.find(from); i < len(b.writes) && !to.Less(b.writes[i].Rev); i++ {
 		lent, _ := proto.Clone(b.writes[i].KV).(*mvccpb.KeyValue)
 		err := fn(b.writes[i].Rev, b.writes[i].Tombstone, lent)
-		clear(lent.Key) // whoever kept it notices
+		clear(lent.Key) // a caller that kept the slice sees the change
 		clear(lent.Value)
 		lent.ModRevision = 0
 		if err != nil {

@@ -126,7 +126,7 @@ func TestPartsOfARun(t *testing.T) {
 	}
 }
 
-// Whoever appends to what is decoded changes nothing else: the database and all followers of the feed have the same bytes.
+// An append to a decoded slice must not change the encoded bytes, which the database and all followers of the feed share.
 func TestDecodedSlicesHaveNoSpareCapacity(t *testing.T) {
 	for _, r := range packed.Decode(pack(drawn(rand.New(rand.NewPCG(2, 0))), inOne)...) {
 		require.Len(t, r.GetEvents(), cap(r.GetEvents()))

@@ -1,7 +1,7 @@
 package revtime
 
 // jumpMinMs is the largest difference between clocks that does not count as a jump. It is more than the usual delay
-// between a proposal and its apply, which a follower cannot tell from a difference between clocks.
+// between a proposal and its apply, which a follower cannot distinguish from a difference between clocks.
 const jumpMinMs = 2000
 
 // Stamp is a reading of the cluster's clock. The zero Stamp means that there is none.

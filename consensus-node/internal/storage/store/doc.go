@@ -57,9 +57,9 @@
 // defragmentation preserves that mismatch in its copy. Only Open and Foreign.Import compute a
 // checksum from existing rows, and they first compare those rows with the stored one.
 //
-// Earlier releases, etcd and etcdutl change the database without updating the seal. To tell their
-// changes from damage, this package stores the ID of each of its transactions as the bbolt sequence
-// number of the seal's bucket. That number shows who wrote last:
+// Earlier releases, etcd and etcdutl change the database without updating the seal. To distinguish
+// their changes from damage, this package stores the ID of each of its transactions as the bbolt
+// sequence number of the seal's bucket. That number shows which program wrote last:
 //
 //   - If it is the ID of the last transaction, this package did.
 //   - If it is an older ID, another program has committed to the file since.

@@ -21,7 +21,7 @@ type survey struct {
 	sealed bool
 	// changed is the difference between the content and the stored checksum, if there is one.
 	changed error
-	// edited is set if another program has changed rows without applying an entry, so that the checksum cannot tell what is right.
+	// edited is set if another program has changed rows without applying an entry, so that the checksum cannot verify them.
 	edited bool
 	// oneMeta is set if one of the meta pages is invalid.
 	oneMeta bool

@@ -37,7 +37,7 @@ func TestWorkerMissesNothing(t *testing.T) {
 	w.stop()
 }
 
-// Once stopped, a worker has no turn any more, whoever wakes it meanwhile.
+// A stopped worker does not run again, even if it is woken meanwhile.
 func TestWorkerStops(t *testing.T) {
 	c := newWorkerPool()
 	for range 500 {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/credit"
 )
 
-// manyPieces is so many registrations that whoever waits for a lock gets it long before they are through.
+// manyPieces is so many registrations that a goroutine that waits for a lock gets it long before all are processed.
 const manyPieces = 40 * pieceMax
 
 // waits puts registrations on the waiting list.

@@ -51,7 +51,7 @@ func (w *worker) updateStatus(ctx context.Context) error {
 	return err
 }
 
-// confirmDeletion tells the API server that the containers of a deleted pod are gone.
+// confirmDeletion reports to the API server that the containers of a deleted pod are gone.
 func (w *worker) confirmDeletion(ctx context.Context) {
 	if w.isShutDown() {
 		return
