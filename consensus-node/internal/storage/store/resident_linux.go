@@ -22,6 +22,13 @@ func (f *file) readAround(around bool) {
 	}
 }
 
+// prefetch starts to read part of the memory map from the disk, unless it is cached. Failures are harmless and ignored.
+func (f *file) prefetch(address, bytes uintptr) {
+	if start := f.db.Info().Data; address >= start && address+bytes <= start+uintptr(f.mapBytes) {
+		_, _, _ = syscall.Syscall(syscall.SYS_MADVISE, address, bytes, syscall.MADV_WILLNEED)
+	}
+}
+
 // advise calls madvise on the first bytes of the memory map. Failures are harmless and ignored.
 func (f *file) advise(advice, bytes uintptr) {
 	if info := f.db.Info(); info.Data != 0 {

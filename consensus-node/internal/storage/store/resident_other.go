@@ -10,3 +10,6 @@ func (f *file) forgetBefore(uintptr) {}
 
 // readAround is a no-op on this platform.
 func (f *file) readAround(bool) {}
+
+// prefetch is a no-op on this platform.
+func (f *file) prefetch(_, _ uintptr) {}
