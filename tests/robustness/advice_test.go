@@ -55,7 +55,10 @@ func (x *trial) complaints(t *testing.T) map[string]string {
 // that ask for it. If no member becomes healthy, it forces a new cluster on keeper, as the manual says.
 func (x *trial) followAdvice(t *testing.T, keeper string) {
 	t.Helper()
-	x.launch(t, except(x.members(), x.Running()...)...)
+	if exited := except(x.members(), x.Running()...); len(exited) > 0 {
+		x.launch(t, exited...)
+		x.last(t, faultTime*x.scale) // a member that was rolled back may serve through the leader until it finds that out
+	}
 	var said map[string]string
 	err := x.await(t, impairedBound, func() error {
 		said = x.complaints(t)

@@ -29,11 +29,13 @@ type plan struct{ choices, scenarios string }
 // shortPass returns the clusters that run without -duration and -only.
 func shortPass(kind string, simulated bool) []plan {
 	const usual = "plain,auth=on,tls=on,backup=on,compaction=on"
-	switch kind {
-	case "split":
+	switch {
+	case simulated:
+		return make([]plan, 2) // drawn from the seeds
+	case kind == "split":
 		return []plan{{usual, "killed:leader+killed:hub,killed:follower+killed:lease,killed:proxy+killed:nats,partitioned:hub:all," +
 			"partitioned:all:nats,old-address:proxy:leader,restore:same-token:auth-off:proxies"}}
-	case "etcd":
+	case kind == "etcd":
 		return []plan{{usual, "dropped:all:follower,partitioned:leader:follower,enable-auth:healthy"}}
 	default:
 		return []plan{

@@ -213,7 +213,7 @@ func (c config) allows(kind, scenario string) bool {
 		return c.voters() != 2
 	case "clock":
 		return c.on("simulated")
-	case "move": // the relay of real processes accepts connections at the old address, so that never looks vacant
+	case "move", "swap-addresses": // the relay of real processes accepts connections at the old address, so that never looks vacant
 		return c.on("simulated") && c.voters() >= 3
 	case "rename": // with automatic membership, an empty process replaces the member of its name
 		return current && (words[1] == "new" || c.voters() > 1 && !c.on("auto-membership"))

@@ -17,7 +17,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// disaster is an action that can end the history, so it begins after the clients have stopped and the services with them.
+// disaster is an action that can end the history, so it begins after the recorded clients have stopped and the services with them.
 // Whatever it does, at most one history may be healthy. After the operator has followed the advice, all
 // members must be back, with the wanted keys.
 type disaster struct {
@@ -26,7 +26,9 @@ type disaster struct {
 	wanted map[string]string
 	// keeper is the member from which to continue if the action leaves no quorum, or "" if it must leave one.
 	keeper string
-	kv     map[string]pb.KVClient
+	// lossless is set if every write that is acknowledged during the disaster must survive it.
+	lossless bool
+	kv       map[string]pb.KVClient
 }
 
 // disasters returns the variants of each disaster.
@@ -57,10 +59,18 @@ func survive(action func(t *testing.T, d *disaster, args []string)) func(*testin
 			d.kv[name] = pb.NewKVClient(x.dialNode(t, name))
 		}
 		d.write(t, "account", x.members())
+		stopCounters := func() map[string]int { return nil }
+		if x.rng.IntN(2) == 0 { // only an idle cluster can end with two histories of the same length
+			t.Log("  while clients write")
+			stopCounters = d.startCounters(t)
+		}
 		action(t, d, args)
 		d.checkOneHistory(t)
 		x.followAdvice(t, d.keeper)
-		d.checkRecovered(t)
+		acknowledged := stopCounters()
+		if d.checkRecovered(t); d.lossless && d.keeper == "" {
+			d.checkCounters(t, acknowledged)
+		}
 		x.outage.heal() // forgets the leader
 	}
 }
@@ -83,8 +93,16 @@ func (d *disaster) put(t *testing.T, name, key, value string) (revision int64, e
 	return response.GetHeader().GetRevision(), err
 }
 
-// contents returns what a linearizable read of all keys gets from a member.
+// contents is read without the keys that keep changing.
 func (d *disaster) contents(t *testing.T, name string) (map[string]string, error) {
+	t.Helper()
+	values, err := d.read(t, name)
+	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasPrefix(key, counterPrefix) })
+	return values, err
+}
+
+// read returns what a linearizable read of all keys gets from a member.
+func (d *disaster) read(t *testing.T, name string) (map[string]string, error) {
 	t.Helper()
 	ctx, cancel := d.withTimeout(t.Context(), recent)
 	defer cancel()
@@ -268,6 +286,7 @@ func recreateSome(t *testing.T, d *disaster, args []string) {
 func mountLate(t *testing.T, d *disaster, args []string) {
 	chosen := d.some(args[0])
 	t.Logf("  of %v", chosen)
+	d.lossless = len(chosen) < len(d.first)
 	d.stop(t, pick(d.rng, []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}), d.members()...)
 	volumes, hidden := t.TempDir(), t.TempDir()
 	for _, name := range chosen {
@@ -286,6 +305,7 @@ func mountLate(t *testing.T, d *disaster, args []string) {
 // changeBytes changes a value in the database of a stopped member.
 func changeBytes(t *testing.T, d *disaster, args []string) {
 	name := d.withRole(t, args[0])[0]
+	d.lossless = true
 	d.stop(t, syscall.SIGTERM, name)
 	data, err := os.ReadFile(database(d.dataDir(name)))
 	require.NoError(t, err)

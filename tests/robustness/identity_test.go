@@ -1,6 +1,7 @@
 package robustness
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
@@ -40,14 +41,35 @@ func moveWithoutUpdate(t *testing.T, x *trial, args []string) {
 	name := x.withRole(t, args[0])[0]
 	move := func(port int, url string) {
 		x.stop(t, syscall.SIGTERM, name)
-		x.monitor.locked(func() { x.monitor.unfit = name }) // it first waits until its old address has been vacant for a while
+		x.monitor.locked(func() { x.monitor.unfit = []string{name} }) // it first waits until its old address has been vacant for a while
 		x.Restart(t, name, "--listen-peer-urls", x.url(port), "--initial-advertise-peer-urls", url,
 			"--initial-cluster", strings.Replace(x.initialCluster(x.first), x.PeerURL(name), url, 1))
-		x.monitor.locked(func() { x.monitor.unfit = "" })
+		x.monitor.locked(func() { x.monitor.unfit = nil })
 		x.hold()
 	}
 	move(x.otherPort(t, name))
 	move(x.Ports[name].Peer, x.PeerURL(name))
+}
+
+// swapAddresses restarts two members at each other's peer URL without `member update`, and later at their own again.
+func swapAddresses(t *testing.T, x *trial, args []string) {
+	a := x.withRole(t, args[0])[0]
+	b := pick(x.rng, except(x.first, a, x.outage.firstLeader))
+	for _, places := range []map[string]string{{a: b, b: a}, {a: a, b: b}} {
+		var initial []string
+		for _, name := range x.first {
+			initial = append(initial, name+"="+x.PeerURL(cmp.Or(places[name], name)))
+		}
+		x.stop(t, syscall.SIGTERM, a, b)
+		for name, place := range places {
+			x.setFlags(name, "--listen-peer-urls", x.url(x.Ports[place].Peer), "--initial-advertise-peer-urls", x.PeerURL(place),
+				"--initial-cluster", strings.Join(initial, ","))
+		}
+		x.monitor.locked(func() { x.monitor.unfit = []string{a, b} })
+		x.StartAll(t, a, b)
+		x.monitor.locked(func() { x.monitor.unfit = nil })
+		x.hold()
+	}
 }
 
 // meetStranger makes the address of a process lead to the only member of another cluster.

@@ -62,8 +62,8 @@ type monitor struct {
 	authSince time.Duration
 	// authAfter is the last revision before that. A member that was cut off may still deliver changes up to it.
 	authAfter int64
-	// unfit is a voter with wrong data, which need not serve.
-	unfit string
+	// unfit are voters that need not serve, because they have wrong data or wait at a new address.
+	unfit []string
 	// learner is a member that does not vote, and has had no data before its start.
 	learner string
 	leases  map[int64]*keptLease
@@ -110,8 +110,8 @@ func (m *monitor) locked(f func()) {
 
 // situation returns the current situation. m.mu must be held.
 func (m *monitor) situation() situation {
-	voters, running := m.run.names(), m.run.Running()
-	idle := append(except(ofKind(running, "node"), slices.Concat(voters, m.run.nonvoters, []string{m.learner})...), m.unfit)
+	voters, running := m.run.names(), m.outage.awake()
+	idle := append(except(ofKind(running, "node"), slices.Concat(voters, m.run.nonvoters, []string{m.learner})...), m.unfit...)
 	return situation{
 		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader, mixed: m.mixed,
 		up: except(running, idle...), links: m.outage.qualities(),
@@ -127,7 +127,7 @@ func (m *monitor) step(lateness time.Duration) {
 	stalled := tick+lateness/m.run.scale > stalledTick || starved > stalledShare
 	m.lateness = lateness
 	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-starved)*float64(tick))
-	s, running, before := m.situation(), m.run.Running(), m.since
+	s, running, before := m.situation(), m.outage.awake(), m.since
 	m.since = map[suspicion]time.Duration{}
 	for name, p := range m.probes {
 		if stalled || s.reach(name) != intact {

@@ -34,6 +34,7 @@ func operatorActions(kind string) [][]scenario {
 		variants("fill-quota", fillQuota),
 		variants("change-address", changeAddress, moved),
 		variants("move", moveWithoutUpdate, "leader follower"),
+		variants("swap-addresses", swapAddresses, "leader follower"),
 		variants("rename", rename, "new equal", "leader follower"),
 		variants("stranger", meetStranger, moved),
 		variants("scale-up", scaleUp, added, "reachable dropped refused"),

@@ -26,6 +26,8 @@ type outage struct {
 
 	mu    sync.Mutex
 	links map[relay.Link]quality // by dialler and target; the monitor reads it
+	// frozen are the processes that are paused. Nothing is expected of them, as if they had stopped.
+	frozen []string
 }
 
 func (o *outage) choose(t *testing.T, rng *rand.Rand, r role, unwanted ...string) []string {
@@ -51,14 +53,21 @@ func (o *outage) qualities() map[relay.Link]quality {
 	return maps.Clone(o.links)
 }
 
-// heal ends all link faults. Distances and bandwidths stay.
+// awake returns the processes that run and are not frozen.
+func (o *outage) awake() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return except(o.Running(), o.frozen...)
+}
+
+// heal ends all link faults and pauses. Distances and bandwidths stay.
 func (o *outage) heal() {
 	for _, undo := range o.undo {
 		undo()
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.links, o.undo, o.firstLeader = nil, nil, ""
+	o.links, o.frozen, o.undo, o.firstLeader = nil, nil, nil, ""
 }
 
 // condition is a fault that lasts until the outage is repaired, and can overlap with any other.
@@ -184,7 +193,7 @@ type processFault struct {
 
 func processFaults(standalone bool) (list []condition) {
 	for _, r := range roles(standalone) {
-		list = append(list, processFault{syscall.SIGKILL, r}, processFault{syscall.SIGTERM, r}, clockFault{r})
+		list = append(list, processFault{syscall.SIGKILL, r}, processFault{syscall.SIGTERM, r}, freeze{r}, clockFault{r})
 	}
 	return list
 }
@@ -200,5 +209,21 @@ func (f processFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
 		if f.signal == syscall.SIGTERM && !o.oracle() {
 			require.Zero(t, o.ExitCode(t, name), "VIOLATION the exit code of %s after SIGTERM", name)
 		}
+	}
+}
+
+// freeze pauses the processes of a role. Their connections stay open, and their ports accept new ones.
+type freeze struct{ role role }
+
+func (f freeze) name() string { return "frozen:" + f.role.name }
+
+func (f freeze) begin(t *testing.T, o *outage, rng *rand.Rand) {
+	names := except(o.choose(t, rng, f.role), o.stopped...)
+	t.Logf("  frozen %v; %s leads", names, o.firstLeader)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, name := range names {
+		o.Signal(name, syscall.SIGSTOP)
+		o.frozen, o.undo = append(o.frozen, name), append(o.undo, func() { o.Signal(name, syscall.SIGCONT) })
 	}
 }

@@ -121,19 +121,19 @@ func replaceVolume(t *testing.T, x *trial, args []string) {
 	x.stop(t, syscall.SIGKILL, n.name)
 	// Raft can lose a write that only this member and one other have.
 	x.progress(t, "without "+n.name, n.name)
-	x.monitor.locked(func() { x.monitor.unfit = n.name })
+	x.monitor.locked(func() { x.monitor.unfit = []string{n.name} })
 	x.setData(t, n.name, contents)
 	x.Launch(t, n.name)
 	x.hold()
 	if x.config.on("auto-membership") && !x.config.on("mixed") {
 		x.awaitMembers(t)
-		x.monitor.locked(func() { x.monitor.unfit = "" })
+		x.monitor.locked(func() { x.monitor.unfit = nil })
 		return
 	}
 	x.stop(t, syscall.SIGKILL, n.name)
 	x.discard(t, n.name)
 	x.gone(t, n)
-	x.monitor.locked(func() { x.monitor.unfit = "" })
+	x.monitor.locked(func() { x.monitor.unfit = nil })
 	x.upgradeForAdd(t, n.name)
 	x.again(t, x.rng, n.name)
 }
