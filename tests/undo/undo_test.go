@@ -2,11 +2,14 @@ package undo
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -196,7 +199,8 @@ func TestFromABackup(t *testing.T) {
 
 func TestUserOfACertificate(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
-		c := framework.Standalone(t, framework.Options{TLS: true})
+		audit := filepath.Join(t.TempDir(), "audit.log")
+		c := framework.Standalone(t, framework.Options{TLS: true, Args: []string{"--audit-log", audit}})
 		s := newStore(t, c)
 		s.put("/mine/a", "1")
 		want, deleted := s.contents(), s.deletePrefix("/")
@@ -205,6 +209,10 @@ func TestUserOfACertificate(t *testing.T) {
 		s.client = c.ClientAs(t, "root", c.Endpoints()...)
 		s.with(c.TLSFlags(t, "app")...).run(success, "undo", deleted, "--yes")
 		require.Equal(t, want, s.contents())
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			logged, _ := os.ReadFile(audit) // empty on failure
+			require.Regexp(c, fmt.Sprintf(`"user":"app".*"method":"Txn".*"op":"put","key":"/mine/a".*"revision":%d,"outcome":"ok"`, deleted+1), string(logged))
+		}, timeout, time.Second)
 	})
 }
 
