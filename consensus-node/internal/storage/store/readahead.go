@@ -11,10 +11,10 @@ const (
 	readaheadBytesMax = 2 << 20
 )
 
-// readahead detects a run: lookups of single rows that move forward through the file in small steps, as a read of keys that were
+// runDetector detects a run: lookups of single rows that move forward through the file in small steps, as a read of keys that were
 // written together does. The rows ahead of a run are worth fetching from the disk, because each page that is not cached
 // would otherwise cost a wait of its own. A run never fetches more ahead than it has covered, so other reads cause little extra I/O.
-type readahead struct {
+type runDetector struct {
 	// start and last are the addresses of the run's first row and of the end of its latest.
 	start, last uintptr
 	// requested is the end of the memory that was requested for the run.
@@ -22,9 +22,9 @@ type readahead struct {
 }
 
 // next records the lookup of a row, and returns the memory that should now be requested, which is usually none.
-func (r *readahead) next(address, bytes uintptr) (from, to uintptr) {
+func (r *runDetector) next(address, bytes uintptr) (from, to uintptr) {
 	if address < r.last || address-r.last > runGapBytes {
-		*r = readahead{start: address, last: address + bytes}
+		*r = runDetector{start: address, last: address + bytes}
 		return 0, 0
 	}
 	r.last = address + bytes
@@ -38,7 +38,7 @@ func (r *readahead) next(address, bytes uintptr) (from, to uintptr) {
 }
 
 // readAhead asks the kernel for the pages that follow a row of the memory map, if the row continues a run.
-func (f *file) readAhead(r *readahead, row []byte) {
+func (f *file) readAhead(r *runDetector, row []byte) {
 	from, to := r.next(uintptr(unsafe.Pointer(unsafe.SliceData(row))), uintptr(len(row))) //nolint:gosec // never converted back to a pointer
 	for ; from < to; from += readaheadStepBytes {
 		f.prefetch(from, readaheadStepBytes)

@@ -11,7 +11,7 @@ import (
 
 func TestReadaheadPrecedesARun(t *testing.T) {
 	const start, rowBytes, rows = 1 << 30, 1000, 20_000
-	var r readahead
+	var r runDetector
 	var requested uintptr
 	for i := range uintptr(rows) {
 		address := start + i*(rowBytes+300)
@@ -27,7 +27,7 @@ func TestReadaheadPrecedesARun(t *testing.T) {
 }
 
 func TestReadaheadIgnoresScatteredLookups(t *testing.T) {
-	var r readahead
+	var r runDetector
 	random := rand.New(rand.NewPCG(testseed.For(t), 0))
 	for range 10_000 {
 		from, to := r.next(1<<30+uintptr(random.IntN(1<<30)), 1000)
