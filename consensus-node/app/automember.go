@@ -56,21 +56,21 @@ func (c *Config) flagURLs() []string {
 
 func (n *Node) buildAutoMembership() {
 	c := n.cfg
-	n.keeper = &peers.Keeper{
+	n.reconciler = &peers.MembershipReconciler{
 		Tracker: n.tracker, Token: c.InitialToken, Listed: c.listed(), FlagURLs: c.flagURLs(), Replica: c.auto.Replica,
-		Ticket: automember.Ticket(rand.Uint64()), Founders: c.discovered.Ticket.Founders, Readable: n.machine.Readable,
-		History: &n.machine.History, RecordRole: n.recordRole,
+		RunID: automember.DirID(rand.Uint64()), Founders: c.discovered.JoinState.Founders, Readable: n.machine.Readable,
+		RunningHash: &n.machine.RunningHash, RecordRole: n.recordRole,
 	}
 	n.admission = &membership.Auto{
 		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),
-		Election: c.election(), Client: n.client, Describe: n.keeper.Describe, OverQuota: n.overQuota,
+		Election: c.election(), Client: n.client, Describe: n.reconciler.Describe, OverQuota: n.overQuota,
 	}
 	n.server.Manager.Inspect = n.client.Inspect
 	n.admission.ListedURLs = map[string][]string{}
 	for _, name := range n.admission.Names {
-		n.admission.ListedURLs[name] = n.keeper.Listed.Strings(name)
+		n.admission.ListedURLs[name] = n.reconciler.Listed.Strings(name)
 	}
-	n.keeper.Reconcile = n.admission.Serve
+	n.reconciler.Reconcile = n.admission.Serve
 }
 
 // overQuota returns the value of InspectResponse.OverQuota. While writes are refused anyway, a promotion makes nothing
@@ -90,16 +90,16 @@ func (n *Node) autoMembershipParts() []lifecycle.Part {
 	if !n.cfg.auto.Enabled {
 		return nil
 	}
-	return []lifecycle.Part{{Name: "own membership", Run: n.keeper.Run}, {Name: "admission", Run: n.admission.Run}}
+	return []lifecycle.Part{{Name: "own membership", Run: n.reconciler.Run}, {Name: "admission", Run: n.admission.Run}}
 }
 
 // trackMembers runs the Tracker. A working member that is removed exits, and rejoins only if it is started again.
 func (n *Node) trackMembers(ctx context.Context) error {
 	err := n.tracker.Run(ctx)
 	if failure.Is(err, failure.Removed) && !n.views.Members().IsRemoved(n.memberID) { // a peer has said so
-		err = cmp.Or(n.keeper.ExplainRemoval(ctx), err)
+		err = cmp.Or(n.reconciler.ExplainRemoval(ctx), err)
 	}
-	if n.keeper.Settled() && n.disk.Store.Damage() == nil {
+	if n.reconciler.Settled() && n.disk.Store.Damage() == nil {
 		return err
 	}
 	return n.markUnusable(err)
@@ -123,8 +123,8 @@ func (n *Node) markUnusable(err error) error {
 	if len(unusable.Others) == 0 {
 		return err
 	}
-	if n.keeper != nil {
-		unusable.Generation = n.keeper.Generation()
+	if n.reconciler != nil {
+		unusable.Generation = n.reconciler.Generation()
 		unusable.Cause = errors.Join(n.disk.Store.Damage(), err)
 	}
 	return unusable
@@ -137,7 +137,7 @@ func (n *Node) joining() error {
 	switch self, listed := list.Get(n.memberID); {
 	case !listed && !list.IsRemoved(n.memberID):
 		return errors.New("joining the cluster: this member does not have the data yet")
-	case self.Learner && n.cfg.auto.Enabled && !n.keeper.StaysLearner():
+	case self.Learner && n.cfg.auto.Enabled && !n.reconciler.StaysLearner():
 		return errors.New("joining the cluster: this member is not a voter yet")
 	}
 	return nil

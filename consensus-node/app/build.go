@@ -80,7 +80,7 @@ func (n *Node) build() error {
 	if err := n.buildRaft(machine.View()); err != nil {
 		return err
 	}
-	n.buildHistory()
+	n.buildComparisons()
 	n.buildTransport(machine.View())
 	if err := n.buildWritePath(machine); err != nil {
 		return err
@@ -89,7 +89,7 @@ func (n *Node) build() error {
 	n.buildLoops()
 	n.buildAutoDefrag()
 	n.buildAutoMembership()
-	n.agreement.Node, n.prober.Keeper = n.machine, n.keeper
+	n.hashChecker.Node, n.prober.Reconciler = n.machine, n.reconciler
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (n *Node) build() error {
 	gates := n.cfg.Consistency.Gates
 	return n.metrics.Register(n.deps.Metrics, &metrics.Sources{
 		MemberID: n.memberID, QuotaBytes: n.space.QuotaBytes, Raft: n.raft, Packer: n.packer, Views: n.views, Levels: n.levels,
-		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms, Agreement: n.agreement, Prober: n.prober,
+		Store: n.disk.Store, Disk: n.volume, Defrag: n.defrag, Alarms: n.alarms, HashChecker: n.hashChecker, Prober: n.prober,
 		Gates: map[string]bool{gateCompactHash: gates.Enabled(gateCompactHash), gateInitialCheck: n.cfg.Consistency.checksAtStart()},
 	})
 }
@@ -112,7 +112,7 @@ func (n *Node) openDisk() error {
 		return err
 	}
 	member.Joined = n.cfg.discovered.Joined
-	member.Existing = member.Existing || n.cfg.discovered.Ticket.Used // its list may not have it yet
+	member.Existing = member.Existing || n.cfg.discovered.JoinState.Used // its list may not have it yet
 	storage := n.cfg.storage
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
@@ -220,7 +220,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Timing:  n.cfg.timing(),
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.announcedURLs(applied.Members), Hints: n.hints, OnHints: n.takeHints,
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
-		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.agreement, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
+		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
 		Compress: n.cfg.storage.compress, Confidential: n.confidential,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
@@ -300,7 +300,7 @@ func (n *Node) buildAPI() {
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
-		Compared: n.agreement.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
+		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
@@ -327,6 +327,6 @@ func (n *Node) buildLoops() {
 	}
 	n.hashes = consistency.Members{
 		MemberID: n.memberID, Leads: n.leads, Node: n.machine, Packer: n.packer, Client: n.client, Timeout: n.cfg.limits().RequestTimeout,
-		Transport: n.transport, Agreement: n.agreement,
+		Transport: n.transport, HashChecker: n.hashChecker,
 	}
 }

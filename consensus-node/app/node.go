@@ -85,20 +85,20 @@ type Node struct {
 	durable, damaged chan struct{}
 
 	// Replication and membership.
-	raft       *raftnode.Node
-	transport  *transport.Transport
-	peerServer *transport.Server
-	client     peers.Client
-	events     *peers.Events
-	tracker    *peers.Tracker
-	keeper     *peers.Keeper
-	admission  *membership.Auto
-	agreement  *peers.Agreement
-	verifier   *consistency.Verifier
-	addresses  *peers.Addresses
-	prober     *peers.Prober
-	levels     peers.Levels
-	hashes     consistency.Members
+	raft        *raftnode.Node
+	transport   *transport.Transport
+	peerServer  *transport.Server
+	client      peers.Client
+	events      *peers.Events
+	tracker     *peers.Tracker
+	reconciler  *peers.MembershipReconciler
+	admission   *membership.Auto
+	hashChecker *peers.HashChecker
+	verifier    *consistency.Verifier
+	addresses   *peers.Addresses
+	prober      *peers.Prober
+	levels      peers.Levels
+	hashes      consistency.Members
 
 	// Write path and change feed.
 	packer     *propose.Packer
@@ -169,7 +169,7 @@ func (n *Node) Healthy(ctx context.Context) error {
 // Listed reports whether the applied member list has this node's name and client URLs and, with
 // --auto-membership, whether the node has become a voter with current data.
 func (n *Node) Listed() bool {
-	return n.tracker.Listed() && (!n.cfg.auto.Enabled || n.keeper.Settled())
+	return n.tracker.Listed() && (!n.cfg.auto.Enabled || n.reconciler.Settled())
 }
 
 // IsLimitedUser reports whether auth is enabled and name is that of a user without the root role, and not that

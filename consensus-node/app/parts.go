@@ -59,7 +59,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "changelog", Run: n.markCurrent},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
-	}, n.historyParts(), n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
+	}, n.comparisonParts(), n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
 }
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while

@@ -152,7 +152,7 @@ func (d Dir) RemovedError(id uint64) error {
 		paths += " and its --wal-dir " + d.WALDir
 	}
 	rejoin := "under a new ID if it should rejoin"
-	if ticket, _ := d.ReadTicket(); ticket.Learner { // the directory is the last record of that role
+	if state, _ := d.ReadJoinState(); state.Learner { // the directory is the last record of that role
 		rejoin = `with "member add --learner" before you restart it, or it may rejoin as a voter`
 	}
 	return failure.New(failure.Removed, fmt.Sprintf(

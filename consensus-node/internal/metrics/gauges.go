@@ -36,8 +36,8 @@ type Sources struct {
 	Defrag *autodefrag.Loop
 	Alarms *autodefrag.Alarms
 
-	Agreement *peers.Agreement
-	Prober    *peers.Prober
+	HashChecker *peers.HashChecker
+	Prober      *peers.Prober
 }
 
 // Register registers all metrics. It does nothing if registerer is nil.
@@ -60,7 +60,7 @@ func (m *Metrics) Register(registerer prometheus.Registerer, n *Sources) error {
 	}
 	n.raftMetrics(gauge)
 	n.failureMetrics(counter)
-	n.historyMetrics(gauge)
+	n.comparisonMetrics(gauge)
 	n.storeMetrics(gauge)
 	n.diskMetrics(gauge)
 	n.autoDefragMetrics(gauge, counter)
@@ -87,9 +87,9 @@ func (n *Sources) failureMetrics(counter func(name, help string, value func() ui
 		func() uint64 { return n.Raft.Counts().LateHeartbeats })
 }
 
-func (n *Sources) historyMetrics(gauge func(name, help string, value func() float64)) {
+func (n *Sources) comparisonMetrics(gauge func(name, help string, value func() float64)) {
 	gauge("holdfast_members_diverged", "Running members that have applied other log entries than this one.",
-		func() float64 { return float64(n.Agreement.Differing()) })
+		func() float64 { return float64(n.HashChecker.Differing()) })
 	gauge("holdfast_history_conflict", "Whether a listed peer belongs to another cluster or generation. 1 if one does, 0 otherwise.",
 		func() float64 { return truth(n.Prober.Findings().Conflict != "") })
 }

@@ -13,7 +13,7 @@
 //
 // # Order of one round of Apply
 //
-//	entries -> Machine.Apply (memory) -> Times, History -> Store.Apply (committed later) -> publish the view -> outbox -> outcomes
+//	entries -> Machine.Apply (memory) -> Times, RunningHash -> Store.Apply (committed later) -> publish the view -> outbox -> outcomes
 //
 // # Caller's duties
 //

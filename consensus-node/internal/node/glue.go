@@ -90,7 +90,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err != nil {
 		return err
 	}
-	if err := n.History.load(n.cfg.Store, machine.View()); err != nil {
+	if err := n.RunningHash.load(n.cfg.Store, machine.View()); err != nil {
 		return err
 	}
 	if err := n.Times.load(n.cfg.Store); err != nil {

@@ -78,9 +78,9 @@ type Node struct {
 	*Views
 	// Changelog holds recent lease and auth changes, for backups. It is updated before a read snapshot is
 	// published, so it is never behind one.
-	Changelog changelog.Log
-	History   History
-	Times     Times
+	Changelog   changelog.Log
+	RunningHash RunningHash
+	Times       Times
 
 	cfg Config
 
@@ -128,7 +128,7 @@ func New(cfg Config) (*Node, error) {
 	n.attach(n.machine)
 	n.logAlarms()
 	n.Changelog.Reset(n.machine.View(), host.Now())
-	if err := n.History.load(cfg.Store, n.machine.View()); err != nil {
+	if err := n.RunningHash.load(cfg.Store, n.machine.View()); err != nil {
 		return nil, err
 	}
 	if err := n.Times.load(cfg.Store); err != nil {
@@ -256,7 +256,7 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	if err != nil {
 		return err
 	}
-	n.History.add(entry.GetData(), n.machine.Revision(), &result)
+	n.RunningHash.add(entry.GetData(), n.machine.Revision(), &result)
 	if err := n.cfg.Store.Apply(result.Batch); err != nil {
 		return err
 	}

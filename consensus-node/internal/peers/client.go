@@ -1,7 +1,23 @@
-// Package peers connects a member to the other members. [Client] makes all calls other than Raft
-// traffic, [Tracker] keeps the Raft transport in step with the member list and the [Addresses] that
-// members announce, [Prober] finds out who answers where Raft is not connected, and [Receiver] verifies
-// incoming snapshots. docs/identity.md has the rules.
+// Package peers connects a member to its peers, the other members of its cluster. The Raft messages
+// themselves travel through package transport; this package decides where they go, makes all other
+// calls between members, and checks that each peer is the member that it should be.
+//
+//   - [Client] makes the calls. One of them is Inspect, which asks the process at a peer URL for
+//     its cluster, its member ID and its leader.
+//   - [Tracker] keeps the transport's peers equal to the member list, and detects this member's
+//     removal. It also uses [Addresses], the URLs that members announce for themselves, because the
+//     list can be out of date.
+//   - [MembershipReconciler] asks the leader to change this member's own entry in the list, under
+//     --auto-membership.
+//   - [HashChecker] compares the running hash of the applied log entries with each peer's, and
+//     stops a member that differs from the majority.
+//   - [Prober] inspects the addresses at which Raft has no connection. It finds other clusters
+//     there, and other processes that run with this member's data.
+//   - [Receiver] verifies the snapshots that the leader sends.
+//
+// A generation is the life of a cluster from one bootstrap, restore or --force-new-cluster to the
+// next. Two generations can have the same cluster ID and member IDs, so the checks compare
+// generations too. docs/identity.md has the rules.
 package peers
 
 import (

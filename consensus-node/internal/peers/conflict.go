@@ -25,10 +25,10 @@ func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
 }
 
 func describeSides(url string, theirs, own *peerv1.InspectResponse) string {
-	return fmt.Sprintf("the member at %s belongs to another generation: there, %s; here, %s", url, describeHistory(theirs), describeHistory(own))
+	return fmt.Sprintf("the member at %s belongs to another generation: there, %s; here, %s", url, describeGeneration(theirs), describeGeneration(own))
 }
 
-func describeHistory(r *peerv1.InspectResponse) string {
+func describeGeneration(r *peerv1.InspectResponse) string {
 	text := fmt.Sprintf("cluster %016x ", r.GetClusterId()) + cmp.Or(map[peerv1.Origin]string{
 		peerv1.Origin_ORIGIN_EMPTY:    "started empty",
 		peerv1.Origin_ORIGIN_RESTORED: "was restored",
@@ -52,7 +52,7 @@ func describeHistory(r *peerv1.InspectResponse) string {
 
 // ExplainRemoval returns the error for a member that --force-new-cluster has removed, whose data may be ahead of the new
 // generation. For any other member it returns nil.
-func (k *Keeper) ExplainRemoval(ctx context.Context) error {
+func (k *MembershipReconciler) ExplainRemoval(ctx context.Context) error {
 	t, own := k.Tracker, k.Describe()
 	var urls []string
 	for _, m := range t.Views.Members().Members() {
@@ -62,7 +62,7 @@ func (k *Keeper) ExplainRemoval(ctx context.Context) error {
 	}
 	reports := t.Client.Inspect(ctx, urls)
 	for _, url := range urls {
-		if theirs := reports[url].InspectResponse; theirs.GetClusterId() == own.GetClusterId() && otherHistory(own, theirs) {
+		if theirs := reports[url].InspectResponse; theirs.GetClusterId() == own.GetClusterId() && otherGeneration(own, theirs) {
 			return failure.New(failure.Removed, fmt.Sprintf("member %x was removed from the cluster, and %s. Its data in %s may have writes that the "+
 				"cluster lacks: keep that directory, and add the member again with an empty one", own.GetMemberId(), describeSides(url, theirs, own), t.Dir.Path))
 		}

@@ -54,7 +54,7 @@ type answer struct {
 }
 
 func (p *Prober) ask(ctx context.Context, to target) answer {
-	t, own := p.Keeper.Tracker, p.Keeper.Describe()
+	t, own := p.Reconciler.Tracker, p.Reconciler.Describe()
 	client, list := t.Client, t.Views.Members()
 	self, _ := list.Get(own.GetMemberId())
 	if voters, _ := list.Voters(); voters == 1 && own.GetOrigin() == peerv1.Origin_ORIGIN_FORCED {
@@ -63,7 +63,7 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	silent := func(report automember.Report) bool { return report.InspectResponse == nil && !report.Refused }
 	report := client.Inspect(ctx, []string{to.url})[to.url]
 	theirs, got := report.InspectResponse, answer{target: to, incomplete: silent(report)}
-	if !otherHistory(own, theirs) {
+	if !otherGeneration(own, theirs) {
 		if theirs.GetClusterId() == own.GetClusterId() && theirs.GetGeneration() == own.GetGeneration() {
 			got.relation = sameGeneration
 		}
@@ -78,7 +78,7 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	}
 	// A learner keeps naming its last leader, so only that leader's own answer counts.
 	leads := func(r *peerv1.InspectResponse) bool {
-		return r.GetMemberId() == theirs.GetLeader() && r.GetLeader() == theirs.GetLeader() && !otherHistory(theirs, r)
+		return r.GetMemberId() == theirs.GetLeader() && r.GetLeader() == theirs.GetLeader() && !otherGeneration(theirs, r)
 	}
 	if got.relation = fork; !leads(theirs) {
 		if reports := t.Client.Inspect(ctx, theirs.GetLeaderUrls()); !slices.ContainsFunc(answers(reports), leads) {
@@ -88,8 +88,8 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	return got
 }
 
-// otherHistory reports whether two members are known to have different generations. A generation of 0 may be unknown.
-func otherHistory(a, b *peerv1.InspectResponse) bool {
+// otherGeneration reports whether two members are known to have different generations. A generation of 0 may be unknown.
+func otherGeneration(a, b *peerv1.InspectResponse) bool {
 	known := func(r *peerv1.InspectResponse) bool { return r.GetGeneration() != 0 || len(r.GetLeaderUrls()) > 0 }
 	replaces := func(restored, old *peerv1.InspectResponse) bool {
 		return restored.Predecessor != nil && known(old) && restored.GetPredecessor() == old.GetGeneration()
@@ -128,7 +128,7 @@ func isFork(ctx context.Context, to target, self member.Member, own, theirs *pee
 	})
 }
 
-func summarize(table map[string]*occupant, k *Keeper) (f Findings) {
+func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings) {
 	led := map[uint64]bool{} // the members of forks that have a leader
 	for _, url := range slices.Sorted(maps.Keys(table)) {
 		switch o := table[url]; {

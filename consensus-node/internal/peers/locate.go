@@ -17,8 +17,9 @@ import (
 // Identity says which member's data a process has.
 type Identity struct {
 	MemberID, Generation uint64
-	// Ticket identifies the process in answers to Inspect.
-	Ticket uint64
+	// RunID is a random number that identifies the process. Its answers to Inspect carry it in the
+	// field ticket.
+	RunID uint64
 	// PeerURLs are the member's in the list of the applied Index, and Others those of the other members.
 	Index            uint64
 	PeerURLs, Others []string
@@ -30,7 +31,8 @@ type Sighting struct {
 	PeerURLs []string
 	// Self means that the caller answers there, and Other that another process does so as the same member.
 	Self, Other bool
-	// Vacant means that each URL refuses connections or leads to something else. Silence proves nothing.
+	// Vacant means that each URL refuses connections or leads to something else. A URL that does not
+	// answer is not vacant, because the member may only be paused.
 	Vacant bool
 }
 
@@ -63,7 +65,7 @@ func (p Identity) sighting(own automember.Reports, replies []*peerv1.LocateRespo
 	for _, reply := range replies {
 		for _, found := range reply.GetFound() {
 			if slices.Equal(reply.GetPeerUrls(), s.PeerURLs) && p.Is(found, p.MemberID) {
-				s.Self, s.Other = s.Self || found.GetTicket() == p.Ticket, s.Other || found.GetTicket() != p.Ticket
+				s.Self, s.Other = s.Self || found.GetTicket() == p.RunID, s.Other || found.GetTicket() != p.RunID
 			}
 		}
 	}

@@ -29,7 +29,7 @@ const (
 // --initial-cluster, and of callers from other clusters. It reports other clusters there, and stops this process
 // if another one answers as this member.
 type Prober struct {
-	Keeper *Keeper
+	Reconciler *MembershipReconciler
 	// Configured are the URLs to watch besides those of the member list.
 	Configured []string
 	// Copied returns the error for a process whose member runs in another process, at the URLs.
@@ -93,7 +93,7 @@ func (p *Prober) Run(ctx context.Context) error {
 			}
 		})
 	}
-	table, own := map[string]*occupant{}, &ownAddress{urls: p.Keeper.FlagURLs}
+	table, own := map[string]*occupant{}, &ownAddress{urls: p.Reconciler.FlagURLs}
 	for {
 		select {
 		case <-ctx.Done():
@@ -106,7 +106,7 @@ func (p *Prober) Run(ctx context.Context) error {
 			p.askOthers(ctx, table, start)
 			p.askOwn(ctx, own, start)
 		}
-		p.publish(summarize(table, p.Keeper))
+		p.publish(summarize(table, p.Reconciler))
 	}
 }
 
@@ -148,7 +148,7 @@ func (p *Prober) record(o *occupant, to target, got answer) {
 
 // targets returns the addresses to ask, by URL.
 func (p *Prober) targets() map[string]target {
-	t, targets := p.Keeper.Tracker, map[string]target{}
+	t, targets := p.Reconciler.Tracker, map[string]target{}
 	p.mu.Lock()
 	for url := range p.callers {
 		targets[url] = target{url: url, caller: true}
@@ -180,12 +180,12 @@ type ownAddress struct {
 // askOwn repeats the check for a copy that precedes the start, because the member may have been down then. A leader
 // reaches the listed URLs, so the check is needed only without a leader, or while those may lead to another process.
 func (p *Prober) askOwn(ctx context.Context, own *ownAddress, start func(func() func() error)) {
-	t := p.Keeper.Tracker
+	t := p.Reconciler.Tracker
 	state := t.Views.State()
 	if own.asking || state == nil || state.GenerationPending() {
 		return
 	}
-	self := Identity{MemberID: t.Self.GetId(), Generation: state.Generation(), Ticket: p.Keeper.Ticket, Index: state.Index}
+	self := Identity{MemberID: t.Self.GetId(), Generation: state.Generation(), RunID: p.Reconciler.RunID, Index: state.Index}
 	for _, m := range state.Members.Members() {
 		if m.ID == self.MemberID {
 			self.PeerURLs = m.PeerURLs
@@ -211,7 +211,7 @@ func (p *Prober) askOwn(ctx context.Context, own *ownAddress, start func(func() 
 }
 
 func (p *Prober) publish(now Findings) {
-	log, before := p.Keeper.Tracker.Log, p.Findings()
+	log, before := p.Reconciler.Tracker.Log, p.Findings()
 	if now == before {
 		return
 	}

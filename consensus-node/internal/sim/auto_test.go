@@ -21,7 +21,7 @@ type brokenRule int
 
 const (
 	allRulesHold brokenRule = iota
-	ticketSurvivesWipe
+	dirIDSurvivesWipe
 	silenceIsDeath
 )
 
@@ -157,7 +157,7 @@ func TestAutoSameSeedSameRun(t *testing.T) {
 }
 
 func TestAutoMutations(t *testing.T) {
-	for rule, want := range map[brokenRule]string{ticketSurvivesWipe: "a second data directory", silenceIsDeath: "at most unreachable"} {
+	for rule, want := range map[brokenRule]string{dirIDSurvivesWipe: "a second data directory", silenceIsDeath: "at most unreachable"} {
 		var failure string
 		for seed := uint64(1); failure == "" && seed <= 10*autoSeeds; seed++ {
 			_, failure = simulateAuto(seed, rule, map[string]int{})

@@ -98,12 +98,12 @@ func (f *fleet) report(from *host, url string) automember.Report {
 	case h == nil, f.cut[[2]*host{from, h}], h.runs() && f.now < h.m.pausedUntil:
 		return automember.Report{Problem: "timeout", Refused: f.broken == silenceIsDeath}
 	case h.waiting != nil:
-		return automember.Report{InspectResponse: &peerv1.InspectResponse{Ticket: h.waiting.Ticket, Plan: h.waiting.Plan(), Empty: h.m == nil && !h.setAside}}
+		return automember.Report{InspectResponse: &peerv1.InspectResponse{Ticket: h.waiting.DirID, Plan: h.waiting.BootstrapClusterID(), Empty: h.m == nil && !h.setAside}}
 	case h.runs():
 		status := h.m.raft.Status()
 		leader, _ := h.m.node.Members().Get(status.Leader)
 		return automember.Report{InspectResponse: &peerv1.InspectResponse{
-			Ticket: h.ticket, Founders: h.founders, ClusterId: member.ClusterID(f.listOf(f.faults.Voters)), MemberId: h.m.id,
+			Ticket: h.dirID, Founders: h.founders, ClusterId: member.ClusterID(f.listOf(f.faults.Voters)), MemberId: h.m.id,
 			Term: status.Term, Leader: status.Leader, LeaderUrls: leader.PeerURLs, Faulty: h.damaged,
 		}}
 	default:
@@ -176,8 +176,8 @@ func (f *fleet) disturb(reckless bool) {
 	switch k := f.rng.IntN(16); {
 	case k < 3 && mayLose:
 		h.abandonData()
-		if h.m, h.founders, h.damaged = nil, nil, false; f.broken != ticketSurvivesWipe {
-			h.ticket = 0
+		if h.m, h.founders, h.damaged = nil, nil, false; f.broken != dirIDSurvivesWipe {
+			h.dirID = 0
 		}
 		h.restart(f.rng.Uint64N(tickMoments))
 	case k == 3 && mayLose && h.m != nil:

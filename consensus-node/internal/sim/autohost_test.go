@@ -52,7 +52,7 @@ type host struct {
 	lastDown  uint64 // the last time at which nothing listened
 
 	// The data directory. m is nil while it has no log.
-	ticket            uint64
+	dirID             uint64
 	founders          []uint64
 	m                 *machine
 	damaged, setAside bool
@@ -97,7 +97,7 @@ func (h *host) act() {
 // enter is one round of package bootstrap.
 func (h *host) enter() {
 	if h.waiting == nil {
-		h.takeTicket()
+		h.takeDirID()
 	}
 	step := h.waiting.Decide(h.inspect(h, h.seeds()), true)
 	if h.yield(); step.Founders != nil {
@@ -109,31 +109,31 @@ func (h *host) enter() {
 	if step.Leader == nil {
 		return
 	}
-	request := &peerv1.ReconcileRequest{Goal: automember.Join, Name: h.name, PeerUrls: []string{h.url}, Ticket: h.waiting.Ticket}
+	request := &peerv1.ReconcileRequest{Goal: automember.Join, Name: h.name, PeerUrls: []string{h.url}, Ticket: h.waiting.DirID}
 	if h.m != nil {
 		request.Goal = automember.Release
 	}
 	switch d, ok := h.ask(step.Leader, request); {
 	case !ok:
 	case d.Removed:
-		h.ticket, h.waiting = 0, nil
+		h.dirID, h.waiting = 0, nil
 	case h.m != nil:
 		if !h.f.list().IsRemoved(h.m.id) {
 			h.f.fail("%s sets the data of %v aside, which is not removed", h.name, h.m)
 		}
 		h.f.count["set aside"]++
-		h.m, h.ticket, h.waiting, h.damaged, h.setAside = nil, 0, nil, false, true
+		h.m, h.dirID, h.waiting, h.damaged, h.setAside = nil, 0, nil, false, true
 	default:
 		h.founders = nil
-		h.create(h.ticket)
+		h.create(h.dirID)
 	}
 }
 
-func (h *host) takeTicket() {
-	if h.ticket == 0 || h.m != nil {
-		h.ticket = automember.Ticket(h.f.rng.Uint64N(1<<38) + 1)
+func (h *host) takeDirID() {
+	if h.dirID == 0 || h.m != nil {
+		h.dirID = automember.DirID(h.f.rng.Uint64N(1<<38) + 1)
 	}
-	h.waiting = &automember.Newcomer{Name: h.name, Ticket: h.ticket, Listed: h.listed}
+	h.waiting = &automember.Newcomer{Name: h.name, DirID: h.dirID, Listed: h.listed}
 	if h.m != nil || h.setAside {
 		h.waiting.JoinOnly = "it has data"
 	}
@@ -156,7 +156,7 @@ func (h *host) seeds() (urls []string) {
 	return urls
 }
 
-// keep is one round of peers.Keeper and of the leader's clean-up.
+// keep is one round of peers.MembershipReconciler and of the leader's clean-up.
 func (h *host) keep() {
 	f, m := h.f, h.m
 	if slices.ContainsFunc(f.hosts, func(o *host) bool { return o.runs() && !f.cut[[2]*host{h, o}] && o.m.node.Members().IsRemoved(m.id) }) {
@@ -177,7 +177,7 @@ func (h *host) keep() {
 		return
 	}
 	if leader, _ := h.inspect(h, append(h.seeds(), h.url)).Leader(); leader != nil {
-		h.ask(leader, &peerv1.ReconcileRequest{Goal: goal, Name: h.name, PeerUrls: []string{h.url}, Ticket: h.ticket, MemberId: m.id})
+		h.ask(leader, &peerv1.ReconcileRequest{Goal: goal, Name: h.name, PeerUrls: []string{h.url}, Ticket: h.dirID, MemberId: m.id})
 	}
 }
 

@@ -1,5 +1,13 @@
-// Package membership adds, removes, updates and promotes members, with etcd's checks that protect the
-// quorum.
+// Package membership is the leader's side of a change of the member list: it adds, removes, updates
+// and promotes members. A request has one of two sources:
+//
+//   - An operator calls etcd's Cluster API. [Manager] runs etcd's checks, which reject a change
+//     that could cost the cluster its quorum, and proposes the change to Raft. It makes one change
+//     at a time. On a follower it redirects the call to the leader.
+//   - Under --auto-membership, a process asks for a result such as its own promotion. [Auto]
+//     inspects the members, lets package automember choose the next change, and proposes it.
+//
+// Package member holds the list itself, and checks each change again when it is applied.
 package membership
 
 import (

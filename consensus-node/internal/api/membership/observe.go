@@ -38,7 +38,7 @@ func (a *Auto) observe(ctx context.Context) (*observation, error) {
 	return &observation{term: term, index: view.Index, Cluster: automember.Cluster{
 		Leader: b.MemberID, Generation: view.Generation(), List: view.Members, Token: a.Token, Names: a.Names, LearnersMax: b.Limits.LearnersMax,
 		ListedURLs:   a.ListedURLs,
-		StartedEmpty: b.Node.History.Origin() == peerv1.Origin_ORIGIN_EMPTY,
+		StartedEmpty: b.Node.RunningHash.Origin() == peerv1.Origin_ORIGIN_EMPTY,
 	}}, nil
 }
 

@@ -25,9 +25,9 @@ type Cluster interface {
 	Others(ctx context.Context, revision int64, wait bool) []Sample
 	// Connected reports whether this member exchanges Raft messages with another.
 	Connected(member uint64) bool
-	// OtherHistory asks a member for its running hash, and reports whether it has applied other entries than this
+	// Diverged asks a member for its running hash, and reports whether it has applied other entries than this
 	// one. It is also true if the member does not answer, because such a member exits.
-	OtherHistory(ctx context.Context, member uint64) bool
+	Diverged(ctx context.Context, member uint64) bool
 	// Confirm returns nil once this member has confirmed its leadership and applied everything
 	// committed before the call.
 	Confirm(ctx context.Context) error
@@ -37,7 +37,7 @@ type Cluster interface {
 	Raise(ctx context.Context, member uint64) error
 }
 
-// errDisconnected excludes a member from a comparison. It may have another history, for which the running hash
+// errDisconnected excludes a member from a comparison. It may have applied other entries, for which the running hash
 // rejects it. An alarm would then stop the other members, and outlast the cause.
 var errDisconnected = errors.New("the leader does not replicate to it")
 
@@ -71,7 +71,7 @@ func (e *DifferenceError) Error() string {
 
 // Initial compares this member with the members that are currently comparable. It returns a
 // *DifferenceError on a mismatch. Any other error means that this member's data cannot be read.
-// Members with another history do not count: the running hash finds which side has the majority, and keeps the other's data.
+// Members that have applied other entries do not count: the running hash finds which side has the majority, and keeps the other's data.
 func (c *Checker) Initial(ctx context.Context) error {
 	own, err := c.cluster.Own(ctx, 0)
 	if err != nil {
@@ -82,7 +82,7 @@ func (c *Checker) Initial(ctx context.Context) error {
 	found := &DifferenceError{Self: self.Member, Revision: own.Revision, Compact: own.Compact}
 	for _, other := range others {
 		c.note(self, other)
-		if self.comparable(other) && other.Hash.Sum != own.Sum && !c.cluster.OtherHistory(ctx, other.Member) {
+		if self.comparable(other) && other.Hash.Sum != own.Sum && !c.cluster.Diverged(ctx, other.Member) {
 			found.Others = append(found.Others, other.Member)
 		}
 	}
@@ -147,7 +147,7 @@ func (c *Checker) compare(ctx context.Context, own Hash) (agreed bool, err error
 	accused, _ := judge(self, others, len(others)+1)
 	suspicious := len(accused)+len(ahead(others, head, compact)) > 0
 	for i, other := range others {
-		if other.Err == nil && (!c.cluster.Connected(other.Member) || suspicious && c.cluster.OtherHistory(ctx, other.Member)) {
+		if other.Err == nil && (!c.cluster.Connected(other.Member) || suspicious && c.cluster.Diverged(ctx, other.Member)) {
 			others[i].Err = errDisconnected
 		}
 		c.note(self, others[i])

@@ -53,7 +53,7 @@ type fake struct {
 	raised  []uint64
 	asked   []int64
 	cut     []uint64
-	leaving []uint64 // still connected, but with another history
+	leaving []uint64 // still connected, but with other entries
 }
 
 func (f *fake) Self() uint64 { return 1 }
@@ -88,7 +88,7 @@ func (f *fake) Confirm(context.Context) error {
 
 func (f *fake) Connected(member uint64) bool { return !slices.Contains(f.cut, member) }
 
-func (f *fake) OtherHistory(_ context.Context, member uint64) bool {
+func (f *fake) Diverged(_ context.Context, member uint64) bool {
 	return !f.Connected(member) || slices.Contains(f.leaving, member)
 }
 
@@ -113,7 +113,7 @@ func TestAnAlarmIsRaisedOnce(t *testing.T) {
 	require.Equal(t, []uint64{2}, f.raised)
 }
 
-// Two members of another history are no evidence, against themselves or against the cluster.
+// Two members that applied other entries are no evidence, against themselves or against the cluster.
 func TestDisconnectedMembersAreNotCompared(t *testing.T) {
 	ahead := at(4, 8, 3)
 	ahead.Hash.Head += 100
@@ -179,5 +179,5 @@ func TestTheInitialCheckRefusesADifference(t *testing.T) {
 	require.Empty(t, f.raised)
 
 	f.cut = []uint64{6}
-	require.NoError(t, checker(f).Initial(t.Context()), "it has another history")
+	require.NoError(t, checker(f).Initial(t.Context()), "it has applied other entries")
 }

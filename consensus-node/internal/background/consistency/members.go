@@ -23,13 +23,13 @@ import (
 
 // Members is the [Cluster] of a running member.
 type Members struct {
-	MemberID  uint64
-	Leads     func() bool
-	Node      *node.Node
-	Packer    *propose.Packer
-	Client    peers.Client
-	Transport *transport.Transport
-	Agreement *peers.Agreement
+	MemberID    uint64
+	Leads       func() bool
+	Node        *node.Node
+	Packer      *propose.Packer
+	Client      peers.Client
+	Transport   *transport.Transport
+	HashChecker *peers.HashChecker
 	// Timeout limits the wait for the other members' hashes.
 	Timeout time.Duration
 }
@@ -54,11 +54,11 @@ func (m Members) Now() (head, compact int64) { return m.Node.Revisions() }
 // Connected implements [Cluster].
 func (m Members) Connected(id uint64) bool { return !m.Transport.ActiveSince(id).IsZero() }
 
-// OtherHistory implements [Cluster].
-func (m Members) OtherHistory(ctx context.Context, id uint64) bool {
+// Diverged implements [Cluster].
+func (m Members) Diverged(ctx context.Context, id uint64) bool {
 	other, _ := m.Node.Members().Get(id)
-	theirs, err := m.Transport.History(ctx, id, m.Client.URLsOf(other))
-	return err != nil || m.Agreement.Differs(theirs)
+	theirs, err := m.Transport.RunningHash(ctx, id, m.Client.URLsOf(other))
+	return err != nil || m.HashChecker.Differs(theirs)
 }
 
 // Confirm implements [Cluster].

@@ -75,7 +75,7 @@ func (e *entrant) keepRole(ctx context.Context, leader *automember.Report) (wait
 		return "", fmt.Errorf(`%w; this member last ran as a learner that an operator added, which --auto-membership does not `+
 			`replace: to keep that role, run "member add --learner" before you start it on an empty directory`, e.unusable.Cause)
 	}
-	learner, err := e.ticket.updateRole(role)
+	learner, err := e.state.updateRole(role)
 	if !learner {
 		return "", err
 	}

@@ -47,7 +47,7 @@ type UnusableError struct {
 func (e *UnusableError) Error() string { return e.Cause.Error() }
 func (e *UnusableError) Unwrap() error { return e.Cause }
 
-// automatic is enterAndRestart. It begins again if another data directory takes the place of this one meanwhile.
+// automatic calls enterAndRestart, and starts over if the data directory is replaced meanwhile.
 func (d discovery) automatic(ctx context.Context) (Result, error) {
 	result, err := d.enterAndRestart(ctx)
 	if !errors.Is(err, vfs.ErrReplaced) {
@@ -68,30 +68,31 @@ func (d discovery) enterAndRestart(ctx context.Context) (Result, error) {
 		}
 	}
 	pins := d.Dir.Pin()
-	ticket, err := d.Dir.ReadTicket()
-	if err == nil && ticket.Number != 0 && !ticket.Used {
-		ticket.Used = true
-		err = d.Dir.WriteTicket(ticket)
+	state, err := d.Dir.ReadJoinState()
+	if err == nil && state.DirID != 0 && !state.Used {
+		state.Used = true
+		err = d.Dir.WriteJoinState(state)
 	}
 	if err != nil {
 		return Result{}, err
 	}
-	if ticket.Joined {
+	if state.Joined {
 		d.Existing = true
 	}
 	result, err := d.restart(ctx)
-	result.Ticket, result.Others = ticket, append(result.Others, entered.Others...)
+	result.JoinState, result.Others = state, append(result.Others, entered.Others...)
 	if entered.Joined != nil {
 		result.Joined, result.PeerURLs = entered.Joined, entered.PeerURLs
 	}
 	return result, cmp.Or(pins.Check(), err)
 }
 
-// entrant is a process on its way into a cluster.
+// entrant is a process without usable data that waits to bootstrap or join a cluster under
+// --auto-membership.
 type entrant struct {
 	discovery
 	waiter   *waiter
-	ticket   *ticketFile
+	state    *joinStateFile
 	flagged  datadir.Member
 	urls     []string       // to inspect
 	unusable *UnusableError // nil once the directory is empty
@@ -115,30 +116,30 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 			return Result{}, err
 		}
 		stored := d.readStored()
-		ticket, _ := d.Dir.ReadTicket() // takeTicket reports an error
+		state, _ := d.Dir.ReadJoinState() // takeDirID reports an error
 		former, _ := member.ReadFormer(func(bucket string, fn func(key, value []byte) error) error {
 			return store.ReadRows(d.Dir.DatabasePath(), bucket, fn) // the database may be damaged
 		})
-		e.ranAsLearner = !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, slices.Concat(stored.members, former), ticket.Learner)
+		e.ranAsLearner = !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, slices.Concat(stored.members, former), state.Learner)
 		e.urls = append(e.urls, e.unusable.Others...)
 		// Its data may be the only real data, so the others must not start empty, nor release it if they have.
 		e.client.PeerURLs = d.PeerURLs.Strings()
 		e.unusable.Generation = cmp.Or(e.unusable.Generation, stored.generation)
-		plan := "it sets the data aside and rejoins without manual repair once the others are a healthy quorum"
+		next := "it sets the data aside and rejoins without manual repair once the others are a healthy quorum"
 		if e.ranAsLearner {
-			plan = "it is a learner's data, so the member rejoins by itself only if the leader reports that it was promoted"
+			next = "it is a learner's data, so the member rejoins by itself only if the leader reports that it was promoted"
 		}
-		d.log.Warn("this member cannot use its data: "+plan, "cause", e.unusable)
+		d.log.Warn("this member cannot use its data: "+next, "cause", e.unusable)
 	}
 	var stop func()
 	if e.waiter, stop, err = d.listen(ctx); err != nil {
 		return Result{}, err
 	}
 	defer stop()
-	e.ticket = &ticketFile{dir: d.Dir, stamp: stamp, own: d.PeerURLs.Strings(), waiter: e.waiter, log: d.log}
-	e.waiter.remember.Store(new(e.ticket.remember))
+	e.state = &joinStateFile{dir: d.Dir, stamp: stamp, own: d.PeerURLs.Strings(), waiter: e.waiter, log: d.log}
+	e.waiter.remember.Store(new(e.state.remember))
 	d.log.Info("looking for a cluster to join or to bootstrap", "initial_cluster", d.Cluster)
-	if err = e.takeTicket(0); err == nil {
+	if err = e.takeDirID(0); err == nil {
 		err = e.run(ctx)
 	}
 	return e.result, err
@@ -159,8 +160,8 @@ func (e *entrant) run(ctx context.Context) error {
 
 // round inspects the others and makes one step. wait is empty once the log is created.
 func (e *entrant) round(ctx context.Context) (wait string, err error) {
-	reports := e.client.Inspect(ctx, slices.Concat(append(e.ticket.remembered(), e.urls)...))
-	if e.core.Callers, err = e.ticket.forgetEmpty(reports); err != nil {
+	reports := e.client.Inspect(ctx, slices.Concat(append(e.state.remembered(), e.urls)...))
+	if e.core.Callers, err = e.state.forgetEmpty(reports); err != nil {
 		return "", err
 	}
 	reports = reports.Preferring(e.urls)
@@ -170,7 +171,7 @@ func (e *entrant) round(ctx context.Context) (wait string, err error) {
 	if step.OneCluster && (e.unusable == nil || step.Leader == nil) {
 		added, wait = e.findAdded(ctx, reports)
 	}
-	switch err := e.ticket.checkDir(); {
+	switch err := e.state.checkDir(); {
 	case err != nil, wait != "":
 		return wait, err
 	case added != nil:
@@ -186,10 +187,10 @@ func (e *entrant) round(ctx context.Context) (wait string, err error) {
 	return step.Wait, nil
 }
 
-// takeTicket begins an attempt to enter, with a ticket other than removed.
-func (e *entrant) takeTicket(removed uint64) (err error) {
-	e.core = &automember.Newcomer{Name: e.Name, Listed: e.flagged.Initial, JoinOnly: e.joinOnly(), TicketPath: e.Dir.TicketPath()}
-	e.core.Ticket, err = e.ticket.take(e.unusable != nil, e.Auto.Replica, removed, e.core.Plan())
+// takeDirID begins an attempt to become a member, with a directory ID other than removed.
+func (e *entrant) takeDirID(removed uint64) (err error) {
+	e.core = &automember.Newcomer{Name: e.Name, Listed: e.flagged.Initial, JoinOnly: e.joinOnly(), JoinStatePath: e.Dir.JoinStatePath()}
+	e.core.DirID, err = e.state.take(e.unusable != nil, e.Auto.Replica, removed, e.core.BootstrapClusterID())
 	return err
 }
 
@@ -210,7 +211,7 @@ func (e *entrant) joinOnly() string {
 // ask makes one request to the leader and acts on the response. wait is empty once the log is created.
 func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait string, _ error) {
 	request := &peerv1.ReconcileRequest{
-		Goal: automember.Join, Token: e.Token, Name: e.Name, PeerUrls: slices.Sorted(slices.Values(e.PeerURLs.Strings())), Ticket: e.core.Ticket,
+		Goal: automember.Join, Token: e.Token, Name: e.Name, PeerUrls: slices.Sorted(slices.Values(e.PeerURLs.Strings())), Ticket: e.core.DirID,
 		TakesAddedId: e.unusable == nil,
 	}
 	if e.unusable != nil {
@@ -220,13 +221,13 @@ func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait stri
 	case response.GetWait() != "":
 		return response.GetWait(), nil
 	case response.GetRemoved():
-		return "an interrupted join was cleaned up, and begins again", e.takeTicket(e.core.Ticket)
+		return "an interrupted join was cleaned up, and begins again", e.takeDirID(e.core.DirID)
 	case e.unusable != nil:
 		return "the old data is set aside, and the join begins", e.setAside()
 	}
-	e.log.Info("joining the cluster as a learner", "cluster_id", fmt.Sprintf("%x", leader.GetClusterId()), "member_id", fmt.Sprintf("%x", e.core.Ticket))
+	e.log.Info("joining the cluster as a learner", "cluster_id", fmt.Sprintf("%x", leader.GetClusterId()), "member_id", fmt.Sprintf("%x", e.core.DirID))
 	e.result.Others = leader.GetLeaderUrls()
-	return "", e.createJoined(&datadir.Joined{ClusterID: leader.GetClusterId(), Self: e.core.Ticket}, false)
+	return "", e.createJoined(&datadir.Joined{ClusterID: leader.GetClusterId(), Self: e.core.DirID}, false)
 }
 
 // takeAdded makes this process the member that an operator added.
@@ -246,14 +247,14 @@ func (e *entrant) takeAdded(joined *datadir.Joined) error {
 }
 
 func (e *entrant) createJoined(joined *datadir.Joined, operatorsLearner bool) error {
-	if err := e.ticket.finish(datadir.Ticket{Number: joined.Self, Joined: true, Learner: operatorsLearner}); err != nil {
+	if err := e.state.finish(datadir.JoinState{DirID: joined.Self, Joined: true, Learner: operatorsLearner}); err != nil {
 		return err
 	}
 	return e.Dir.Create(datadir.Member{Existing: true, Joined: joined})
 }
 
 func (e *entrant) setAside() error {
-	if err := e.ticket.checkDir(); err != nil {
+	if err := e.state.checkDir(); err != nil {
 		return err
 	}
 	path, err := e.Dir.SetAside(host.Now())
@@ -263,15 +264,15 @@ func (e *entrant) setAside() error {
 	}
 	e.log.Warn("this member's old data was moved aside: delete it when you no longer need it", "path", path)
 	e.unusable = nil
-	if err := e.ticket.restamp(); err != nil {
+	if err := e.state.restamp(); err != nil {
 		return err
 	}
-	return e.takeTicket(0)
+	return e.takeDirID(0)
 }
 
 func (e *entrant) bootstrap(founders []uint64) error {
 	e.log.Info("bootstrapping a new cluster: every listed member was empty", "initial_cluster", e.Cluster)
-	err := e.ticket.finish(datadir.Ticket{Number: e.core.Ticket, Founders: founders})
+	err := e.state.finish(datadir.JoinState{DirID: e.core.DirID, Founders: founders})
 	if err == nil {
 		err = e.Dir.Create(e.flagged)
 	}

@@ -1,16 +1,22 @@
-// Package bootstrap determines, before the data directory is opened, which member this process is
-// and where its peers are. There are three cases:
+// Package bootstrap determines which member this process is and where its peers are. [Discover]
+// does that before the data directory is opened, and handles three cases:
 //
-//   - First start of a new cluster: the other members are asked, for at most 2 s, whether this
-//     member has run before or was removed. It waits while they run in a cluster that it is to replace.
-//   - Join (--initial-cluster-state existing, nothing applied yet): the cluster is asked, for at most
-//     10 s, for its member list, which must match the flags.
-//   - Restart: the stored member list takes precedence over the flags. A copy of the data is refused while
-//     its member runs, and a process at other peer URLs waits until the member has left its own.
+//   - First start of a new cluster. The process asks the members of --initial-cluster, for at most
+//     2 s, whether its member has run before or was removed, because it must not start empty under
+//     such an ID. If they still run an older cluster that the new one is to replace, it waits.
+//   - Join, which is --initial-cluster-state existing while no log entry has been applied. The
+//     process asks the cluster for its member list, for at most 10 s. The list must match the
+//     flags.
+//   - Restart. The stored member list takes precedence over the flags. If another process already
+//     runs as this member, the data is a copy and the start fails. If the process has other peer
+//     URLs than the list has for its member, it waits until the member has left the listed ones.
 //
-// With --auto-membership, the first two are replaced by a wait without a limit; see package automember.
+// With --auto-membership, a process without usable data does neither of the first two. It waits,
+// without a time limit, until package automember decides that it may bootstrap a cluster or the
+// leader has added it. Meanwhile it answers the other processes on its peer URLs.
 //
-// Until the member has applied an entry, DNS or a discovery service may supply --initial-cluster.
+// Until the member has applied an entry, DNS or a discovery service may supply --initial-cluster;
+// see package initialcluster.
 //
 // Errors are one line each, of kind failure.Config.
 package bootstrap
@@ -128,8 +134,8 @@ type Result struct {
 	Others []string
 	// Joined is the reply of the cluster to join.
 	Joined *datadir.Joined
-	// Ticket is set if --auto-membership created the member.
-	Ticket datadir.Ticket
+	// JoinState is set if --auto-membership created the member.
+	JoinState datadir.JoinState
 }
 
 // discovery is one call of Discover.

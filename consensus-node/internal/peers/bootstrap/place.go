@@ -36,7 +36,7 @@ type placement struct {
 // moved is as in Result.
 func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) (moved bool, _ error) {
 	p := &placement{discovery: d, name: self.Name, self: peers.Identity{
-		MemberID: self.ID, Generation: s.generation, Ticket: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs,
+		MemberID: self.ID, Generation: s.generation, RunID: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs,
 	}}
 	for _, m := range s.members {
 		if m.ID != self.ID {

@@ -127,7 +127,7 @@ func (d discovery) await(ctx context.Context, self *peers.Identity, message stri
 	}
 	defer stop()
 	if self != nil {
-		w.self.Store(&peerv1.InspectResponse{Ticket: self.Ticket, MemberId: self.MemberID, Generation: self.Generation})
+		w.self.Store(&peerv1.InspectResponse{Ticket: self.RunID, MemberId: self.MemberID, Generation: self.Generation})
 	}
 	for waiting := (peers.Waiting{Log: d.log, Message: message}); ; {
 		wait, err := decide(ctx)

@@ -29,7 +29,7 @@ func (l *loop) consistent(m *raftpb.Message) bool {
 		return false
 	case m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() > l.lastIndex && l.state == raft.StateLeader && m.GetTerm() == l.term:
 		// The sender has committed entries that this leader lacks. Committing another entry in their place
-		// makes the two histories differ, which the members then find.
+		// makes the two running hashes differ, which the members then find.
 		_ = l.raw.Propose(nil) // the next acknowledgement repeats a proposal that is dropped
 		return false
 	}

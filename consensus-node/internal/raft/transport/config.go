@@ -56,7 +56,7 @@ type Node interface {
 	Silence(ctx context.Context, term uint64) (time.Duration, error)
 }
 
-// Witness compares the members' histories, before a member's streams open and then every identifyEvery. Its methods
+// Witness compares the members' running hashes, before a member's streams open and then every identifyEvery. Its methods
 // are called concurrently and must not block.
 type Witness interface {
 	// Ask returns the indexes to send to member id, and Answer the response to those of another member.

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// History returns the history that member id reports at one of urls, which is nil for an earlier release. It works
+// RunningHash returns the running hash that member id reports at one of urls, which is nil for an earlier release. It works
 // before AddPeer, and does not pass the report to the Witness.
-func (t *Transport) History(ctx context.Context, id uint64, urls []string) (*peerv1.History, error) {
+func (t *Transport) RunningHash(ctx context.Context, id uint64, urls []string) (*peerv1.History, error) {
 	targets, err := parseTargets(urls)
 	for _, to := range targets {
 		conn, dialErr := t.cfg.dial(to)
@@ -29,7 +29,7 @@ func (t *Transport) History(ctx context.Context, id uint64, urls []string) (*pee
 }
 
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
-// one, and that the member has this one's history.
+// one, and that the member has applied the same entries as this one.
 func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
 	who, err := p.ask(ctx, client, to)
 	if err != nil {
@@ -60,7 +60,7 @@ func (p *peer) ask(ctx context.Context, client peerv1.PeerClient, to target) (*p
 	return who, err
 }
 
-// monitor measures the round trip and the clock on the message connection and compares the histories, until ctx ends or they differ.
+// monitor measures the round trip and the clock on the message connection and compares the running hashes, until ctx ends or they differ.
 func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 	next := clock.Boottime{}.NewTicker(identifyEvery)
 	defer next.Stop()

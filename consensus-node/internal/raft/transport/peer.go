@@ -26,7 +26,7 @@ const (
 	backoffMost  = time.Second
 	// dialTimeout limits a TCP connect, and handshakeTimeout each step that needs the member's CPU.
 	dialTimeout, handshakeTimeout = 2 * timing.T, 10 * timing.T
-	// identifyEvery is the interval at which the round trip to a connected member is measured, and its history compared.
+	// identifyEvery is the interval at which the round trip to a connected member is measured, and its running hash compared.
 	identifyEvery = time.Second
 	// Minimum intervals between logs about an unreachable member, for the same and a different
 	// reason.

@@ -22,7 +22,7 @@ type Roster struct {
 // others are the rosters of all members that answer, by member ID. No leader is needed, because a new voter may be
 // part of every quorum. If take is false and wait is empty, the entry does not concern the process.
 func (n *Newcomer) MayTake(added member.Member, found Roster, others map[uint64]Roster, reports Reports) (take bool, wait string) {
-	if r := reports.best(added.PeerURLs); r.InspectResponse != nil && r.GetTicket() != n.Ticket {
+	if r := reports.best(added.PeerURLs); r.InspectResponse != nil && r.GetTicket() != n.DirID {
 		return false, fmt.Sprintf("another process answers at %v, the peer URLs of the added member %x", added.PeerURLs, added.ID)
 	}
 	confirmed, byLeader := 0, false

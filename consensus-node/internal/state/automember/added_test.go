@@ -13,7 +13,7 @@ func TestOnlyAnOperatorsUnstartedMemberIsAdded(t *testing.T) {
 	urls := []string{"d"}
 	require.True(t, Added(member.Member{ID: 4, PeerURLs: urls}, "token"))
 	require.False(t, Added(member.Member{ID: 4, Name: "d", PeerURLs: urls}, "token"))
-	require.False(t, Added(member.Member{ID: Ticket(4), PeerURLs: urls}, "token"))
+	require.False(t, Added(member.Member{ID: DirID(4), PeerURLs: urls}, "token"))
 	require.False(t, Added(member.Member{ID: member.InitialID(urls, "token"), PeerURLs: urls}, "token"))
 }
 
@@ -39,7 +39,7 @@ func TestTakingAnAddedID(t *testing.T) {
 		"a duplicate":        {others: map[uint64]Roster{1: roster(1, added)}, at: empty(8), wait: "another process"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			take, wait := (&Newcomer{Ticket: 7}).MayTake(added, roster(0, added), test.others, Reports{"d": test.at})
+			take, wait := (&Newcomer{DirID: 7}).MayTake(added, roster(0, added), test.others, Reports{"d": test.at})
 			require.Equal(t, test.take, take)
 			require.Contains(t, wait, test.wait)
 			require.Equal(t, test.wait == "", wait == "", wait)
@@ -51,10 +51,10 @@ func TestAJoinLeavesAnAddedMember(t *testing.T) {
 	up := Link{Connected: true, CaughtUp: true}
 	c := &Cluster{
 		Leader: 1, List: member.NewList(append(three(), member.Member{ID: 4, PeerURLs: []string{"d"}}), nil, member.Version{}), LearnersMax: 1,
-		Reports: Reports{"a": running(1), "b": running(2), "c": running(3), "d": empty(Ticket(7))}, Links: map[uint64]Link{1: up, 2: up, 3: up},
+		Reports: Reports{"a": running(1), "b": running(2), "c": running(3), "d": empty(DirID(7))}, Links: map[uint64]Link{1: up, 2: up, 3: up},
 	}
-	r := &peerv1.ReconcileRequest{Goal: Join, Name: "d", PeerUrls: []string{"d"}, Ticket: Ticket(7), TakesAddedId: true}
+	r := &peerv1.ReconcileRequest{Goal: Join, Name: "d", PeerUrls: []string{"d"}, Ticket: DirID(7), TakesAddedId: true}
 	require.Contains(t, c.Decide(r).Wait, "an operator added member 4")
 	r.TakesAddedId = false
-	require.Equal(t, member.Remove, c.Decide(r).Kind, "an older release can only join under its ticket")
+	require.Equal(t, member.Remove, c.Decide(r).Kind, "an older release can only join under its directory ID")
 }

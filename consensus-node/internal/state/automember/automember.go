@@ -1,21 +1,24 @@
 // Package automember makes the decisions of --auto-membership, with which members bootstrap a
-// cluster, join it and replace themselves without an operator. It has three entry points:
+// cluster, join it and replace themselves without an operator.
 //
-//   - [Newcomer.Decide] tells a process without usable data whether to bootstrap a new cluster, ask
-//     a leader to join, or wait.
-//   - [Self.Goal] tells a running member which change to ask the leader for, such as its own
-//     promotion. Such a request is called a goal.
-//   - [Cluster.Decide] tells the leader which single change of the member list brings a goal
-//     closer, or why the request must wait.
+// Only the leader changes the member list. Any other process sends it a goal, which is the result
+// that the process wants, such as to join or to be promoted. It repeats that request until the goal
+// is reached. There is one entry point for each role:
+//
+//   - [Newcomer.Decide], for a process without usable data, returns whether to bootstrap a new
+//     cluster, to ask a leader to join, or to wait.
+//   - [Self.Goal], for a running member, returns the goal to send, if any.
+//   - [Cluster.Decide], for the leader, returns the next single change of the member list that a
+//     goal needs, or the reason why the request must wait.
 //
 // The main risk is a member that loses its disk and returns under its old ID, because it could then
-// vote twice in one term. To prevent that, a process writes a random number, its ticket, into its
-// empty data directory. A process that joins uses the ticket as its member ID, so a wiped member
-// always returns with a new ID. DESIGN.md has the full safety argument.
+// vote twice in one term. To prevent that, a process writes a random number, the directory ID, into
+// its empty data directory. A process that joins uses the directory ID as its member ID, so a wiped
+// member always returns with a new ID. DESIGN.md has the full safety argument.
 //
-// The package does no I/O and reads no clock. The caller queries the other processes, passes their
-// answers in as [Reports], carries out the one step that is returned, and then repeats this with
-// fresh answers.
+// The package does no I/O and reads no clock. The caller queries the other processes with the
+// Inspect call, passes their answers in as [Reports], and carries out the one step that is
+// returned. It then repeats this with fresh answers; each repetition is a round.
 package automember
 
 import (
@@ -66,37 +69,39 @@ func (r Reports) best(urls []string) (report Report) {
 
 const checksumBits = 24
 
-// Ticket returns the ticket for a random number: its low 40 bits, followed by their checksum. It is never 0.
-func Ticket(random uint64) uint64 {
+// DirID returns the directory ID for a random number: its low 40 bits, followed by their checksum.
+// The checksum shows that a member with this ID joined automatically. The result is never 0.
+// Messages carry it in the field ticket.
+func DirID(random uint64) uint64 {
 	high := random << checksumBits
 	return high | hash(fmt.Sprint("ticket ", high))>>(64-checksumBits) | 1
 }
 
-// replicaBit is inverted in the checksum of a replica's ticket.
+// replicaBit is inverted in the checksum of a replica's directory ID.
 const replicaBit = 2
 
-// TicketFor returns the form of a ticket that a replica, or any other member, joins with. The ID thus records the
-// role in a way that every release stores.
-func TicketFor(ticket uint64, replica bool) uint64 {
-	if ticket = Ticket(ticket >> checksumBits); replica {
-		return ticket ^ replicaBit
+// DirIDFor returns the form of a directory ID that a replica, or any other member, joins with. The
+// member ID thus records the role in a way that every release stores.
+func DirIDFor(dirID uint64, replica bool) uint64 {
+	if dirID = DirID(dirID >> checksumBits); replica {
+		return dirID ^ replicaBit
 	}
-	return ticket
+	return dirID
 }
 
 // ReplicaID reports whether a member joined as a replica.
-func ReplicaID(id uint64) bool { return isTicket(id ^ replicaBit) }
+func ReplicaID(id uint64) bool { return isDirID(id ^ replicaBit) }
 
 // Replica reports whether m joined as a replica and has not been promoted since.
 func Replica(m member.Member) bool { return m.Learner && ReplicaID(m.ID) }
 
 // Joining reports whether m is the learner of an unfinished automatic change.
-func Joining(m member.Member) bool { return m.Learner && isTicket(m.ID) }
+func Joining(m member.Member) bool { return m.Learner && isDirID(m.ID) }
 
 // Automatic reports whether a member got its ID from an automatic join, and not from an operator or the initial list.
-func Automatic(id uint64) bool { return isTicket(id) || ReplicaID(id) }
+func Automatic(id uint64) bool { return isDirID(id) || ReplicaID(id) }
 
-func isTicket(id uint64) bool { return Ticket(id>>checksumBits) == id }
+func isDirID(id uint64) bool { return DirID(id>>checksumBits) == id }
 
 func hash(text string) uint64 {
 	sum := sha256.Sum256([]byte(text))

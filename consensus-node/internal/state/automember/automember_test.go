@@ -18,8 +18,8 @@ func three() (members []member.Member) {
 	return members
 }
 
-func empty(ticket uint64) Report {
-	return Report{InspectResponse: &peerv1.InspectResponse{Ticket: ticket, Plan: member.ClusterID(three())}}
+func empty(dirID uint64) Report {
+	return Report{InspectResponse: &peerv1.InspectResponse{Ticket: dirID, Plan: member.ClusterID(three())}}
 }
 
 func running(id uint64, founders ...uint64) Report {
@@ -28,14 +28,14 @@ func running(id uint64, founders ...uint64) Report {
 	}}
 }
 
-// Tickets and marks are stored in member lists, so every release must compute the same.
+// Directory IDs and marks are stored in member lists, so every release must compute the same.
 func TestIDsAreStable(t *testing.T) {
 	_, mark := (&Cluster{List: &member.List{}}).marks("a")
-	require.Equal(t, []uint64{0x136b06b, 0x8d3c42137deb9e41}, []uint64{Ticket(1), mark})
+	require.Equal(t, []uint64{0x136b06b, 0x8d3c42137deb9e41}, []uint64{DirID(1), mark})
 }
 
 func TestBootstrapNeedsTwoEqualRounds(t *testing.T) {
-	n := &Newcomer{Name: "a", Ticket: 1, Listed: three()}
+	n := &Newcomer{Name: "a", DirID: 1, Listed: three()}
 	round := func(b Report, quiet bool) Step { return n.Decide(Reports{"a": empty(1), "b": b, "c": empty(3)}, quiet) }
 	require.Nil(t, round(empty(2), true).Founders)
 	require.Nil(t, round(empty(4), true).Founders, "b may have voted before it was wiped")
@@ -69,8 +69,8 @@ func TestReplacement(t *testing.T) {
 		}
 	}
 	stalled := func(c *Cluster, r *request) {
-		learner(Ticket(8))(c, r)
-		c.Reports["e"] = running(Ticket(8))
+		learner(DirID(8))(c, r)
+		c.Reports["e"] = running(DirID(8))
 		c.Reports["e"].Faulty = true
 	}
 	for name, test := range map[string]struct {
@@ -89,20 +89,20 @@ func TestReplacement(t *testing.T) {
 		"firewall":            {func(c *Cluster, _ *request) { c.Reports["c"] = Report{Problem: "timeout"} }, "does not reach"},
 		"b is damaged":        {func(c *Cluster, _ *request) { c.Reports["b"].Faulty = true }, "no quorum"},
 		"b lags":              {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},
-		"another join":        {learner(Ticket(8)), "one at a time"},
+		"another join":        {learner(DirID(8)), "one at a time"},
 		"a stalled join":      {stalled, ""},
 		"a permanent learner": {learner(8), "--max-learners"},
-		"beside a replica":    {learner(TicketFor(Ticket(8), true)), ""},
-		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = TicketFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "another --name"},
+		"beside a replica":    {learner(DirIDFor(DirID(8), true)), ""},
+		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = DirIDFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "another --name"},
 		"misspelled resize":   {func(_ *Cluster, r *request) { r.Goal, r.Names = Resize, []string{"a", "B"} }, "B is not a healthy voter"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			up := Link{Connected: true, CaughtUp: true}
 			c := &Cluster{
 				Leader: 1, List: member.NewList(three(), nil, member.Version{}), LearnersMax: 1,
-				Reports: Reports{"a": running(1), "b": running(2), "c": empty(Ticket(7))}, Links: map[uint64]Link{1: up, 2: up},
+				Reports: Reports{"a": running(1), "b": running(2), "c": empty(DirID(7))}, Links: map[uint64]Link{1: up, 2: up},
 			}
-			r := &request{Goal: Join, Name: "c", PeerUrls: []string{"c"}, Ticket: Ticket(7)}
+			r := &request{Goal: Join, Name: "c", PeerUrls: []string{"c"}, Ticket: DirID(7)}
 			test.change(c, r)
 			d := c.Decide(r)
 			require.Contains(t, d.Wait, test.wait)
@@ -112,7 +112,7 @@ func TestReplacement(t *testing.T) {
 }
 
 func TestAReplicaStays(t *testing.T) {
-	replica := member.Member{ID: TicketFor(Ticket(1), true), Name: "r", PeerURLs: []string{"r"}, Learner: true}
+	replica := member.Member{ID: DirIDFor(DirID(1), true), Name: "r", PeerURLs: []string{"r"}, Learner: true}
 	require.EqualValues(t, 0x136b069, replica.ID)
 	c := &Cluster{
 		Leader: 1, List: member.NewList(append(three()[:1], replica), nil, member.Version{}), LearnersMax: 1, Names: []string{"a", "r"},
@@ -126,7 +126,7 @@ func TestAReplicaStays(t *testing.T) {
 
 // The damaged voter cannot leave before the learner has taken its place in the quorum.
 func TestPromotionBesideADamagedVoter(t *testing.T) {
-	up, learner := Link{Connected: true, CaughtUp: true}, Ticket(8)
+	up, learner := Link{Connected: true, CaughtUp: true}, DirID(8)
 	c := &Cluster{
 		Leader: 1, List: member.NewList(append(three()[:2], member.Member{ID: learner, Name: "e", PeerURLs: []string{"e"}, Learner: true}), nil, member.Version{}),
 		Reports: Reports{"a": running(1), "b": running(2), "e": running(learner)}, Links: map[uint64]Link{1: up, 2: up, learner: up},
@@ -139,7 +139,7 @@ func TestPromotionBesideADamagedVoter(t *testing.T) {
 // It would return as a voter.
 func TestADamagedLearnerOfAnOperatorStays(t *testing.T) {
 	up := Link{Connected: true, CaughtUp: true}
-	for learner, removed := range map[uint64]bool{8: false, TicketFor(8<<checksumBits, true): true} {
+	for learner, removed := range map[uint64]bool{8: false, DirIDFor(8<<checksumBits, true): true} {
 		added := member.Member{ID: learner, Name: "e", PeerURLs: []string{"e"}, ClientURLs: []string{"e"}, Learner: true}
 		c := &Cluster{
 			Leader: 1, List: member.NewList(append(three()[:1], added), nil, member.Version{}),

@@ -29,13 +29,13 @@ func (c Callers) WithoutEmpty(reports Reports) Callers {
 }
 
 // wait returns why the callers prevent a bootstrap, when none answers as a member.
-func (c Callers) wait(reports Reports, ticketPath string) string {
+func (c Callers) wait(reports Reports, joinStatePath string) string {
 	state := "has data but is not running as a member yet"
 	if reports.best(c[0]).InspectResponse == nil {
 		state = "does not answer and may have data"
 	}
 	return fmt.Sprintf("the member at %v has contacted this process, and %s: start it or, to start an empty cluster without its data, "+
-		"stop this process and delete %s", c[0], state, ticketPath)
+		"stop this process and delete %s", c[0], state, joinStatePath)
 }
 
 // Preferring returns only the reports of urls if they lead to a leader, and otherwise all. A caller of another cluster

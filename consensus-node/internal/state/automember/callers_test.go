@@ -11,7 +11,7 @@ import (
 )
 
 func TestCallersPreventABootstrap(t *testing.T) {
-	n := &Newcomer{Name: "a", Ticket: 1, Listed: three(), Callers: Callers{{"r"}}, TicketPath: "member/ticket"}
+	n := &Newcomer{Name: "a", DirID: 1, Listed: three(), Callers: Callers{{"r"}}, JoinStatePath: "member/ticket"}
 	round := func(r Report) Step {
 		reports := Reports{"a": empty(1), "b": empty(2), "c": empty(3), "r": r}
 		reports["a"].Empty = true

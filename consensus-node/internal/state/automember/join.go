@@ -130,7 +130,8 @@ func (c *Cluster) Stalled(m member.Member) bool {
 	return Joining(m) && r.GetMemberId() == m.ID && r.GetFaulty()
 }
 
-// gone reports whether there is evidence that m does not run. Silence is none.
+// gone reports whether there is evidence that m does not run. A member that does not answer may
+// only be paused, so it does not count as gone.
 func (c *Cluster) gone(m member.Member) bool {
 	link := c.Links[m.ID]
 	return !link.Connected && !slices.ContainsFunc(m.PeerURLs, func(url string) bool {

@@ -11,7 +11,7 @@ import (
 
 func TestAMoveNeedsEvidence(t *testing.T) {
 	mover := running(3)
-	mover.Ticket = Ticket(7)
+	mover.Ticket = DirID(7)
 	allMoved := map[string][]string{"a": {"a2"}, "b": {"b2"}, "c": {"c2"}}
 	for name, test := range map[string]struct {
 		b, c   Report // at the old URLs
@@ -33,7 +33,7 @@ func TestAMoveNeedsEvidence(t *testing.T) {
 				Leader: 1, List: member.NewList(three(), nil, member.Version{}), ListedURLs: test.listed,
 				Reports: Reports{"a": running(1), "b": test.b, "c": test.c, "c2": mover}, Links: map[uint64]Link{3: {Connected: true}},
 			}
-			d := c.Decide(&peerv1.ReconcileRequest{Goal: Move, MemberId: 3, PeerUrls: []string{"c2"}, Ticket: Ticket(7)})
+			d := c.Decide(&peerv1.ReconcileRequest{Goal: Move, MemberId: 3, PeerUrls: []string{"c2"}, Ticket: DirID(7)})
 			require.Contains(t, d.Wait, test.wait)
 			require.Equal(t, test.wait == "", d.Kind == member.Update && d.Member != nil, d)
 		})

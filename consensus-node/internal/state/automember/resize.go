@@ -13,7 +13,7 @@ func isMark(m member.Member) bool { return Joining(m) && len(m.PeerURLs) == 0 }
 // marks returns how many marks a name has, and the ID of its next one.
 func (c *Cluster) marks(name string) (count int, next uint64) {
 	for ; ; count++ {
-		next = Ticket(hash(fmt.Sprintf("mark %d %s", count, name)))
+		next = DirID(hash(fmt.Sprintf("mark %d %s", count, name)))
 		if _, listed := c.List.Get(next); !listed && !c.List.IsRemoved(next) {
 			return count, next
 		}

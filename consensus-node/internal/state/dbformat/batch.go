@@ -37,9 +37,9 @@ type Row struct {
 	Delete     bool
 }
 
-// HistoryPrefix begins the keys in the bucket holdfast_meta that record which entries a member has applied,
+// RunningHashPrefix begins the keys in the bucket holdfast_meta that record which entries a member has applied,
 // their times, and the members that they removed. They can differ between members with the same state.
-const HistoryPrefix = "history"
+const RunningHashPrefix = "history"
 
 // Put appends a Row that sets key.
 func (b *Batch) Put(bucket string, key, value []byte) {

@@ -11,9 +11,9 @@ import (
 const (
 	// FormerBucket holds a row for each member of [List.Former], among others.
 	FormerBucket = schema.OwnMeta
-	// formerPrefix precedes the RowKey. Releases since 0.4 leave keys that begin with dbformat.HistoryPrefix out of
+	// formerPrefix precedes the RowKey. Releases since 0.4 leave keys that begin with dbformat.RunningHashPrefix out of
 	// their hash of the database.
-	formerPrefix = dbformat.HistoryPrefix + "_member_"
+	formerPrefix = dbformat.RunningHashPrefix + "_member_"
 )
 
 // FormerRow returns the row of FormerBucket that records the ID, name and role of m.

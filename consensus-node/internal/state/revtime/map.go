@@ -14,8 +14,8 @@ const (
 	// dropsMax limits the rows that one entry deletes. Later entries delete the rest.
 	dropsMax = 1024
 	// rowPrefix begins the key of a span's row in schema.OwnMeta. Releases since 0.4 leave keys that begin with
-	// dbformat.HistoryPrefix out of their hash of the database.
-	rowPrefix = dbformat.HistoryPrefix + "_t"
+	// dbformat.RunningHashPrefix out of their hash of the database.
+	rowPrefix = dbformat.RunningHashPrefix + "_t"
 	keyBytes  = len(rowPrefix) + 8
 	// secondMs is the resolution of the Map.
 	secondMs = 1000

@@ -1,7 +1,8 @@
 // Package store manages the database file of a consensus node. The file is a bbolt database with
 // etcd's buckets and key encoding, plus Holdfast's own buckets, whose names start with "holdfast_".
-// A row is one key and value in a bucket. The package stores rows without interpreting the clients'
-// keys; package mvcc does that.
+// A bucket is bbolt's name for a table, and a row is one key and value in a bucket. Each change of
+// a client's key is one row of the revision bucket, stored under its revision, until a compaction
+// drops it. The package stores rows without interpreting the clients' keys; package mvcc does that.
 //
 // The node passes the changes of each applied Raft entry to Apply, which keeps them in memory. A
 // background goroutine, the committer, writes them to the file later. "Committed" in this package
@@ -26,15 +27,16 @@
 //     the error. There is no retry, because after a failed fsync the kernel may treat lost pages as
 //     clean. The exception is a write that fails for lack of space, which is retried until space is
 //     available.
-//   - DBSnapshot.Verify and VerifyFile check every page, every row and the checksum. Damage returns
-//     the corruption that Open, a verification, Scrub or a read has found in the open file.
+//   - DBSnapshot.Verify and VerifyFile check every page, every row and the checksum. Scrub checks
+//     the open file in the background. Store.Damage returns the corruption that Open, Scrub, a
+//     verification or a read has found in that file.
 //
 // # Caller requirements
 //
 //  1. Call Apply and Install from one goroutine at a time.
 //  2. Lock the data directory before Open creates a file in it. Open locks an existing file itself.
-//  3. Reject proposals while Pressure is 1 or more, because Apply then blocks until the committer
-//     catches up.
+//  3. Reject proposals while Pressure, the uncommitted changes as a share of their limit, is 1 or
+//     more. Apply then blocks until the committer catches up.
 //  4. Close Readers promptly. An open Reader keeps every page that is freed after it was opened,
 //     and the changes that were uncommitted then, so the file and the memory grow. A caller that
 //     shares one Reader among requests must replace it after each OnDurable, even if no entries
@@ -65,8 +67,8 @@
 //   - If it is an older ID, another program has committed to the file since.
 //   - If it is 0, another program has copied the rows to a new file, as its defragmentation does.
 //
-// In the last two cases, audit.check compares only the data that the other program cannot have
-// changed, and Open then writes a new seal. If the content has changed although no entry was
+// In the last two cases, Open compares only the data that the other program cannot have
+// changed, and then writes a new seal. If the content has changed although no entry was
 // applied, Open calls Options.OnEdited first.
 //
 // # Compression

@@ -43,7 +43,7 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 					return ErrClosed
 				case string(name) == BucketMeta && (string(k) == keyConsistentIndex || string(k) == keyTerm):
 					return ctx.Err()
-				case isSealRow(string(name), k), string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.HistoryPrefix)):
+				case isSealRow(string(name), k), string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.RunningHashPrefix)):
 					return nil
 				case string(name) == BucketKey:
 					if v, err = plainRow(decoder, v); err != nil {

@@ -82,7 +82,7 @@ func writable(bucket string, key []byte) bool {
 		BucketAuth, BucketAuthUsers, BucketAuthRoles:
 		return true
 	case markerBucket:
-		return string(key) == markerFormat || strings.HasPrefix(string(key), dbformat.HistoryPrefix)
+		return string(key) == markerFormat || strings.HasPrefix(string(key), dbformat.RunningHashPrefix)
 	default:
 		return strings.HasPrefix(bucket, OwnPrefix) && !isCompressionBucket(bucket)
 	}

@@ -1,4 +1,4 @@
-// Package history keeps a running hash of the log entries that a member has applied, and compares two of them.
+// Package runninghash keeps a running hash of the log entries that a member has applied, and compares two of them.
 // Raft assumes that entries with the same index and term are equal. A disk that is rolled back breaks that
 // assumption, because its member can use a term again.
 //
@@ -21,4 +21,4 @@
 // have a recent index in common.
 //
 // It is a pure core. A Record is not safe for concurrent use.
-package history
+package runninghash

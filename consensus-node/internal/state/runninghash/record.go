@@ -1,4 +1,4 @@
-package history
+package runninghash
 
 import (
 	"encoding/binary"
@@ -22,8 +22,8 @@ const (
 
 // The rows of schema.OwnMeta. The head is the index and the sum, big-endian; the marks are a peerv1.History.
 const (
-	headKey  = dbformat.HistoryPrefix
-	marksKey = dbformat.HistoryPrefix + "_marks"
+	headKey  = dbformat.RunningHashPrefix
+	marksKey = dbformat.RunningHashPrefix + "_marks"
 	// headBytes is the length of the head.
 	headBytes = 16
 )

@@ -11,41 +11,43 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// Ticket records how a directory became a member's under --auto-membership; see package automember.
-type Ticket struct {
-	Number uint64 `json:"number"`
-	// Joined means that Number is the member's ID.
+// JoinState records how a directory became a member's under --auto-membership; see package
+// automember. It is stored as JSON in the file member/ticket.
+type JoinState struct {
+	// DirID is the directory ID: a random number that a process chooses while the directory is empty.
+	DirID uint64 `json:"number"`
+	// Joined means that DirID is the member's ID.
 	Joined bool `json:"joined,omitempty"`
-	// Founders are the tickets with which the member bootstrapped.
+	// Founders are the directory IDs of all initial members, if this member bootstrapped with them.
 	Founders []uint64 `json:"founders,omitempty"`
 	// Callers are the peer URLs of the members that have contacted this directory's process while it waited.
 	Callers [][]string `json:"callers,omitempty"`
 	// Learner is set while the directory's member is a learner that an operator added, and outlasts its removal.
 	Learner bool `json:"learner,omitempty"`
-	// Used is set before Raft first runs.
+	// Used is set before Raft first runs. Until then, the directory has never voted.
 	Used bool `json:"used,omitempty"`
 }
 
-// TicketPath returns the path of the ticket file.
-func (d Dir) TicketPath() string { return filepath.Join(d.Path, "member", "ticket") }
+// JoinStatePath returns the path of the file that holds the JoinState.
+func (d Dir) JoinStatePath() string { return filepath.Join(d.Path, "member", "ticket") }
 
-// ReadTicket returns the stored ticket. It returns the zero value if the file is missing or damaged, which is
+// ReadJoinState returns the stored state. It returns the zero value if the file is missing or damaged, which is
 // safe: the directory then counts as wiped, or as a member that helps no other to bootstrap.
-func (d Dir) ReadTicket() (Ticket, error) {
-	data, err := os.ReadFile(d.TicketPath())
+func (d Dir) ReadJoinState() (JoinState, error) {
+	data, err := os.ReadFile(d.JoinStatePath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return Ticket{}, d.openError("ticket", err)
+		return JoinState{}, d.openError("ticket", err)
 	}
-	var t Ticket
+	var t JoinState
 	if valid := json.Unmarshal(data, &t) == nil; !valid {
-		t = Ticket{}
+		t = JoinState{}
 	}
 	return t, nil
 }
 
-// WriteTicket replaces the stored ticket atomically and durably.
-func (d Dir) WriteTicket(t Ticket) error {
-	path := d.TicketPath()
+// WriteJoinState replaces the stored state atomically and durably.
+func (d Dir) WriteJoinState(t JoinState) error {
+	path := d.JoinStatePath()
 	if err := (vfs.OS{}).MkdirAll(filepath.Dir(path)); err != nil {
 		return failure.Wrap(failure.Config, "data directory "+d.Path+" cannot be created: choose another --data-dir", err)
 	}
@@ -62,14 +64,14 @@ func (d Dir) WriteTicket(t Ticket) error {
 	return nil
 }
 
-// RecordRole stores Ticket.Learner if it has changed.
+// RecordRole stores JoinState.Learner if it has changed.
 func (d Dir) RecordRole(learner bool) error {
-	t, err := d.ReadTicket()
+	t, err := d.ReadJoinState()
 	if err != nil || t.Learner == learner {
 		return err
 	}
 	t.Learner = learner
-	return d.WriteTicket(t)
+	return d.WriteJoinState(t)
 }
 
 func moveDurably(from, to string) error {

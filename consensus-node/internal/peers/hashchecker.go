@@ -14,16 +14,18 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/history"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/runninghash"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
 // askedMax limits the indexes that one request may ask for.
 const askedMax = 8
 
-// Agreement compares this member's history with the other members', as the transport's Witness. The transport
-// sends no Raft messages to a member that differs.
-type Agreement struct {
+// HashChecker compares this member's running hash (see package runninghash) with those of the other
+// members. It implements transport.Witness, and the transport sends no Raft messages to a member
+// that differs. If a majority differs from this member, Run fails. A difference with no majority on
+// either side is a dispute.
+type HashChecker struct {
 	// Node must be set before the transport connects.
 	Node     *node.Node
 	MemberID uint64
@@ -41,27 +43,27 @@ type Agreement struct {
 
 	mu      sync.Mutex
 	tried   map[uint64]bool // the members that have been asked in this run
-	results map[uint64]history.Comparison
+	results map[uint64]runninghash.Comparison
 	common  map[uint64]uint64 // the index of the last comparison with each member
 }
 
-var _ transport.Witness = (*Agreement)(nil)
+var _ transport.Witness = (*HashChecker)(nil)
 
-// NewAgreement completes a, and returns it.
-func NewAgreement(a *Agreement) *Agreement {
-	a.wake, a.results, a.common = make(chan struct{}, 1), map[uint64]history.Comparison{}, map[uint64]uint64{}
-	a.compared, a.tried = make(chan struct{}), map[uint64]bool{}
-	return a
+// NewHashChecker completes c, and returns it.
+func NewHashChecker(c *HashChecker) *HashChecker {
+	c.wake, c.results, c.common = make(chan struct{}, 1), map[uint64]runninghash.Comparison{}, map[uint64]uint64{}
+	c.compared, c.tried = make(chan struct{}), map[uint64]bool{}
+	return c
 }
 
 // Compared returns a channel that is closed once a majority agrees with this member, or the voters have had time
 // to show a difference. Until then, no service may learn from it: services keep the highest term, epoch and
 // revision that they have seen. It stays open if the member is outvoted.
-func (a *Agreement) Compared() <-chan struct{} { return a.compared }
+func (c *HashChecker) Compared() <-chan struct{} { return c.compared }
 
 // state returns the applied state if its generation has a number.
-func (a *Agreement) state() *apply.View {
-	if state := a.Node.State(); state != nil && !state.GenerationPending() {
+func (c *HashChecker) state() *apply.View {
+	if state := c.Node.State(); state != nil && !state.GenerationPending() {
 		return state
 	}
 	return nil
@@ -69,27 +71,27 @@ func (a *Agreement) state() *apply.View {
 
 // Ask implements transport.Witness. The index of the last comparison gives a second point to members whose
 // records began at different indexes.
-func (a *Agreement) Ask(id uint64) []uint64 {
-	state := a.state()
+func (c *HashChecker) Ask(id uint64) []uint64 {
+	state := c.state()
 	if state == nil {
 		return nil
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return []uint64{a.common[id], state.Index}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return []uint64{c.common[id], state.Index}
 }
 
 // Answer implements transport.Witness.
-func (a *Agreement) Answer(asked []uint64) *peerv1.History {
-	state := a.state()
+func (c *HashChecker) Answer(asked []uint64) *peerv1.History {
+	state := c.state()
 	if state == nil {
 		return &peerv1.History{}
 	}
-	report := a.Node.History.Report(state.Index, asked[:min(len(asked), askedMax)])
+	report := c.Node.RunningHash.Report(state.Index, asked[:min(len(asked), askedMax)])
 	report.Generation = state.Generation()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for id, result := range a.results {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, result := range c.results {
 		if result.DiffersAt == 0 {
 			report.AgreesWith = append(report.AgreesWith, id)
 		}
@@ -98,20 +100,20 @@ func (a *Agreement) Answer(asked []uint64) *peerv1.History {
 }
 
 // Check implements transport.Witness.
-func (a *Agreement) Check(id uint64, theirs *peerv1.History) error {
-	state := a.state()
+func (c *HashChecker) Check(id uint64, theirs *peerv1.History) error {
+	state := c.state()
 	if state == nil || theirs != nil && (theirs.GetHead() == nil || theirs.GetGeneration() != state.Generation()) {
-		a.Forget(id) // the handshake compares generations
+		c.Forget(id) // the handshake compares generations
 		return nil
 	}
-	result := history.Comparison{DiffersAt: a.Node.History.Differs(state.Index, theirs), AgreesWith: theirs.GetAgreesWith(), Unchecked: theirs == nil}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	before, known := a.results[id]
-	a.tried[id] = true
-	a.results[id], a.common[id] = result, min(state.Index, theirs.GetHead().GetIndex())
+	result := runninghash.Comparison{DiffersAt: c.Node.RunningHash.Differs(state.Index, theirs), AgreesWith: theirs.GetAgreesWith(), Unchecked: theirs == nil}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before, known := c.results[id]
+	c.tried[id] = true
+	c.results[id], c.common[id] = result, min(state.Index, theirs.GetHead().GetIndex())
 	if !known || before.DiffersAt != 0 || result.DiffersAt != 0 {
-		notify(a.wake)
+		notify(c.wake)
 	}
 	if result.DiffersAt != 0 {
 		return fmt.Errorf("member %x has applied other log entries than this member, at index %d or before", id, result.DiffersAt)
@@ -120,37 +122,37 @@ func (a *Agreement) Check(id uint64, theirs *peerv1.History) error {
 }
 
 // Differs reports whether a member's report shows other entries in this generation. Unlike Check, it records nothing.
-func (a *Agreement) Differs(theirs *peerv1.History) bool {
-	state := a.state()
-	return state != nil && theirs.GetGeneration() == state.Generation() && a.Node.History.Differs(state.Index, theirs) != 0
+func (c *HashChecker) Differs(theirs *peerv1.History) bool {
+	state := c.state()
+	return state != nil && theirs.GetGeneration() == state.Generation() && c.Node.RunningHash.Differs(state.Index, theirs) != 0
 }
 
 // Forget implements transport.Witness.
-func (a *Agreement) Forget(id uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if _, known := a.results[id]; known || !a.tried[id] {
-		a.tried[id] = true
-		delete(a.results, id)
-		delete(a.common, id)
-		notify(a.wake)
+func (c *HashChecker) Forget(id uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.results[id]; known || !c.tried[id] {
+		c.tried[id] = true
+		delete(c.results, id)
+		delete(c.common, id)
+		notify(c.wake)
 	}
 }
 
 // Dispute returns an error while a voter differs from this member and neither side has a majority, and
 // once the member is outvoted.
-func (a *Agreement) Dispute() error {
-	if err := a.dispute.Load(); err != nil {
+func (c *HashChecker) Dispute() error {
+	if err := c.dispute.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
 // Differing returns how many members were last found to differ from this one.
-func (a *Agreement) Differing() (members int) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, result := range a.results {
+func (c *HashChecker) Differing() (members int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, result := range c.results {
 		if result.DiffersAt != 0 {
 			members++
 		}
@@ -159,30 +161,30 @@ func (a *Agreement) Differing() (members int) {
 }
 
 // Run judges the comparisons until ctx ends. It returns the error of datadir.Dir.Reject if a majority differs.
-func (a *Agreement) Run(ctx context.Context) error {
-	release := sync.OnceFunc(func() { close(a.compared) })
-	settled := time.After(a.Settle) // nil while nothing is in doubt
+func (c *HashChecker) Run(ctx context.Context) error {
+	release := sync.OnceFunc(func() { close(c.compared) })
+	settled := time.After(c.Settle) // nil while nothing is in doubt
 	for due := false; ; {
-		switch verdict, differing, complete := a.judge(); {
-		case verdict == history.Outvoted:
-			revision, _ := a.Node.Revisions()
-			err := a.Dir.Reject(fmt.Sprintf("this member's data, at revision %d, differs from that of the majority (%s), "+
+		switch verdict, differing, complete := c.judge(); {
+		case verdict == runninghash.Outvoted:
+			revision, _ := c.Node.Revisions()
+			err := c.Dir.Reject(fmt.Sprintf("this member's data, at revision %d, differs from that of the majority (%s), "+
 				"as it does after their disks or its own were rolled back; it may have writes that they lack", revision, differing))
-			a.dispute.Store(&err) // the process serves on while it stops
+			c.dispute.Store(&err) // the process serves on while it stops
 			return err
-		case verdict == history.Sound && (complete || due):
+		case verdict == runninghash.Sound && (complete || due):
 			settled, due = nil, false
-			a.setDispute(nil)
+			c.setDispute(nil)
 			release()
 		case due:
-			a.setDispute(fmt.Errorf("this member's data differs from that of %s, and neither side has a majority: start or upgrade the other voters "+
+			c.setDispute(fmt.Errorf("this member's data differs from that of %s, and neither side has a majority: start or upgrade the other voters "+
 				"or, to choose a side, stop all members and start one with --force-new-cluster", differing))
 			release()
 		case settled == nil:
-			settled = time.After(a.Settle)
+			settled = time.After(c.Settle)
 		}
 		select {
-		case <-a.wake:
+		case <-c.wake:
 		case <-settled:
 			due = true
 		case <-ctx.Done():
@@ -192,10 +194,10 @@ func (a *Agreement) Run(ctx context.Context) error {
 }
 
 // judge returns the verdict, the names of the voters that differ, and whether enough voters have been asked.
-func (a *Agreement) judge() (_ history.Verdict, names string, complete bool) {
-	list := a.Node.Members()
-	a.mu.Lock()
-	defer a.mu.Unlock()
+func (c *HashChecker) judge() (_ runninghash.Verdict, names string, complete bool) {
+	list := c.Node.Members()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var voters []uint64
 	answered, untried := 0, 0
 	for _, m := range list.Members() {
@@ -203,13 +205,13 @@ func (a *Agreement) judge() (_ history.Verdict, names string, complete bool) {
 			continue
 		}
 		voters = append(voters, m.ID)
-		if result, ok := a.results[m.ID]; m.ID == a.MemberID || ok && result.DiffersAt == 0 && !result.Unchecked {
+		if result, ok := c.results[m.ID]; m.ID == c.MemberID || ok && result.DiffersAt == 0 && !result.Unchecked {
 			answered++
-		} else if !a.tried[m.ID] {
+		} else if !c.tried[m.ID] {
 			untried++
 		}
 	}
-	verdict, differing := history.Judge(a.MemberID, voters, a.results)
+	verdict, differing := runninghash.Judge(c.MemberID, voters, c.results)
 	for _, id := range differing {
 		m, _ := list.Get(id)
 		names += ", " + cmp.Or(m.Name, fmt.Sprintf("%x", id))
@@ -217,15 +219,15 @@ func (a *Agreement) judge() (_ history.Verdict, names string, complete bool) {
 	return verdict, strings.TrimPrefix(names, ", "), untried == 0 || answered > len(voters)/2
 }
 
-func (a *Agreement) setDispute(err error) {
-	switch before := a.Dispute(); {
+func (c *HashChecker) setDispute(err error) {
+	switch before := c.Dispute(); {
 	case fmt.Sprint(before) == fmt.Sprint(err):
 		return
 	case err == nil:
-		a.Log.Info("the CORRUPT alarm of this member has ended")
+		c.Log.Info("the CORRUPT alarm of this member has ended")
 	default:
-		a.Log.Error("raising the CORRUPT alarm: this member serves no keys", "cause", err)
+		c.Log.Error("raising the CORRUPT alarm: this member serves no keys", "cause", err)
 	}
-	a.dispute.Store(&err)
-	a.Changed()
+	c.dispute.Store(&err)
+	c.Changed()
 }

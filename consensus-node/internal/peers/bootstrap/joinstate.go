@@ -15,37 +15,43 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// ticketFile is the ticket of a waiting process with the callers that it remembers. It keeps the file and the
-// waiter's answer to Inspect in step. Its methods are safe for concurrent use.
-type ticketFile struct {
+// joinStateFile holds the datadir.JoinState of a process that waits for a cluster. It writes each
+// change to the file, and to the waiter's answer to Inspect. Its methods are safe for concurrent
+// use.
+type joinStateFile struct {
 	dir    datadir.Dir
 	own    []string // this process's peer URLs
 	waiter *waiter
 	log    *slog.Logger
 
-	mu      sync.Mutex
-	stamp   datadir.Stamp // of the directory that the process waits with
-	number  uint64
-	callers automember.Callers
-	learner bool   // as in datadir.Ticket
-	plan    uint64 // as in InspectResponse, while there are no callers
-	// writable is false while the directory has old data, and once the ticket is final.
+	mu                 sync.Mutex
+	stamp              datadir.Stamp // of the directory that the process waits with
+	dirID              uint64
+	callers            automember.Callers
+	learner            bool   // as in datadir.JoinState
+	bootstrapClusterID uint64 // sent as InspectResponse.Plan while there are no callers
+	// writable is false while the directory has old data, and once the state is final.
 	writable bool
 }
 
-// take continues with the stored ticket, unless it is used, is for another role or is the removed one. Old data stays as
-// it is, and the ticket beside it never becomes an ID.
-func (f *ticketFile) take(oldData, replica bool, removed, plan uint64) (number uint64, err error) {
+// take returns the directory ID with which the process tries to become a member. It reuses the
+// stored ID, so that a restart continues an interrupted join. It chooses a new one if Raft has run
+// with the stored ID, if that ID was made for the other role (replica or not), or if it equals
+// removed, an ID that the cluster has removed.
+//
+// If oldData is set, the directory still holds unusable data. Nothing is written then, and the
+// returned ID only identifies the process; it never becomes a member ID.
+func (f *joinStateFile) take(oldData, replica bool, removed, bootstrapClusterID uint64) (dirID uint64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	stored, err := f.dir.ReadTicket()
+	stored, err := f.dir.ReadJoinState()
 	if err != nil {
 		return 0, err
 	}
-	f.number, f.callers, f.plan, f.writable = stored.Number, stored.Callers, plan, !oldData
+	f.dirID, f.callers, f.bootstrapClusterID, f.writable = stored.DirID, stored.Callers, bootstrapClusterID, !oldData
 	f.learner = stored.Learner && !oldData // the caller has judged old data
-	if oldData || stored.Used || f.number != automember.TicketFor(f.number, replica) || f.number == removed {
-		f.number = automember.TicketFor(rand.Uint64(), replica)
+	if oldData || stored.Used || f.dirID != automember.DirIDFor(f.dirID, replica) || f.dirID == removed {
+		f.dirID = automember.DirIDFor(rand.Uint64(), replica)
 		if f.writable {
 			err = f.write()
 		}
@@ -53,30 +59,30 @@ func (f *ticketFile) take(oldData, replica bool, removed, plan uint64) (number u
 	if err == nil {
 		f.publish()
 	}
-	return f.number, err
+	return f.dirID, err
 }
 
-func (f *ticketFile) write() error {
-	return f.store(datadir.Ticket{Number: f.number, Callers: f.callers, Learner: f.learner})
+func (f *joinStateFile) write() error {
+	return f.store(datadir.JoinState{DirID: f.dirID, Callers: f.callers, Learner: f.learner})
 }
 
-func (f *ticketFile) store(ticket datadir.Ticket) error {
+func (f *joinStateFile) store(state datadir.JoinState) error {
 	if err := f.stamp.Check(); err != nil {
 		return err
 	}
-	err := f.dir.WriteTicket(ticket)
+	err := f.dir.WriteJoinState(state)
 	return cmp.Or(f.stamp.Check(), err) // also pins the directories that the first write creates
 }
 
-// checkDir returns an error that wraps vfs.ErrReplaced if the ticket's directory has been replaced or has received data.
-func (f *ticketFile) checkDir() error {
+// checkDir returns an error that wraps vfs.ErrReplaced if the data directory has been replaced or has received data.
+func (f *joinStateFile) checkDir() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.stamp.Check()
 }
 
 // restamp continues with a directory whose data has been set aside.
-func (f *ticketFile) restamp() error {
+func (f *joinStateFile) restamp() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.stamp = f.dir.Stamp(); !f.stamp.Empty() {
@@ -85,16 +91,16 @@ func (f *ticketFile) restamp() error {
 	return nil
 }
 
-func (f *ticketFile) publish() {
-	self := &peerv1.InspectResponse{Ticket: f.number, Empty: f.writable && len(f.dir.SetAsidePaths()) == 0}
+func (f *joinStateFile) publish() {
+	self := &peerv1.InspectResponse{Ticket: f.dirID, Empty: f.writable && len(f.dir.SetAsidePaths()) == 0}
 	if len(f.callers) == 0 {
-		self.Plan = f.plan
+		self.Plan = f.bootstrapClusterID
 	}
 	f.waiter.self.Store(self)
 }
 
 // remember records the peer URLs of a member that has contacted this process.
-func (f *ticketFile) remember(urls []string) {
+func (f *joinStateFile) remember(urls []string) {
 	urls = slices.DeleteFunc(slices.Clone(urls), func(url string) bool {
 		parsed := config.NewURLs(config.Advertise)
 		return slices.Contains(f.own, url) || parsed.Set(url) != nil || len(parsed.List()) != 1
@@ -116,14 +122,14 @@ func (f *ticketFile) remember(urls []string) {
 }
 
 // remembered returns a copy of the callers.
-func (f *ticketFile) remembered() automember.Callers {
+func (f *joinStateFile) remembered() automember.Callers {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.callers)
 }
 
 // forgetEmpty forgets the callers that answered as empty processes, and returns the others.
-func (f *ticketFile) forgetEmpty(reports automember.Reports) (automember.Callers, error) {
+func (f *joinStateFile) forgetEmpty(reports automember.Reports) (automember.Callers, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	remaining := f.callers.WithoutEmpty(reports)
@@ -135,8 +141,8 @@ func (f *ticketFile) forgetEmpty(reports automember.Reports) (automember.Callers
 	return remaining, f.write()
 }
 
-// updateRole replaces Ticket.Learner with the result of update, and returns it.
-func (f *ticketFile) updateRole(update func(learner bool) bool) (learner bool, err error) {
+// updateRole replaces JoinState.Learner with the result of update, and returns it.
+func (f *joinStateFile) updateRole(update func(learner bool) bool) (learner bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	before := f.learner
@@ -146,11 +152,11 @@ func (f *ticketFile) updateRole(update func(learner bool) bool) (learner bool, e
 	return f.learner, err
 }
 
-// finish stores the ticket with which the process becomes a member.
-func (f *ticketFile) finish(ticket datadir.Ticket) error {
+// finish stores the state with which the process becomes a member.
+func (f *joinStateFile) finish(state datadir.JoinState) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writable = false
 	f.waiter.self.Store(nil) // it is no longer empty
-	return f.store(ticket)
+	return f.store(state)
 }

@@ -11,29 +11,31 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
-// buildHistory builds the parts that keep this member identical to its peers. They get the state machine and
-// the Keeper once those exist.
-func (n *Node) buildHistory() {
+// buildComparisons builds the parts that keep this member identical to its peers. They get the state machine and
+// the Reconciler once those exist.
+func (n *Node) buildComparisons() {
 	recheck := func() { offer(n.damaged, struct{}{}) }
-	n.agreement = peers.NewAgreement(&peers.Agreement{MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: recheck})
+	n.hashChecker = peers.NewHashChecker(&peers.HashChecker{MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: recheck})
 	n.verifier = consistency.NewVerifier(&consistency.Verifier{Dir: n.dir, Replace: n.cfg.auto.Enabled, Log: n.log, Changed: recheck})
 	n.prober = &peers.Prober{Configured: slices.Clone(n.cfg.initialPeerURLs()), Copied: n.cfg.flags().Copied, Changed: n.registry.Changed}
 }
 
-func (n *Node) historyParts() []lifecycle.Part {
+func (n *Node) comparisonParts() []lifecycle.Part {
 	return []lifecycle.Part{
-		{Name: "history", Run: func(ctx context.Context) error { return n.markUnusable(n.agreement.Run(ctx)) }},
+		{Name: "history", Run: func(ctx context.Context) error { return n.markUnusable(n.hashChecker.Run(ctx)) }},
 		{Name: "edited database", Run: func(ctx context.Context) error { return n.markUnusable(n.verifier.Run(ctx, n.hashes)) }},
 		{Name: "prober", Run: n.prober.Run},
 	}
 }
 
-func (n *Node) startedEmpty() bool { return n.machine.History.Origin() == peerv1.Origin_ORIGIN_EMPTY }
+func (n *Node) startedEmpty() bool {
+	return n.machine.RunningHash.Origin() == peerv1.Origin_ORIGIN_EMPTY
+}
 
-func (n *Node) disputed() bool { return n.agreement.Dispute() != nil }
+func (n *Node) disputed() bool { return n.hashChecker.Dispute() != nil }
 
 // untrusted returns why the member's data may differ from the others', or nil.
-func (n *Node) untrusted() error { return cmp.Or(n.agreement.Dispute(), n.verifier.Err()) }
+func (n *Node) untrusted() error { return cmp.Or(n.hashChecker.Dispute(), n.verifier.Err()) }
 
 func (n *Node) conflict() (text string, outnumbered bool) {
 	found := n.prober.Findings()

@@ -1,4 +1,4 @@
-package history
+package runninghash
 
 import (
 	"fmt"
@@ -106,8 +106,8 @@ func TestAnotherResultOfTheSameEntryIsFound(t *testing.T) {
 	require.False(t, differ(t, b, upgraded, before))
 }
 
-// Members of one history lag, restart, install snapshots and run an earlier release, which leaves the rows as they are.
-func TestOneHistoryNeverDiffers(t *testing.T) {
+// Members with one log lag, restart, install snapshots and run an earlier release, which leaves the rows as they are.
+func TestEqualLogsNeverDiffer(t *testing.T) {
 	random := rand.New(rand.NewPCG(testseed.For(t), 0))
 	terms := []uint64{0, 2}
 	for range 3 * recentMax {
