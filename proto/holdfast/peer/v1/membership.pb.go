@@ -25,7 +25,7 @@ type ReconcileGoal int32
 
 const (
 	ReconcileGoal_RECONCILE_GOAL_UNSPECIFIED ReconcileGoal = 0
-	// Add the caller as a learner, with its ticket as its ID, in place of any member of its name.
+	// Add the caller as a learner, with its directory ID as its member ID, in place of any member of its name.
 	ReconcileGoal_RECONCILE_GOAL_JOIN ReconcileGoal = 1
 	// Prepare a join, and confirm that the caller's data is not needed.
 	ReconcileGoal_RECONCILE_GOAL_RELEASE ReconcileGoal = 2
@@ -262,7 +262,7 @@ func (x *InspectRequest) GetName() string {
 
 type InspectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A random number that identifies a waiting process's data directory, or one run of a member.
+	// A random number: the ID of a waiting process's data directory, or of one run of a member.
 	Ticket uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// The ID of the cluster that a waiting process would bootstrap, or 0 if it must not bootstrap.
 	Plan uint64 `protobuf:"varint,2,opt,name=plan,proto3" json:"plan,omitempty"`
@@ -272,7 +272,7 @@ type InspectResponse struct {
 	ClusterId  uint64 `protobuf:"varint,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	MemberId   uint64 `protobuf:"varint,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	Generation uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
-	// The tickets of all initial members, if this member bootstrapped with them.
+	// The directory IDs of all initial members, if this member bootstrapped with them.
 	Founders   []uint64 `protobuf:"varint,6,rep,packed,name=founders,proto3" json:"founders,omitempty"`
 	Term       uint64   `protobuf:"varint,7,opt,name=term,proto3" json:"term,omitempty"`
 	Leader     uint64   `protobuf:"varint,8,opt,name=leader,proto3" json:"leader,omitempty"`
@@ -442,8 +442,9 @@ type ReconcileRequest struct {
 	Token    string   `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	Name     string   `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	PeerUrls []string `protobuf:"bytes,4,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
-	Ticket   uint64   `protobuf:"varint,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
-	MemberId uint64   `protobuf:"varint,6,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// As in InspectResponse.
+	Ticket   uint64 `protobuf:"varint,5,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	MemberId uint64 `protobuf:"varint,6,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// The generation of the caller's data, or 0 if it is not known.
 	Generation uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
 	// The names that a resize keeps.

@@ -553,10 +553,10 @@ func (x *IdentifyResponse) GetWallMs() int64 {
 	return 0
 }
 
-// Hints is what members tell each other outside the Raft log.
+// Hints is the information that members exchange outside the Raft log.
 type Hints struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The members that have told the sender of URLs that its member list lacks.
+	// The members that have announced URLs to the sender that its member list lacks.
 	Unlisted []*UnlistedURLs `protobuf:"bytes,1,rep,name=unlisted,proto3" json:"unlisted,omitempty"`
 	// The sender's reading of the clock by which simple tokens expire, in milliseconds, or 0 if it has none.
 	TokenClockMs int64 `protobuf:"varint,2,opt,name=token_clock_ms,json=tokenClockMs,proto3" json:"token_clock_ms,omitempty"`
