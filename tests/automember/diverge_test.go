@@ -123,7 +123,7 @@ func TestTheCorruptionCheckLeavesARunningReplicaAlone(t *testing.T) {
 }
 
 // etcd's check at the start sees a difference too, but not which side has the majority or acknowledged writes.
-func TestTheInitialCheckLeavesAnotherGenerationToTheRunningHash(t *testing.T) {
+func TestTheInitialCheckLeavesDivergedMembersToTheRunningHash(t *testing.T) {
 	t.Parallel()
 	const check = "--feature-gates=InitialCorruptCheck=true"
 	for name, keys := range map[string]int{"it starts first": 3, "it starts last": 30} { // only a member that is behind can compare
