@@ -9,10 +9,11 @@
 //     list can be out of date.
 //   - [MembershipReconciler] asks the leader to change this member's own entry in the list, under
 //     --auto-membership.
-//   - [HashChecker] compares the running hash of the applied log entries with each peer's, and
-//     stops a member that differs from the majority.
-//   - [Prober] inspects the addresses at which Raft has no connection. It finds other clusters
-//     there, and other processes that run with this member's data.
+//   - [HashChecker] compares this member's running hash, which covers the log entries that it has
+//     applied, with each peer's. It stops this member if the majority differs from it.
+//   - [Prober] calls Inspect at the peer URLs to which Raft has no connection, such as those of
+//     absent members. It reports other clusters there, and stops this process if another one
+//     answers as this member.
 //   - [Receiver] verifies the snapshots that the leader sends.
 //
 // A generation is the life of a cluster from one bootstrap, restore or --force-new-cluster to the

@@ -3,7 +3,8 @@
 //
 //   - An operator calls etcd's Cluster API. [Manager] runs etcd's checks, which reject a change
 //     that could cost the cluster its quorum, and proposes the change to Raft. It makes one change
-//     at a time. On a follower it redirects the call to the leader.
+//     at a time. On a follower it returns an error that names the leader, and the proxy repeats the
+//     call there.
 //   - Under --auto-membership, a process asks for a result such as its own promotion. [Auto]
 //     inspects the members, lets package automember choose the next change, and proposes it.
 //

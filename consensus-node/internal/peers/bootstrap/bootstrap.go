@@ -1,19 +1,26 @@
 // Package bootstrap determines which member this process is and where its peers are. [Discover]
-// does that before the data directory is opened, and handles three cases:
+// does that before the node opens the data directory, by reading the directory itself and asking
+// the other members. It handles three cases:
 //
 //   - First start of a new cluster. The process asks the members of --initial-cluster, for at most
 //     2 s, whether its member has run before or was removed, because it must not start empty under
-//     such an ID. If they still run an older cluster that the new one is to replace, it waits.
+//     such an ID. If none answers, the cluster counts as new. If one of them runs in another
+//     cluster, the process waits for that cluster to stop, or fails if either cluster has only one
+//     member.
 //   - Join, which is --initial-cluster-state existing while no log entry has been applied. The
 //     process asks the cluster for its member list, for at most 10 s. The list must match the
 //     flags.
 //   - Restart. The stored member list takes precedence over the flags. If another process already
 //     runs as this member, the data is a copy and the start fails. If the process has other peer
-//     URLs than the list has for its member, it waits until the member has left the listed ones.
+//     URLs than the list has for its member, it may be a copy too, so it waits until the member is
+//     known to be gone from the listed URLs. docs/generations.md has the rules.
 //
-// With --auto-membership, a process without usable data does neither of the first two. It waits,
-// without a time limit, until package automember decides that it may bootstrap a cluster or the
-// leader has added it. Meanwhile it answers the other processes on its peer URLs.
+// The two time limits are the defaults; they grow with the election timeout (see package timing).
+//
+// With --auto-membership, the first two cases do not apply. A process whose directory is empty, or
+// whose member is removed or damaged, has no usable data. It waits, without a time limit, until
+// package automember decides that it may bootstrap a cluster or the leader has added it. Meanwhile
+// it answers the other processes on its peer URLs.
 //
 // Until the member has applied an entry, DNS or a discovery service may supply --initial-cluster;
 // see package initialcluster.

@@ -5,8 +5,9 @@
 // that the process wants, such as to join or to be promoted. It repeats that request until the goal
 // is reached. There is one entry point for each role:
 //
-//   - [Newcomer.Decide], for a process without usable data, returns whether to bootstrap a new
-//     cluster, to ask a leader to join, or to wait.
+//   - [Newcomer.Decide], for a process without usable data (its directory is empty, or its member
+//     is removed or damaged), returns whether to bootstrap a new cluster, to ask a leader to join,
+//     or to wait.
 //   - [Self.Goal], for a running member, returns the goal to send, if any.
 //   - [Cluster.Decide], for the leader, returns the next single change of the member list that a
 //     goal needs, or the reason why the request must wait.
@@ -14,7 +15,9 @@
 // The main risk is a member that loses its disk and returns under its old ID, because it could then
 // vote twice in one term. To prevent that, a process writes a random number, the directory ID, into
 // its empty data directory. A process that joins uses the directory ID as its member ID, so a wiped
-// member always returns with a new ID. DESIGN.md has the full safety argument.
+// member always returns with a new ID. The initial members have etcd's IDs instead, and a process
+// may take one of those only if its directory ID existed when the cluster was bootstrapped.
+// DESIGN.md has the full safety argument.
 //
 // The package does no I/O and reads no clock. The caller queries the other processes with the
 // Inspect call, passes their answers in as [Reports], and carries out the one step that is

@@ -11,10 +11,10 @@
 // # Guarantees
 //
 //   - A change is validated again when it is applied, because the List may have changed since the
-//     proposal. A rejected change has no effect. Raft must still be given a change for that entry,
-//     and [Neutral] returns one that does nothing.
-//   - IDs and database rows match etcd's: the same initial cluster gets the same IDs, and the rows
-//     can be restored into etcd.
+//     proposal. A rejected change has no effect. Raft still expects a configuration change for that
+//     entry, so the caller passes it the no-op that [Neutral] returns.
+//   - The IDs, and the database rows that store the List, match etcd's: the same initial cluster
+//     gets the same IDs, and the rows can be restored into etcd.
 //   - A removed ID is never accepted again.
 //   - Updating a learner's URLs does not promote it.
 //

@@ -10,8 +10,9 @@
 //
 // # Guarantees
 //
-//   - Apply does not wait for the disk. Its changes are visible to every Reader that is opened
-//     after it returns. The committer writes many entries in one bbolt transaction.
+//   - Apply does not wait for the disk, unless too many changes are uncommitted (see Pressure
+//     below). Its changes are visible to every Reader that is opened after it returns. The
+//     committer writes many entries in one bbolt transaction.
 //   - A transaction contains only whole entries, and stores the index, term and ConfState (Raft's
 //     membership) of its last one. After a crash, the file therefore reflects a known prefix of the
 //     log.
@@ -33,17 +34,20 @@
 //
 // # Caller requirements
 //
-//  1. Call Apply and Install from one goroutine at a time.
+//  1. Call Apply, and Install, which replaces the file with a received snapshot, from one goroutine
+//     at a time.
 //  2. Lock the data directory before Open creates a file in it. Open locks an existing file itself.
 //  3. Reject proposals while Pressure, the uncommitted changes as a share of their limit, is 1 or
-//     more. Apply then blocks until the committer catches up.
+//     more. At that level Apply blocks until the committer catches up, except for a limited amount
+//     of small batches.
 //  4. Close Readers promptly. An open Reader keeps every page that is freed after it was opened,
 //     and the changes that were uncommitted then, so the file and the memory grow. A caller that
-//     shares one Reader among requests must replace it after each OnDurable, even if no entries
-//     arrive.
+//     shares one Reader among requests must replace it after each call of Options.OnDurable, which
+//     follows every commit, even if no entries arrive.
 //  5. Exit the process after OnFailure.
 //  6. Set Options.MapBytes above the largest size that the file can reach while it is open; twice
-//     the space quota is a good value. Stop writing at SizeMax.
+//     the space quota is a good value. Stop writing when the file reaches SizeMax, three quarters
+//     of the map.
 //  7. Pause compaction (Batch.Drop) while Defragmenting returns true, because each dropped revision
 //     is kept in memory until the defragmentation ends.
 //  8. Do not serve from a Store that reports Damage after Open.
@@ -56,8 +60,9 @@
 // transaction.
 //
 // Damage must never end up covered by a valid checksum. So if the rows do not match the seal, a
-// defragmentation preserves that mismatch in its copy. Only Open and Foreign.Import compute a
-// checksum from existing rows, and they first compare those rows with the stored one.
+// defragmentation preserves that mismatch in its copy. Only Open and an import (Foreign.Import,
+// which copies a snapshot or etcd's database into a new file) compute a checksum from existing
+// rows, and they first compare those rows with the stored one.
 //
 // Earlier releases, etcd and etcdutl change the database without updating the seal. To distinguish
 // their changes from damage, this package stores the ID of each of its transactions as the bbolt
@@ -74,9 +79,9 @@
 // # Compression
 //
 // With Options.Compress, the committer stores each value as its difference from an earlier row, its
-// base (see package delta). The rows that use a base are its dependents. Type encoder allows only a
-// base that the same users may read as the dependent, so that sizes reveal nothing across
-// permissions. Uncommitted changes are not compressed.
+// base (see package delta). The rows that use a base are its dependents. The size of a dependent
+// shows how much it resembles its base, so type encoder pairs two rows only if the same users may
+// read both. Uncommitted changes are not compressed.
 //
 // Type revisionWriter counts the dependents of each base. If a compaction drops a base that still
 // has dependents, the base is kept until they are gone too. If such bases take more space than they
@@ -84,8 +89,8 @@
 // defragmentation and an import encode every value again.
 //
 // A compressed value that has changed on disk cannot be decoded, and neither can its dependents. If
-// an operator accepts the damaged database, Lost lists those values until a compaction drops them.
-// An import stores a deletion in place of each.
+// an operator chooses to keep the damaged database (see docs/recovery.md), Lost lists those values
+// until a compaction drops them. An import stores a deletion in place of each.
 //
 // # Memory map size
 //
@@ -102,15 +107,15 @@
 // are in use. In memory it has bbolt's map type, which finds a run of free pages by its length,
 // without the linear search of the array type.
 //
-// A file can still contain a freelist, for example after a clean stop. Open compares that list with
-// the pages in use, or with its checksum in the index file (see below), and discards it if it
-// differs.
+// A file can still contain a freelist, for example after a clean stop. Open checks that list
+// against the pages in use, or against the checksum of the list that the index file holds (see
+// Startup), and discards a list that does not match.
 //
 // # Startup
 //
 // Open must check the pages, build the freelist, and list the stored revisions so that the caller
 // can build its index of keys. For a small database, each of these is a separate pass over the
-// file. A database of Options.LargeBytes or more has two faster ways:
+// file. For a database of Options.LargeBytes or more, Open has two faster ways:
 //
 //   - At a clean stop, CloseWithIndex stores the freelist in the database, and the list of
 //     revisions in a separate index file. If the database has not been written since, Open reads
