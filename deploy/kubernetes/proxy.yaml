@@ -85,6 +85,10 @@ spec:
           lifecycle:
             # A pod is removed from the Service concurrently with its termination, not before it.
             preStop: {sleep: {seconds: 5}}
+          startupProbe:
+            httpGet: {path: /version, port: metrics}
+            periodSeconds: 1
+            failureThreshold: 120
           readinessProbe:
             # Use a serializable check. Otherwise no proxy would be ready without a quorum, and
             # serializable reads would fail too.
@@ -92,10 +96,13 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 5
           livenessProbe:
+            # A Service never ends the connections of a frozen proxy, so only killing it moves its
+            # watches and keepalives in time for a short lease. A proxy keeps no state.
             httpGet: {path: /version, port: metrics}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
+            periodSeconds: 1
+            timeoutSeconds: 1
+            failureThreshold: 2
+            terminationGracePeriodSeconds: 1
           volumeMounts:
             - mountPath: /tls
               name: tls

@@ -160,6 +160,20 @@ func checkPod(t *testing.T, w workload) {
 	}
 }
 
+// TestAFrozenProxyIsKilledInTime: clientv3 renews a lease of 10 s when about 6 s of it remain.
+func TestAFrozenProxyIsKilledInTime(t *testing.T) {
+	const kubeletGraceS = 2 // the least time between SIGTERM and SIGKILL
+	c := workloads(objects(t))["proxy"].template.Spec.Containers[0]
+	probe := c.LivenessProbe
+	if c.StartupProbe == nil || probe.TerminationGracePeriodSeconds == nil {
+		t.Fatal("the liveness probe would kill a proxy that is starting, or wait for a frozen one to drain")
+	}
+	noticed := probe.FailureThreshold*probe.PeriodSeconds + probe.TimeoutSeconds
+	if killed := int64(noticed) + *probe.TerminationGracePeriodSeconds + kubeletGraceS; killed > 6 {
+		t.Errorf("a frozen proxy is killed after %d s", killed)
+	}
+}
+
 // TestConsensusMembers: the list of members names each pod of the StatefulSet, under the name of its headless service.
 func TestConsensusMembers(t *testing.T) {
 	w := workloads(objects(t))["consensus"]

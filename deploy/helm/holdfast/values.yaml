@@ -119,6 +119,8 @@ readReplicas:
 proxy:
   replicas: 2 # without autoscaling
   autoscaling: {enabled: true, minReplicas: 2, maxReplicas: 20, cpuPercent: 70}
+  # A proxy is killed when it has not answered this many probes, one a second. Leases of 10 s need 2.
+  livenessFailures: 2
   resources:
     requests: {cpu: 500m, memory: 256Mi}
     limits: {memory: 1Gi}
