@@ -61,6 +61,8 @@ type settings struct {
 	bin         string
 	data        string
 	tmpfs       string
+	limits      []int  // in MiB, rising
+	cgroup      string // empty: see cgroupParent
 	profileTo   string // empty: no profiles
 	traced      bool   // save execution traces instead of profiles
 	out         string
@@ -73,6 +75,8 @@ type settings struct {
 	faults      faultSettings
 	// via is not a flag: it maps nodes to the ports of the relays that lead to their peer ports.
 	via map[string]int
+	// limitMiB is not a flag: leastLimit sets it to the memory limit of each process.
+	limitMiB int
 	// tls is not a flag: start sets it for the layout of a row that uses TLS.
 	tls *runner.Credentials
 }
@@ -89,6 +93,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	systems := set.String("systems", strings.Join(append(systemNames(), floor), ","), "comma-separated systems to measure, on the rows that support them")
 	without := set.String("without", "", "split-system processes to leave out, such as hub1,hub2; for diagnosis only")
 	against := set.String("against", "", "directories with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
+	limits := set.String("limits", defaultLimits, "comma-separated memory limits in MiB, among which the limit rows search")
 	seconds := set.Float64("seconds", 5, "measured seconds per run")
 	warmup := set.Float64("warmup", 1, "seconds of load before measurement starts")
 	set.IntVar(&s.runs, "runs", 5, "runs of each row on each system")
@@ -100,6 +105,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "directory that contains the programs")
 	set.StringVar(&s.data, "data", "", "directory for the servers' data (default the temporary directory)")
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
+	set.StringVar(&s.cgroup, "cgroup", "", "directory of the cgroup in which the limit rows create theirs (default this program's, or its parent in cgroup v2)")
 	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are appended")
 	set.StringVar(&s.profileTo, "profile", "", "directory for the servers' CPU and allocation profiles; profiling affects the results")
 	set.BoolVar(&s.traced, "trace", false, "with -profile, save execution traces instead")
@@ -119,6 +125,9 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	// Match the whole name, so that put-1 does not select put-1000.
 	if s.row, err = regexp.Compile("^(?:" + cmp.Or(*row, ".*") + ")$"); err != nil {
 		return s, fmt.Errorf("-row: %w", err)
+	}
+	if s.limits, err = parseLimits(*limits); err != nil {
+		return s, err
 	}
 	s.systems, s.without, s.against = fields(*systems), fields(*without), fields(*against)
 	for i := range s.against {
@@ -198,7 +207,11 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 	}
 	for _, t := range trials(possible, s.systems, s.runs) {
 		for _, b := range s.builds(t.system) {
-			got, err := measure(ctx, b.settings, t.row, t.system, t.run, stderr)
+			take := measure
+			if t.row.limited {
+				take = leastLimit
+			}
+			got, err := take(ctx, b.settings, t.row, t.system, t.run, stderr)
 			if err != nil {
 				return fmt.Errorf("%s, %s, run %d: %w", t.row.name, b.label, t.run, err)
 			}

@@ -47,6 +47,8 @@ type result struct {
 	LoginsPerS float64 `json:"logins_per_s,omitempty"`
 	// BytesEach is the growth in resident memory of all processes per item that the load created.
 	BytesEach float64 `json:"bytes_each,omitempty"`
+	// LimitMiB is the least memory limit of each process under which the row has succeeded.
+	LimitMiB int `json:"limit_mib,omitempty"`
 	// LoadedMB is the memory of all processes with the data loaded. StartMs is the time from a
 	// killed node's restart to its first response, and StartedMB is its peak memory during startup.
 	LoadedMB  float64 `json:"loaded_mb,omitempty"`
@@ -127,6 +129,9 @@ func (r result) String() string {
 	}
 	if r.BytesEach > 0 {
 		line += fmt.Sprintf("  %.0f bytes each", r.BytesEach)
+	}
+	if r.LimitMiB > 0 {
+		line += fmt.Sprintf("  within %d MiB", r.LimitMiB)
 	}
 	if r.StartMs > 0 {
 		line += fmt.Sprintf("  loaded %.0f MB, started in %.0f ms with %.0f MB", r.LoadedMB, r.StartMs, r.StartedMB)

@@ -36,6 +36,7 @@ type row struct {
 	onRequest   bool                      // takes too long to run with all rows
 	recorded    bool                      // needs -recording
 	replica     bool                      // the split system has a read replica
+	limited     bool                      // the result is the least memory limit under which the row succeeds
 	oursOnly    bool                      // exceeds etcd's capacity
 }
 
@@ -107,7 +108,7 @@ func rows() []row {
 	three = append(append(three, backupRows()...), undoRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
-	three = append(three, usageRows()...)
+	three = append(append(three, usageRows()...), memoryRows()...)
 	all := make([]row, 0, 2*len(three))
 	for _, r := range three {
 		r.nodes = 3

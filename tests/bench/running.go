@@ -39,6 +39,7 @@ type running struct {
 	installs   *counter
 	compresses *counter
 	rig        *rig
+	cgroups    *cgroups
 	profiles   map[string]string // address of each process that serves profiles
 
 	mu   sync.Mutex
@@ -69,8 +70,8 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 			return nil, errors.Join(err, os.RemoveAll(data))
 		}
 	}
-	faults := &rig{}
-	undo := func(err error) error { return errors.Join(err, faults.close(), os.RemoveAll(data)) }
+	faults, limits := &rig{}, &cgroups{}
+	undo := func(err error) error { return errors.Join(err, faults.close(), limits.remove(), os.RemoveAll(data)) }
 	layout, err := faults.layOut(ctx, sys, s, r, data, ports)
 	if err != nil {
 		return nil, undo(err)
@@ -85,10 +86,13 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	if err := pinLayout(s, layout); err != nil {
 		return nil, undo(err)
 	}
+	if err := limits.limit(s, layout); err != nil {
+		return nil, undo(err)
+	}
 	faults.wrap(layout)
 	compresses := newCounter(output, "values are compressed")
 	up := &running{
-		system: sys, rig: faults, data: data, tls: s.tls, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
+		system: sys, rig: faults, cgroups: limits, data: data, tls: s.tls, names: nodeNames()[:r.nodes], admins: map[string]*grpc.ClientConn{},
 		installs: newCounter(compresses, sys.installed), compresses: compresses,
 		profiles: profiles, down: map[string]bool{}, past: map[string]usage{},
 	}
@@ -134,7 +138,7 @@ func (r *running) stop(ctx context.Context) error {
 			errs = append(errs, conn.Close())
 		}
 	}
-	return errors.Join(append(errs, r.cluster.Stop(context.WithoutCancel(ctx)), r.rig.close(), os.RemoveAll(r.data))...)
+	return errors.Join(append(errs, r.cluster.Stop(context.WithoutCancel(ctx)), r.rig.close(), r.cgroups.remove(), os.RemoveAll(r.data))...)
 }
 
 // placement selects the endpoints that a row's clients use.

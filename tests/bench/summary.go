@@ -66,6 +66,7 @@ func columns(results []result) []column {
 		{"commit_p99_ms", "%.2f", func(r result) float64 { return r.CommitP99Ms }, true},
 		{"rss MB", "%.0f", func(r result) float64 { return r.RSSMB }, false},
 		{"anonymous MB", "%.0f", func(r result) float64 { return r.AnonymousMB }, true},
+		{"limit_mib", "%.0f", func(r result) float64 { return float64(r.LimitMiB) }, true},
 		{"disk B/op", "%.0f", func(r result) float64 { return r.DiskBytesPerOp }, true},
 		{"peer B/op", "%.0f", func(r result) float64 { return r.PeerBytesPerOp }, true},
 		{"database_mb", "%.1f", func(r result) float64 { return r.DatabaseMB }, true},
