@@ -3,9 +3,7 @@ package app
 import (
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
-	"runtime/debug"
 	"time"
 
 	"go.opentelemetry.io/otel/trace/noop"
@@ -86,6 +84,7 @@ func (n *Node) build() error {
 		return err
 	}
 	n.buildAPI()
+	n.trackMemory()
 	n.buildLoops()
 	n.buildAutoDefrag()
 	n.buildAutoMembership()
@@ -121,6 +120,7 @@ func (n *Node) openDisk() error {
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
+			CommitBytes: n.deps.Memory.Scale(store.DefaultCommitBytes), MaxPendingBytes: n.deps.Memory.Scale(store.DefaultMaxPendingBytes),
 			QuietOps: int(min(n.cfg.SnapshotCount, store.DefaultQuietOps)), // the log is truncated only up to a commit
 			Compress: storage.compress, ExpandedBytesMax: quota.Bytes(n.cfg.Space.QuotaBytes),
 			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
@@ -170,7 +170,7 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8*propose.InFlightBytesMax + uint64(n.cfg.RequestBytesMax), // package propose explains the factor
 		CommitDelay:         commitDelay, Expects: func() bool { return n.packer.Expects() }, Eager: n.eager(),
-		LogBytesMax: logBytesMax(debug.SetMemoryLimit(-1)), LogDiskBytes: n.cfg.logDiskBytes(),
+		LogBytesKept: logBytesKept(n.deps.Memory), LogBytesMax: logBytesMax(n.deps.Memory), LogDiskBytes: n.cfg.logDiskBytes(),
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
@@ -182,17 +182,6 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		return failure.Wrap(failure.Storage, "the data directory "+n.cfg.DataDir+" cannot be used", err)
 	}
 	return err
-}
-
-// logBytesMax returns how many bytes of entries the log may keep in memory for a member that is receiving a
-// snapshot, given the process's memory limit. If the member needs a second snapshot, the log may keep four
-// times as much, which is a quarter of that limit. A result of 0 selects the log's default.
-func logBytesMax(limit int64) uint64 {
-	const least, most = 32 << 20, 256 << 20
-	if limit == math.MaxInt64 {
-		return 0
-	}
-	return uint64(min(max(limit/16, least), most))
 }
 
 // commitDelay is how long a commit notification to followers may be delayed: about the time between
@@ -267,11 +256,12 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 		Now:         func() time.Duration { return time.Since(began) },
 		Follows:     func() bool { return !n.leads() },
 		Full:        func() bool { return database.Pressure() >= 1 },
+		QueueBytes:  n.deps.Memory.Scale(propose.QueueBytesMax),
 		Saturated:   n.processors.Saturated,
 		UsableLevel: n.levels.Usable,
 		Stamp:       func(entry *journalv1.Entry) { n.machine.Times.Stamp(entry, n.leads()) },
 	})
-	n.ring = outbox.NewRing(node.RingState(machine.View()), int(n.cfg.FeedBufferBytes))
+	n.ring = outbox.NewRing(node.RingState(machine.View()), n.feedBufferBytes())
 	n.origin = outbox.Origin{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
 		status := n.raft.Status()
 		return outbox.Leadership{Term: status.Term, Leader: status.Leader}
@@ -296,7 +286,7 @@ func (n *Node) buildAPI() {
 	}
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
-		Buffers: n.deps.Buffers, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
+		Buffers: n.deps.Buffers, Memory: n.deps.Memory, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),

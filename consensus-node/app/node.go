@@ -40,6 +40,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
@@ -61,6 +62,8 @@ type Dependencies struct {
 	SpeakAlways bool
 	// Network dials the other members; nil means the defaults.
 	Network *network.Network
+	// Memory is the budget of the process. It may be nil.
+	Memory *fair.Budget
 	// Audit, if not nil, receives lease expiries, the steps of --auto-membership and the calls on the admin port.
 	Audit *audit.Log
 }

@@ -82,7 +82,7 @@ func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 }
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
-	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}, Network: p.Network, Audit: p.Audit}
+	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}, Network: p.Network, Audit: p.Audit, Memory: p.Memory}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}

@@ -46,7 +46,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -83,6 +82,8 @@ type Dependencies struct {
 	// Buffers receives the buffers of large responses once they are sent. It must be the pool that
 	// Dial's connections allocate from. If nil, they are left to the garbage collector.
 	Buffers *buffers.Pool
+	// Memory is the budget of the process. It may be nil.
+	Memory *fair.Budget
 	// Audit, if not nil, is the audit log for client calls.
 	Audit *audit.Log
 	// Run identifies this start of the process. If 0, the current time is used.
@@ -194,6 +195,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Dial: cluster.Dialer(deps.Dial), Network: deps.Network, Buffers: deps.Buffers,
 		Announcement: self, Health: p.status,
 		Details: func(report *consensusv1.ServiceHealth) {
+			report.Memory = deps.Memory.Report()
 			report.Watches = new(uint64(max(0, p.observer.OpenWatches()-p.consoleWatches.Load())))
 		},
 	})
@@ -202,7 +204,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.prober = topology.NewProber(p.topology)
 	p.topology.SetElection(p.config.election())
 	p.calls = calls.New(calls.Config{
-		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(),
+		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(), Memory: deps.Memory,
 	})
 	p.rights = rights.New(p.calls, p.topology)
 	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
@@ -216,14 +218,15 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.leases = lease.NewInstances(p.pool, p.topology, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
-	writes, responses := fair.New("writes", edge.WriteCapacity), budget.New(collector.ReadBudget(), deps.Buffers)
-	deps.Metrics.MustRegister(append(responses.Collectors(), writes)...)
+	writes, responses := deps.Memory.Queue("writes", edge.WriteCapacity), budget.New(deps.Memory, deps.Buffers)
+	events := p.watchMemory(deps.Memory, responses)
+	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.CatchUp)...)
 	p.edge = edge.New(edge.Config{
 		Writes: writes, Reads: read.New(read.Config{Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads}),
 		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{
-			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits,
+			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
 			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,
 			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
@@ -231,6 +234,17 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
 	p.usage = &usage.Server{Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
+}
+
+// watchMemory returns the memory for events. Live watches and those that catch up may each use a quarter of the budget.
+func (p *Proxy) watchMemory(memory *fair.Budget, responses *budget.Budget) *fanout.Memory {
+	const share = 4
+	m := &fanout.Memory{
+		Live: memory.Queue("watch_events", memory.Size()/share), CatchUp: memory.Queue("watch_catch_up", memory.Size()/share),
+		Origin: func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) },
+	}
+	m.Overdue, m.Evicted = responses.Overdue()
+	return m
 }
 
 // status returns the lag and the problem that the proxy announces.

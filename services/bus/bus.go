@@ -172,6 +172,13 @@ func (l Limits) orDefault() Limits {
 	return l
 }
 
+// Scaled returns the limits with scale applied to each number of bytes.
+func (l Limits) Scaled(scale func(bytes int) int) Limits {
+	l = l.orDefault()
+	l.PublishBytesMax, l.PendingBytesMax = scale(l.PublishBytesMax), scale(l.PendingBytesMax)
+	return l
+}
+
 // validSubject reports whether both implementations treat subject as a literal subject.
 func validSubject(subject string) bool {
 	if strings.ContainsAny(subject, " \t\r\n*>") {

@@ -16,11 +16,13 @@ func followCgroup(limit uint64) {
 	}
 }
 
-// limitShare is the fraction of the memory limit that heap headroom and large reads may each use.
+// limitShare is the fraction of the memory limit that heap headroom may use.
 const limitShare = 8
 
 // ReadBudget returns how many bytes a service may use for large reads at a time: an eighth of the process's
 // memory limit, between 40 MiB and 1 GiB, or 160 MiB if there is no limit.
+//
+// Deprecated: Use fair.Budget, which all work of a process shares.
 func ReadBudget() int64 {
 	limit := debug.SetMemoryLimit(-1)
 	if limit == math.MaxInt64 {

@@ -247,6 +247,13 @@ func (l *Lane[T]) Queued() int {
 	return len(l.queue)
 }
 
+// QueuedBytes returns the size of the queued items.
+func (l *Lane[T]) QueuedBytes() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.queueBytes
+}
+
 // Close rejects further items and unblocks Next and PutLater.
 func (l *Lane[T]) Close() {
 	l.mu.Lock()

@@ -4,12 +4,13 @@
 // self-clocked fair queuing: each identity gets the same total cost, however many claims it has waiting,
 // and its connections share that equally. A cheap claim overtakes expensive ones, but only for as long as its
 // connection has been granted less, so no claim starves.
+//
+// A Budget is the memory of one process, which its queues and buffers share.
 package fair
 
 import (
 	"container/heap"
 	"context"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,7 +23,8 @@ import (
 var ErrRefused = status.Error(codes.Unknown, rpctypes.ErrTooManyRequests.Error())
 
 const (
-	// heldBytesMax limits the memory of all waiting claims. Beyond it, only an identity with no waiting claim may
+	// heldBytesMax limits the memory of a queue's waiting claims, scaled to its budget.
+	// Beyond it, only an identity with no waiting claim may
 	// add one, so that the clients that filled the queue are the ones refused.
 	heldBytesMax = 256 << 20
 	// waiterBytes is the memory of a waiting call without its request: a goroutine and a gRPC stream.
@@ -35,7 +37,7 @@ type Client struct{ Identity, Connection uint64 }
 // Claim is a request for part of a Queue's capacity.
 type Claim struct {
 	Client
-	// Cost is the amount, which must be positive and at most the capacity.
+	// Cost is the amount, which must be positive. It may exceed the capacity only in the queue of a Budget.
 	Cost int64
 	// HeldBytes is the memory that the caller holds while it waits.
 	HeldBytes int
@@ -46,9 +48,11 @@ type Claim struct {
 // Queue is a weighted semaphore that serves its waiters fairly. It is safe for concurrent use.
 type Queue struct {
 	*metrics
+	budget   *Budget // its lock guards the fields after the blank line
+	name     string
 	capacity int64
+	inBytes  bool // false for a queue from New, which has a Budget of its own
 
-	mu        sync.Mutex
 	used      int64
 	clock     int64 // the highest tag that has been granted
 	due       flowHeap
@@ -60,24 +64,36 @@ type Queue struct {
 }
 
 // New returns a Queue with the given capacity. The name is its label in metrics.
-func New(name string, capacity int64) *Queue {
-	q := &Queue{capacity: capacity, flows: map[Client]*flow{}, connections: map[uint64]int64{}}
+func New(name string, capacity int64) *Queue { return newQueue(NewBudget(0), name, capacity) }
+
+func newQueue(b *Budget, name string, capacity int64) *Queue {
+	q := &Queue{budget: b, name: name, capacity: capacity, flows: map[Client]*flow{}, connections: map[uint64]int64{}}
 	q.metrics = newMetrics(name, q)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.queues = append(b.queues, q)
 	return q
 }
 
-// Capacity returns the highest cost that a claim may have.
+// Capacity returns the highest total cost of the claims that the queue grants together.
 func (q *Queue) Capacity() int64 { return q.capacity }
 
 // TryAcquire takes cost if it is free and no claim waits, and reports whether it did.
 func (q *Queue) TryAcquire(cost int64) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	return q.take(cost)
 }
 
+// Take takes cost even if it is not free, for work that must not wait. The caller must Release it.
+func (q *Queue) Take(cost int64) {
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
+	q.used += cost
+}
+
 func (q *Queue) take(cost int64) bool {
-	free := q.waiting == 0 && q.used+cost <= q.capacity
+	free := q.waiting == 0 && q.budget.admits(q, cost)
 	if free {
 		q.used += cost
 	}
@@ -112,12 +128,12 @@ func (q *Queue) Acquire(ctx context.Context, claim Claim) error {
 
 // enqueue returns no waiter if the claim is granted or refused at once.
 func (q *Queue) enqueue(claim Claim) (*waiter, error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	if q.take(claim.Cost) {
 		return nil, nil
 	}
-	if q.heldBytes >= heldBytesMax && q.connections[claim.Identity] > 0 {
+	if q.heldBytes >= q.budget.Scale(heldBytesMax) && q.connections[claim.Identity] > 0 {
 		q.refused.Inc()
 		return nil, ErrRefused
 	}
@@ -132,6 +148,7 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	w.element = f.waiters.PushBack(w)
 	q.schedule(f)
 	q.waiting++
+	q.budget.waiting++
 	q.heldBytes += claim.HeldBytes + waiterBytes
 	q.grant()
 	return w, nil
@@ -139,49 +156,49 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 
 // withdraw undoes a claim, which may have been granted meanwhile.
 func (q *Queue) withdraw(w *waiter) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	select {
 	case <-w.granted:
 		q.used -= w.Cost
 	default:
 		q.remove(w)
 	}
-	q.grant()
+	q.budget.grant()
 }
 
 // Release returns cost to the queue. It may be part of what was acquired.
 func (q *Queue) Release(cost int64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	q.used -= cost
-	q.grant()
+	q.budget.grant()
 }
 
 // Waiting returns the number of claims that wait.
 func (q *Queue) Waiting() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	return q.waiting
 }
 
 // OthersWait reports whether a claim of another client than the given one waits.
 func (q *Queue) OthersWait(than Client) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	return len(q.flows) > 1 || len(q.flows) == 1 && q.flows[than] == nil
 }
 
 // Used returns the cost that has been acquired and not released.
 func (q *Queue) Used() int64 {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+	q.budget.mu.Lock()
+	defer q.budget.mu.Unlock()
 	return q.used
 }
 
 // grant grants claims in the order of their tags, until one does not fit.
 func (q *Queue) grant() {
-	for len(q.due) > 0 && q.used+q.due[0].oldest().Cost <= q.capacity {
+	for len(q.due) > 0 && q.budget.admits(q, q.due[0].oldest().Cost) {
 		f := q.due[0]
 		w := f.oldest()
 		q.used, q.clock = q.used+w.Cost, max(q.clock, f.tag)
@@ -201,6 +218,7 @@ func (q *Queue) schedule(f *flow) {
 func (q *Queue) remove(w *waiter) {
 	f := q.flows[w.Client]
 	f.waiters.Remove(w.element)
+	q.budget.waiting--
 	q.waiting, q.heldBytes = q.waiting-1, q.heldBytes-w.HeldBytes-waiterBytes
 	if f.waiters.Len() > 0 {
 		q.schedule(f)

@@ -27,7 +27,7 @@ func (p *Process) Bus() (bus.Bus, error) {
 	if *flags.NATSURL == "" {
 		return nil, nil
 	}
-	config := bus.NATSConfig{URL: *flags.NATSURL, Name: *flags.Name, Logger: p.Logger, Metrics: p.Metrics}
+	config := bus.NATSConfig{URL: *flags.NATSURL, Name: *flags.Name, Logger: p.Logger, Metrics: p.Metrics, Limits: bus.Limits{}.Scaled(p.Memory.Scale)}
 	if files := flags.NATSFiles; files != nil {
 		config.CredsFile, config.NKeyFile = files.Creds, files.NKey
 		if files.CA != "" || files.Cert != "" || files.Key != "" {

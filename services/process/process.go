@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/internal/cgroup"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -31,6 +33,8 @@ type Process struct {
 	Logger  *slog.Logger
 	Metrics *prometheus.Registry
 	Network *network.Network
+	// Memory is the budget that all services of the process share.
+	Memory *fair.Budget
 	// Stdout is where the program prints that it is ready to serve. Writes never block.
 	Stdout io.Writer
 	// Audit is nil unless the program is Audited and --audit-log is set.
@@ -79,8 +83,9 @@ func (p *Process) open(settings *logSettings, stdout, stderr io.Writer) error {
 	}
 	p.Metrics, p.Network = telemetry.NewRegistry(p.program.Name), network.New(p.Logger)
 	p.Defer(p.Network.Close)
+	p.Memory = fair.NewBudget(debug.SetMemoryLimit(-1))
 	p.Metrics.MustRegister(
-		p.Network.Collector(),
+		p.Network.Collector(), memoryMetrics(p.Memory),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Name: "holdfast_log_lines_dropped_total", Help: "Log lines dropped because their output was blocked or failed.",
 		}, func() (sum float64) {

@@ -24,8 +24,11 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
+// memoryLimit gives the servers a budget of 100 MiB. One list fills their queue of large responses, and one more may be overdue.
+const memoryLimit = 200 << 20
+
 func TestMain(m *testing.M) {
-	os.Setenv("GOMEMLIMIT", "320MiB") // gives the servers a read budget of 40 MiB, which holds one list
+	os.Setenv("GOMEMLIMIT", strconv.Itoa(memoryLimit))
 	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcdctl")...))
 }
 

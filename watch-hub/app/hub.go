@@ -18,6 +18,7 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -50,6 +51,8 @@ type Dependencies struct {
 	Dial func(address string) (Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
+	// Memory is the budget of the process. It may be nil.
+	Memory *fair.Budget
 	// Prefer is the address of the node to ask first for missed changes. If empty, any node is
 	// used.
 	Prefer string
@@ -77,7 +80,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	h := &Hub{config: config, deps: deps}
 	nodes := cluster.Config{
 		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Network: deps.Network, Health: h.status, Log: deps.Logger,
-		Details: func(report *consensusv1.ServiceHealth) { report.Bus = bus.Link(deps.Bus) },
+		Details: func(report *consensusv1.ServiceHealth) { report.Bus, report.Memory = bus.Link(deps.Bus), deps.Memory.Report() },
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: config.Name, Run: deps.Run, Address: config.Address, Zone: config.Zone,
 			OtherAddresses: slices.DeleteFunc(config.AdvertisePeerURLs.DialAddresses(), func(a string) bool { return a == config.Address }),
@@ -89,8 +92,12 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	if deps.Tracers != nil {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/watch-hub")
 	}
+	windowBytes := int(config.WatchBufferBytes)
+	if windowBytes == defaultWatchBuffer {
+		windowBytes = deps.Memory.Scale(windowBytes)
+	}
 	h.engine = engine.New(engine.Config{
-		Name: config.Name, WindowBytes: int(config.WatchBufferBytes), Limits: hub.DefaultLimits(), Egress: egress.DefaultLimits(),
+		Name: config.Name, WindowBytes: windowBytes, Limits: hub.DefaultLimits(), Egress: egress.DefaultLimits(), Memory: deps.Memory,
 		Bus: deps.Bus, Nodes: source.NewNodes(h.cluster, h.connect, deps.Prefer), Own: deps.Own, Topology: h.cluster,
 		Metrics: engine.NewMetrics(deps.Metrics), Tracer: tracer, Log: deps.Logger,
 	})

@@ -18,6 +18,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/compression"
 	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/methods"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -37,6 +38,8 @@ const (
 	// linkBytesPerSecondMin is the lowest throughput to a proxy that does not count as a stall.
 	linkBytesPerSecondMin = 10 << 20
 	deferredBytesMax      = 1 << 30
+	// deferredShare lowers deferredBytesMax to that fraction of the memory limit.
+	deferredShare = 4
 	// deferredOverhead is the memory in bytes, besides its response, of an answer that waits for queue space.
 	deferredOverhead = 4 << 10
 	// answerBytesMax is gRPC's maximum message size minus the envelope of an answer.
@@ -56,14 +59,17 @@ func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 	if err := stream.Send(&consensusv1.AnswerBatch{Hello: hello}); err != nil {
 		return err
 	}
-	queue := newAnswerQueue()
+	queue := newAnswerQueue(s.backend.Memory)
+	s.answerQueues.Store(queue, nil)
+	defer s.answerQueues.Delete(queue)
 	defer queue.Close() // later answers are dropped
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	// The stream ends when the sender or the receiver ends, or when the queue overflows. The receiver
 	// is not awaited: it blocks in Recv, which returns only after this handler does.
 	ended, overflow := make(chan error, 2), make(chan error, 1)
-	c := &callStream{ctx: ctx, server: s, stream: stream, queue: queue, overflow: overflow, inFlight: newInFlight(inFlightCallsMax, inFlightBytesMax)}
+	inFlight := newInFlight(inFlightCallsMax, s.backend.Memory.Scale(inFlightBytesMax))
+	c := &callStream{ctx: ctx, server: s, stream: stream, queue: queue, overflow: overflow, inFlight: inFlight}
 	go func() { ended <- c.send(ctx) }()
 	go func() { ended <- c.receive(ctx, first) }()
 	select {
@@ -74,8 +80,19 @@ func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 	}
 }
 
-func newAnswerQueue() *credit.Lane[*consensusv1.Answer] {
-	return credit.NewLane(answerLimits, func(a *consensusv1.Answer) int { return len(a.GetResponse()) + len(a.GetMessage()) + 32 })
+// AnswerBytes returns the size of the answers that wait for their proxies.
+func (s *Server) AnswerBytes() int64 {
+	bytes := s.deferredBytes.Load()
+	for queue := range s.answerQueues.Range {
+		bytes += int64(queue.(*credit.Lane[*consensusv1.Answer]).QueuedBytes()) //nolint:forcetypeassert // Calls stores nothing else
+	}
+	return bytes
+}
+
+func newAnswerQueue(memory *fair.Budget) *credit.Lane[*consensusv1.Answer] {
+	limits := answerLimits
+	limits.QueueBytes = memory.Scale(limits.QueueBytes)
+	return credit.NewLane(limits, func(a *consensusv1.Answer) int { return len(a.GetResponse()) + len(a.GetMessage()) + 32 })
 }
 
 func (s *Server) checkHello(hello *consensusv1.Hello) error {
@@ -165,7 +182,7 @@ func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) 
 		return
 	}
 	bytes := int64(len(answer.GetResponse()) + deferredOverhead)
-	if c.server.deferredBytes.Add(bytes) > deferredBytesMax {
+	if c.server.deferredBytes.Add(bytes) > min(deferredBytesMax, c.server.backend.Memory.Limit()/deferredShare) {
 		c.server.deferredBytes.Add(-bytes)
 		if len(answer.GetResponse()) > answerLimits.SmallBytes {
 			answer = withheld(call, "too many large responses are waiting to be sent")

@@ -131,7 +131,7 @@ const (
 func wideStream(t *testing.T, server *Server) (*callStream, <-chan error) {
 	t.Helper()
 	overflow := make(chan error, 1)
-	c := &callStream{ctx: t.Context(), server: server, queue: newAnswerQueue(), inFlight: newInFlight(1<<20, 1), overflow: overflow}
+	c := &callStream{ctx: t.Context(), server: server, queue: newAnswerQueue(nil), inFlight: newInFlight(1<<20, 1), overflow: overflow}
 	require.NoError(t, c.inFlight.begin(t.Context(), 1<<20, 0))
 	return c, overflow
 }

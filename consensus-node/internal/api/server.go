@@ -26,6 +26,7 @@ package api
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -84,6 +85,7 @@ type Server struct {
 	forwarder leaseowner.Forwarder
 	// deferredBytes is the size of the answers, over all streams, that wait for space in their queues.
 	deferredBytes atomic.Int64
+	answerQueues  sync.Map // its keys are the queues of the open streams
 }
 
 // New returns a Server. The caller must run RunLeases.

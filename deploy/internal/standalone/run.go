@@ -37,6 +37,9 @@ func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc)
 	if err := s.introduce(); err != nil { // repeated because JoinWith may have found other addresses
 		return err
 	}
+	if s.node.FeedBufferBytes == feedBuffer { // the default shrinks with the budget
+		s.node.FeedBufferBytes = uint(p.Memory.Scale(feedBuffer))
+	}
 	a := &assembly{Process: p, settings: s, ready: ready, inProcess: direct.New(program), buffers: &buffers.Pool{}}
 	parts, err := a.assemble(ctx)
 	if err != nil {
@@ -107,7 +110,7 @@ func (a *assembly) buildNode(ctx context.Context) error {
 	}
 	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // cleanup after a failure must not be canceled
 		Logger: component(a.Logger, consensus.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
-		Network: a.Network, Audit: a.Audit,
+		Network: a.Network, Audit: a.Audit, Memory: a.Memory,
 	})
 	if err != nil {
 		return err
@@ -128,7 +131,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 	cfg.Zone = a.settings.node.Zone
 	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.DialAddresses()[0], a.settings.proxy.ConsensusEndpoints
 	a.hub, err = hub.New(cfg, hub.Dependencies{
-		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address, Own: cfg.Address,
+		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address, Own: cfg.Address, Memory: a.Memory,
 		Dial: func(address string) (hub.Conn, error) { return a.dial(address) },
 	})
 	if err != nil {
@@ -165,7 +168,7 @@ func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error
 	}
 	a.proxy, err = proxy.New(ctx, a.settings.proxy, proxy.Dependencies{
 		Logger: component(a.Logger, proxy.Program), Tracers: tracers, Metrics: a.Metrics,
-		MetricsHandler: telemetry.MetricsHandler(a.Metrics), Network: a.Network, ClientListeners: clients, Buffers: a.buffers, Audit: a.Audit,
+		MetricsHandler: telemetry.MetricsHandler(a.Metrics), Network: a.Network, ClientListeners: clients, Buffers: a.buffers, Audit: a.Audit, Memory: a.Memory,
 		Dial: func(address string) (proxy.Conn, error) { return a.dial(address) },
 	})
 	return err

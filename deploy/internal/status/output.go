@@ -12,7 +12,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-// row is one instance or process in the JSON output. Every key but verified and warnings is always present.
+// row is one instance or process in the JSON output. Every key but verified, warnings and memory is always present.
 type row struct {
 	Name    string  `json:"name"`
 	Role    string  `json:"role"`
@@ -25,15 +25,16 @@ type row struct {
 
 	Verified time.Time `json:"verified,omitzero"`
 	Warnings []string  `json:"warnings,omitempty"`
+	Memory   *memory   `json:"memory,omitempty"`
 }
 
 func newRow(i *statusv1.Instance) row {
 	r := row{
 		Name: i.GetName(), Address: i.GetAddress(), Version: cmp.Or(i.GetVersion(), unknown), Reason: i.GetReason(),
-		Warnings: i.GetWarnings(),
-		Role:     word(statusv1.Role_name[int32(i.GetRole())]),
-		Health:   word(statusv1.Health_name[int32(i.GetHealth())]),
-		Lag:      i.Lag, //nolint:protogetter // nil means unknown
+		Warnings: i.GetWarnings(), Memory: newMemory(i.GetMemory()),
+		Role:   word(statusv1.Role_name[int32(i.GetRole())]),
+		Health: word(statusv1.Health_name[int32(i.GetHealth())]),
+		Lag:    i.Lag, //nolint:protogetter // nil means unknown
 	}
 	if age, ok := verifiedAge(i); ok {
 		r.Verified = time.Now().Add(-age).UTC().Truncate(time.Second)

@@ -45,11 +45,12 @@ func Command() process.Command {
 	}
 }
 
-func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeout *time.Duration, events *bool) {
+func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeout *time.Duration, events, memory *bool) {
 	return connect.Declare(f, "", "127.0.0.1:2379"),
 		f.StringP("write-out", "w", "table", "Output format: table or json."),
 		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response."),
-		f.Bool("events", false, "Also list recent events, such as processes that went down or came back, leader changes and alarms.")
+		f.Bool("events", false, "Also list recent events, such as processes that went down or came back, leader changes and alarms."),
+		f.Bool("memory", false, "List who holds the memory budget of every process, not only of those that use a tenth of it or more.")
 }
 
 // Run runs the command with the arguments after "status". It prints the overview even if it returns
@@ -57,9 +58,11 @@ func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeo
 func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) error {
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
-	connection, format, timeout, events := declare(flags)
+	connection, format, timeout, events, memory := declare(flags)
 	err := connect.Parse(flags, config.Source{Args: args, Env: env})
-	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": screenOf(stdout, env).writeTable, "json": writeJSON}[*format]
+	screen := screenOf(stdout, env)
+	screen.allMemory = *memory
+	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": screen.writeTable, "json": writeJSON}[*format]
 	switch {
 	case errors.Is(err, pflag.ErrHelp):
 		_, err := io.WriteString(stdout, usage+flags.FlagUsages())

@@ -18,6 +18,8 @@ import (
 type screen struct {
 	width  int
 	colour bool
+	// allMemory lists the memory budget of every process, however little of it is held.
+	allMemory bool
 }
 
 func screenOf(w io.Writer, env []string) screen {
@@ -61,7 +63,7 @@ func (s screen) line(start, word, text string) string {
 	return strings.Join(out, "") + "\n"
 }
 
-// writeTable writes the findings, worst first, then the processes and any events.
+// writeTable writes the findings, worst first, then the processes, their memory and any events.
 func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) error {
 	var text []string
 	findings := slices.Clone(overview.GetVerdict().GetFindings())
@@ -86,6 +88,7 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 		}
 		text = append(text, s.line(starts[n+1], r.Health, reason))
 	}
+	text = append(text, s.memoryLines(processes)...)
 	if len(overview.GetEvents()) > 0 {
 		text = append(text, "\nTIME (UTC)           EVENT\n")
 	}

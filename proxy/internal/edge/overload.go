@@ -7,6 +7,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -33,6 +34,16 @@ func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credential
 		identity = address
 	}
 	return fair.Client{Identity: hash(identity), Connection: hash(address)}
+}
+
+// WatchOrigin returns the client of a watch stream and its connection, which may be nil.
+func (e *Edge) WatchOrigin(ctx context.Context) (fair.Client, fanout.Connection) {
+	conn := connectionOf(ctx)
+	client := e.clientOf(ctx, credentialsOf(ctx, conn))
+	if conn == nil {
+		return client, nil
+	}
+	return client, conn
 }
 
 // write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.

@@ -28,7 +28,7 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 		if err != nil {
 			return Reply{}, err
 		}
-		f := fetch{into: response}
+		f := fetch{into: response, fits: r.config.Responses.Fits}
 		if err = r.fetch(ctx, call, &f); err == nil {
 			return Reply{Revision: f.revision, Large: response}, nil
 		}
@@ -50,6 +50,7 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 // fetch is one attempt to read a response in parts.
 type fetch struct {
 	into                      *budget.Response
+	fits                      func(bytes int64) bool
 	begun                     bool
 	revision, total, received int64
 	term                      uint64
@@ -78,6 +79,10 @@ func (f *fetch) take(part *consensusv1.StreamPart) error {
 		f.revision, f.total, f.term = part.GetRevision(), part.GetTotalBytes(), wire.ResponseTerm(data)
 		if f.total > wire.MessageBytesMax {
 			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
+		}
+		if !f.fits(f.total) {
+			return status.Errorf(codes.ResourceExhausted,
+				"holdfast: a response of %d bytes does not fit into the server's memory limit: request less data at a time", f.total)
 		}
 		if !f.into.Resize(f.total) {
 			return errUnderestimated

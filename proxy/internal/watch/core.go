@@ -22,9 +22,10 @@ type Limits struct {
 	BufferBytes int
 }
 
-// DefaultLimits returns limits that keep responses below gRPC's default receive limit of 4 MiB.
+// DefaultLimits returns limits that keep responses small, because one that gRPC has accepted cannot be taken back
+// from a client that has stopped reading.
 func DefaultLimits() Limits {
-	return Limits{ResponseBytes: 4<<20 - 64<<10, FragmentBytes: 2 << 20, BufferBytes: 16 << 20}
+	return Limits{ResponseBytes: 64 << 10, FragmentBytes: 2 << 20, BufferBytes: 16 << 20}
 }
 
 // Barrier is the result of a read barrier that started after a create request arrived.
@@ -81,6 +82,7 @@ type Spec struct {
 // Core is the state of one client stream. It is not safe for concurrent use.
 type Core struct {
 	limits Limits
+	memory Memory
 	// newID returns a registration ID that is unique within this process.
 	newID func() uint64
 
@@ -97,6 +99,9 @@ type Core struct {
 	answers int
 	// bytes is the total size of the buffered events.
 	bytes int
+	// unread is the part of them that was already buffered at unreadSince; see Yield.
+	unread      int
+	unreadSince time.Time
 	// waitingSince is when At first saw buffered events since the client last read, or zero.
 	// stopped is true once the client is considered to have stopped reading.
 	waitingSince time.Time
@@ -110,9 +115,12 @@ type Core struct {
 	// delivery is accepted even if the buffer is full.
 	owed  *Watch
 	spare *run // kept for reuse, since a watch's queue usually holds one element
-	// fragments holds the unsent fragments for the watch at the front of ready.
-	fragments [][]byte
-	parts     [][]byte // scratch space for one response
+	// fragments holds the unsent fragments for the watch at the front of ready, and fragmented their events.
+	fragments  [][]byte
+	fragmented *wire.Events
+	// parts and held are scratch space for one response.
+	parts [][]byte
+	held  []*wire.Events
 	// asked is the number of progress requests waiting for Progress. due is the target revision of
 	// the last progress response, or 0 once a response has reached it.
 	asked int
@@ -187,7 +195,7 @@ type Watch struct {
 // NewCore returns the state for a new stream. newID must never return the same ID twice in one
 // process.
 func NewCore(limits Limits, newID func() uint64) *Core {
-	return &Core{limits: limits, newID: newID}
+	return &Core{limits: limits, memory: unlimited{}, newID: newID}
 }
 
 // Take returns the effects accumulated since the last Take.
@@ -220,16 +228,24 @@ func (c *Core) EachWatch(visit func(spec *Spec, sent int64)) {
 	}
 }
 
-// Suspended returns the number of watches that were unregistered because the client is not reading.
+// Suspended returns the number of watches that were unregistered because the client is not reading or no memory is free.
 func (c *Core) Suspended() int { return c.suspended.size() }
 
 // Close ends all watches.
 func (c *Core) Close() {
 	for _, w := range c.watches.all {
 		c.unregister(w)
+		c.drop(w)
 	}
+	for _, w := range c.pending {
+		if w.withheld != nil {
+			w.withheld.events.Release()
+		}
+	}
+	c.dropFragments()
+	c.memory.EndTurn()
 	c.watches, c.suspended = roster{}, roster{}
-	c.pending, c.ready, c.fragments, c.owed = nil, nil, nil, nil
+	c.pending, c.ready, c.owed = nil, nil, nil
 	c.answers, c.bytes, c.live = 0, 0, 0
 	c.asked, c.due, c.wanted = 0, 0, false
 }

@@ -60,7 +60,8 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 	first := events.After(position)
 	if first < events.Len() {
 		size := events.Size(first, events.Len())
-		if c.bytes > 0 && c.owed != w && c.bytes+size > c.buffer() {
+		need := Need{Live: w.feed != nil, Owed: c.owed == w, BufferedBytes: c.bytes}
+		if c.bytes > 0 && !need.Owed && c.bytes+size > c.buffer() || !c.memory.Admit(events, need) {
 			c.suspend(w)
 			return
 		}
@@ -90,7 +91,7 @@ func (c *Core) take(w *Watch, events *wire.Events, first int) wire.Incomplete {
 func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	if w.reg == reg {
 		w.covered, w.feed, w.catchesUp = max(w.position(), liveTo), feed, false
-		c.served(w)
+		c.settled(w)
 	}
 }
 
@@ -130,7 +131,7 @@ func (c *Core) compacted(w *Watch, compactRevision int64) {
 	w.ended, w.finish = true, compactRevision
 	c.live--
 	c.enqueue(w)
-	c.served(w)
+	c.settled(w)
 }
 
 // register requests a new registration that starts after the last revision that the watch has received.
@@ -158,32 +159,50 @@ func (c *Core) suspend(w *Watch) {
 	c.unregister(w)
 	w.catchesUp = true
 	c.suspended.all = append(c.suspended.all, w)
+	c.endTurn(w)
 }
 
 // resumeMax limits how many suspended watches resume at once, because resuming blocks the hubs'
 // deliveries to all clients.
 const resumeMax = 1000
 
-// resume registers suspended watches again once half of the buffer is free. The first of them is
-// guaranteed its next delivery, since busy watches could otherwise starve a large one. Further
-// watches resume only after that.
-func (c *Core) resume() {
-	if c.suspended.size() == 0 || c.owed != nil || c.bytes > c.buffer()/2 {
-		return
+// Resume registers suspended watches again once half of the buffer is free and the stream has a turn, and
+// reports whether it did. The first of them is guaranteed its next delivery, since busy watches could
+// otherwise starve a large one. Further watches resume only after that.
+func (c *Core) Resume() bool {
+	if c.suspended.size() == 0 || c.owed != nil || c.bytes > c.buffer()/2 || !c.memory.Turn(c.bytes) {
+		return false
 	}
 	c.owed = c.suspended.next()
 	c.register(c.owed)
 	for n := 1; n < resumeMax && c.suspended.size() > 0; n++ {
 		c.register(c.suspended.next())
 	}
+	return true
 }
 
-// served ends w's exemption from the buffer limit (see resume), if it has one, and resumes more watches. It
-// is called when w receives events, catches up or ends.
+// served ends w's exemption from the buffer limit (see Resume), if it has one, and resumes more watches. It
+// is called when w receives events.
 func (c *Core) served(w *Watch) {
 	if c.owed == w {
 		c.owed = nil
-		c.resume()
+		c.Resume()
+	}
+}
+
+// settled is served for a watch that needs no turn any more, because it has caught up, waits for a barrier or has ended.
+func (c *Core) settled(w *Watch) {
+	owed := c.owed == w
+	if c.endTurn(w); owed {
+		c.Resume()
+	}
+}
+
+// endTurn ends the stream's turn when w leaves it, unless another watch is still owed its delivery.
+func (c *Core) endTurn(w *Watch) {
+	if c.owed == w || c.owed == nil {
+		c.owed = nil
+		c.memory.EndTurn()
 	}
 }
 

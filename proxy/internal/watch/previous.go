@@ -14,15 +14,17 @@ type withheld struct {
 
 // withhold stops w before an incomplete revision of events, until the next read barrier.
 func (c *Core) withhold(w *Watch, events *wire.Events, at wire.Incomplete) {
+	events.Hold()
 	c.unregister(w)
 	w.covered = events.Revision(at.Index) - 1
 	w.reg = c.newID() // no hub knows it, but a watch without one counts as suspended
 	c.pending = append(c.pending, waiting{withheld: &withheld{at, events, w, w.reg}})
-	c.served(w)
+	c.settled(w)
 }
 
 // resolve ends a stopped watch as compacted, or continues it if no previous value existed.
 func (c *Core) resolve(h *withheld, compactRevision int64) {
+	defer h.events.Release()
 	w, revision := h.watch, h.events.Revision(h.Index)
 	if w.reg != h.reg {
 		return

@@ -24,6 +24,7 @@ func (c *Core) push(w *Watch, events *wire.Events, from, to int) {
 		return
 	}
 	c.bytes += events.Size(from, to)
+	events.Hold()
 	c.enqueue(w)
 	r := c.spare
 	if c.spare = nil; r == nil {
@@ -36,12 +37,15 @@ func (c *Core) push(w *Watch, events *wire.Events, from, to int) {
 	w.last = r
 }
 
-// shift removes the oldest element from w's queue, which must not be empty.
-func (c *Core) shift(w *Watch) {
+// shift removes the oldest element from w's queue, which must not be empty. The caller must release the
+// events that it returns.
+func (c *Core) shift(w *Watch) *wire.Events {
 	r := w.last.next
+	events := r.events
 	if w.last.next = r.next; r == w.last {
 		w.last = nil
 	}
 	*r = run{}
 	c.spare = r
+	return events
 }

@@ -151,7 +151,7 @@ func (c *Core) cancel(id int64, reason string) {
 	if suspended {
 		c.suspended.left()
 	}
-	c.served(w)
+	c.settled(w)
 	head := c.head(w)
 	head.Canceled, head.CancelReason = true, reason
 	if parted := c.forget(w); parted {
@@ -166,18 +166,12 @@ func (c *Core) cancel(id int64, reason string) {
 // reports whether w was partway through a fragmented revision, in which case that entry is at the
 // front of the queue.
 func (c *Core) forget(w *Watch) (parted bool) {
-	for r := w.first(); r != nil; r = w.first() {
-		c.bytes -= r.events.Size(r.from, r.to)
-		c.shift(w)
-	}
+	c.drop(w)
 	if parted = len(c.fragments) > 0 && c.ready[0].watch == w; parted {
-		for _, fragment := range c.fragments {
-			c.bytes -= len(fragment)
-		}
-		c.fragments = nil
+		c.dropFragments()
 	}
 	w.finish = 0
-	c.resume()
+	c.Resume()
 	return parted
 }
 

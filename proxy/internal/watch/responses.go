@@ -10,6 +10,9 @@ const spansMax = 128
 type Response struct {
 	Head  wire.WatchHead
 	Parts [][]byte
+	// Held has the source of each part, and is valid as long as Parts. The caller must release each when the
+	// response has been sent.
+	Held []*wire.Events
 	// All is the source of the events if the response consists of exactly one complete Events
 	// value, and nil otherwise.
 	All *wire.Events
@@ -24,7 +27,8 @@ type Response struct {
 func (c *Core) Next() (Response, bool) {
 	if len(c.parts) > 0 {
 		clear(c.parts) // do not retain sent events for an idle client
-		c.parts = c.parts[:0]
+		clear(c.held)
+		c.parts, c.held = c.parts[:0], c.held[:0]
 	}
 	if len(c.ready) == 0 && (c.wanted || c.dueNow()) {
 		c.wanted = false
@@ -127,7 +131,7 @@ func (c *Core) events(w *Watch) Response {
 		bound = min(bound, c.limits.FragmentBytes)
 	}
 	bound -= wire.HeadBytesMax
-	response := Response{Parts: c.parts[:0]}
+	response := Response{Parts: c.parts[:0], Held: c.held[:0]}
 	size, last := 0, int64(0)
 	for r := w.first(); r != nil; r = w.first() {
 		to, n := fit(r, bound-size)
@@ -154,13 +158,15 @@ func (c *Core) events(w *Watch) Response {
 		size += n
 		last = r.events.Revision(to - 1)
 		r.from = to
+		response.Held = append(response.Held, r.events)
 		if r.from < r.to {
+			r.events.Hold()
 			break
 		}
-		c.shift(w)
+		c.shift(w) // the response takes over its hold
 	}
 	if cap(response.Parts) <= keptMax {
-		c.parts = response.Parts
+		c.parts, c.held = response.Parts, response.Held
 	}
 	c.sent(w, last, size)
 	response.Head = c.head(w)
@@ -191,9 +197,11 @@ func (c *Core) split(w *Watch, r *run) Response {
 	var spans [][]byte
 	r.events.Spans(r.from, r.from+1, func(span []byte) { spans = append(spans, span) })
 	events := r.events.Count(r.from, r.from+1)
+	c.fragmented = r.events
+	c.fragmented.Hold()
 	r.from++
 	if r.from == r.to {
-		c.shift(w)
+		c.shift(w).Release()
 	}
 	w.sentRevision = max(w.sentRevision, revision)
 	response := c.nextFragment(w)
@@ -202,22 +210,23 @@ func (c *Core) split(w *Watch, r *run) Response {
 }
 
 func (c *Core) nextFragment(w *Watch) Response {
-	part := c.fragments[0]
+	part, events := c.fragments[0], c.fragmented
+	events.Hold()
 	if c.fragments = c.fragments[1:]; len(c.fragments) == 0 {
-		c.fragments = nil // do not retain the revision while the stream is idle
+		c.dropFragments() // do not retain the revision while the stream is idle
 	}
 	c.sent(w, w.sentRevision, len(part))
 	head := c.head(w)
 	head.Fragment = len(c.fragments) > 0
-	return Response{Head: head, Parts: [][]byte{part}}
+	return Response{Head: head, Parts: [][]byte{part}, Held: []*wire.Events{events}}
 }
 
 // sent updates the state for an outgoing response and resumes suspended watches if possible.
 func (c *Core) sent(w *Watch, revision int64, bytes int) {
 	w.sentRevision = max(w.sentRevision, revision)
 	w.idle = false
-	c.bytes -= bytes
+	c.unbuffer(bytes)
 	c.lastBytes = [2]int{bytes, c.lastBytes[0]}
 	c.reading()
-	c.resume()
+	c.Resume()
 }

@@ -23,6 +23,9 @@ const (
 // Events is a sequence of complete revisions, encoded once as the repeated events field of
 // etcdserverpb.WatchResponse and shared by every response that carries them. It is immutable.
 type Events struct {
+	// Charge, if not nil, accounts for the memory. It must be set before the events are shared.
+	Charge Charge
+
 	data []byte
 	// revisions holds each revision and its end offset in data, in increasing order.
 	revisions []revisionEnd
@@ -141,10 +144,10 @@ func (e *Events) response(head *WatchHead) []byte {
 	return append(head.Append(make([]byte, 0, HeadBytesMax+len(e.data))), e.data...)
 }
 
-// WithoutPrevious returns a copy of the i-th revision without previous values.
+// WithoutPrevious returns a copy of the i-th revision without previous values. It shares the Charge of e.
 func (e *Events) WithoutPrevious(i int) *Events {
 	start, end := e.start(i), e.revisions[i].end
-	bare := &Events{data: make([]byte, 0, end-start)}
+	bare := &Events{Charge: e.Charge, data: make([]byte, 0, end-start)}
 	for k := sort.SearchInts(e.eventEnds, start+1); k < len(e.eventEnds) && e.eventEnds[k] <= end; k++ {
 		bare.data = appendWithout(bare.data, e.data[start:e.eventEnds[k]], eventPrevKv)
 		bare.eventEnds = append(bare.eventEnds, len(bare.data))

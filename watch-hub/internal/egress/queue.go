@@ -156,6 +156,13 @@ func (q *Queue) Lagging() bool {
 	return q.lagging
 }
 
+// Bytes returns the size of the queued deliveries.
+func (q *Queue) Bytes() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes
+}
+
 // Arm reports whether the caller must schedule a call to Take. It returns true if the queue has
 // something to send without delay, and then returns false until the next Take.
 func (q *Queue) Arm() bool {

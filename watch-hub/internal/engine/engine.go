@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
@@ -28,11 +29,13 @@ type Config struct {
 	WindowBytes int
 	Limits      hub.Limits
 	Egress      egress.Limits
-	Bus         bus.Bus // may be nil
-	Nodes       *source.Nodes
-	Own         string // see source.FeederConfig
-	Topology    *cluster.Client
-	Metrics     *Metrics
+	// Memory, which may be nil, scales the bytes in Limits and Egress, and is told what the hub holds.
+	Memory   *fair.Budget
+	Bus      bus.Bus // may be nil
+	Nodes    *source.Nodes
+	Own      string // see source.FeederConfig
+	Topology *cluster.Client
+	Metrics  *Metrics
 	// Tracer may be nil, which disables tracing.
 	Tracer trace.Tracer
 	Log    *slog.Logger
@@ -79,16 +82,22 @@ type Engine struct {
 	following atomic.Bool
 	unhealthy atomic.Bool
 	behind    atomic.Uint64
+	// windowBytes and queuedBytes are the memory of the window and of the deliveries to all proxies, at the last tick.
+	windowBytes, queuedBytes atomic.Int64
 	// authVersion is the highest auth version of any message that the core has been given.
 	authVersion atomic.Uint64
 }
 
 // New returns an Engine.
 func New(config Config) *Engine {
-	return &Engine{
+	config.Limits.HeldBytes, config.Egress.QueueBytes = config.Memory.Scale(config.Limits.HeldBytes), config.Memory.Scale(config.Egress.QueueBytes)
+	e := &Engine{
 		config: config, calls: make(chan func(), callsMax), started: make(chan struct{}), stopped: make(chan struct{}),
 		streams: map[uint64]*stream{}, scans: map[uint64]*scanTask{}, looking: make(chan struct{}, lookUpsMax-1), lookingFew: make(chan struct{}, 1),
 	}
+	config.Memory.Track("hub_history", e.windowBytes.Load)
+	config.Memory.Track("hub_deliveries", e.queuedBytes.Load)
+	return e
 }
 
 // Following reports whether the hub has received its first message from the change feed.
@@ -103,8 +112,10 @@ func (e *Engine) Run(ctx context.Context) error {
 		return nil
 	}
 	e.watched = bus.WatchedSubject(clusterID)
+	follower := window.DefaultLimits()
+	follower.PendingBytes = e.config.Memory.Scale(follower.PendingBytes)
 	e.core = hub.New(hub.Config{
-		ClusterID: clusterID, WindowBytes: e.config.WindowBytes, Limits: e.config.Limits, Follower: window.DefaultLimits(),
+		ClusterID: clusterID, WindowBytes: e.config.WindowBytes, Limits: e.config.Limits, Follower: follower,
 	})
 	ctx, cancel := context.WithCancel(ctx)
 	defer e.tasks.Wait()

@@ -17,6 +17,8 @@ func (e *Engine) judge(now time.Time) {
 	stats, limit := e.core.Stats(), e.config.Topology.Timing().Of(lagMax)
 	lag, cutOff := e.lag.at(now, stats.Position, stats.Head), now.Sub(e.feeder.Reached()) >= limit
 	e.config.Metrics.observe(stats, lag)
+	e.windowBytes.Store(int64(stats.WindowBytes))
+	e.queuedBytes.Store(int64(stats.QueuedBytes))
 	e.behind.Store(uint64(max(stats.Head-stats.Position, 0)))
 	switch unhealthy := cutOff || lag >= limit; {
 	case e.unhealthy.Swap(unhealthy) == unhealthy:

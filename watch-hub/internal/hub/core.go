@@ -139,6 +139,8 @@ type Stats struct {
 	Streams, Registrations, Live int
 	Position, Head, WindowBase   int64
 	WindowBytes                  int
+	// QueuedBytes is the size of the deliveries that wait for their proxies or for previous values.
+	QueuedBytes int
 }
 
 // Stats returns the current statistics.
@@ -149,6 +151,7 @@ func (c *Core) Stats() Stats {
 	}
 	for _, st := range c.streams {
 		s.Registrations += st.count()
+		s.QueuedBytes += st.queue.Bytes() + st.heldBytes + st.pastBytes + st.excess
 	}
 	return s
 }

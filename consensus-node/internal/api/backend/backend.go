@@ -24,6 +24,7 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -66,7 +67,9 @@ type Backend struct {
 	Raft                *raftnode.Node
 	Store               *store.Store
 	// Buffers supplies the memory of large responses. The last reader of a response may return it.
-	Buffers  *buffers.Pool
+	Buffers *buffers.Pool
+	// Memory is the budget of the process. It may be nil.
+	Memory   *fair.Budget
 	Observer Observer
 	Slow     *slowlog.Log     // logs slow reads; may be nil
 	Audit    *audit.Log       // may be nil

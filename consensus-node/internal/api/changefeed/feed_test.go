@@ -142,7 +142,7 @@ func TestLookUpsEndWithTheirHubs(t *testing.T) {
 	keys := slices.Repeat([]*consensusv1.KeyAt{{Key: []byte("k"), ModRevision: state.View().Revision()}}, 10)
 	ctx, leave := context.WithCancel(t.Context())
 	values := &leaving{left: 3, leave: leave}
-	_, err = valuesAt(ctx, &node.View{View: &apply.View{KV: state.View()}, Values: values}, keys)
+	_, err = valuesAt(ctx, &node.View{View: &apply.View{KV: state.View()}, Values: values}, keys, previousBytesMax)
 	require.ErrorIs(t, err, context.Canceled)
 	require.Zero(t, values.left)
 }

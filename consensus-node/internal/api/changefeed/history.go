@@ -37,7 +37,8 @@ func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1
 		upTo = head
 	}
 	view.Release()
-	h := history{source: s, stream: stream, upTo: upTo, bytesMax: feedBytesMax, head: head, left: math.MaxInt}
+	// A stream buffers several messages, and a hub has several streams.
+	h := history{source: s, stream: stream, upTo: upTo, bytesMax: s.backend.Memory.Scale(feedBytesMax), head: head, left: math.MaxInt}
 	if ranges := request.GetRanges(); len(ranges) > 0 {
 		h.wanted, h.useIndex = &mvcc.Ranges{}, true
 		for _, r := range ranges {
@@ -45,7 +46,7 @@ func (s *Source) History(request *consensusv1.HistoryRequest, stream consensusv1
 		}
 	}
 	if n := int(request.GetMessageBytesMax()); n > 0 {
-		h.bytesMax = min(n, feedBytesMax)
+		h.bytesMax = min(n, h.bytesMax)
 	}
 	if n := request.GetBytesMax(); n > 0 {
 		h.left = int(min(n, math.MaxInt))

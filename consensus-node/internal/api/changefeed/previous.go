@@ -13,7 +13,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// previousBytesMax limits the values in one response. The last value may exceed it.
+// previousBytesMax limits the values in one response, scaled to the memory budget. The last value may exceed it.
 const previousBytesMax = 4 << 20
 
 // PreviousValues looks up key-values by key and exact mod revision. It answers for a prefix of the
@@ -33,7 +33,7 @@ func (s *Source) PreviousValues(ctx context.Context, request *consensusv1.Previo
 		return nil, s.backend.MapError(ctx, "PreviousValues", err)
 	}
 	defer view.Release()
-	kvs, err := valuesAt(bounded, view, request.GetKeys())
+	kvs, err := valuesAt(bounded, view, request.GetKeys(), s.backend.Memory.Scale(previousBytesMax))
 	if err != nil {
 		return nil, s.backend.MapError(ctx, "PreviousValues", err)
 	}
@@ -41,7 +41,7 @@ func (s *Source) PreviousValues(ctx context.Context, request *consensusv1.Previo
 }
 
 // valuesAt returns the encoded key-values of as many keys as fit in a response. It stops with ctx.
-func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (kvs [][]byte, err error) {
+func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt, bytesMax int) (kvs [][]byte, err error) {
 	size := 0
 	for _, key := range keys {
 		if err := ctx.Err(); err != nil {
@@ -52,7 +52,7 @@ func valuesAt(ctx context.Context, view *node.View, keys []*consensusv1.KeyAt) (
 			return nil, err
 		}
 		kvs = append(kvs, encoded)
-		if size += len(encoded); size >= previousBytesMax {
+		if size += len(encoded); size >= bytesMax {
 			break
 		}
 	}

@@ -76,7 +76,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	defer view.Release()
 	response := &statusv1.DescribeResponse{
 		Version: version.Holdfast, Commit: version.Commit(), Warnings: s.Backend.Network.Warnings(), Bus: bus.Link(s.Bus),
-		Services: s.Registry.Registrations(), Backups: s.backups.list(time.Now()), Run: s.RunID,
+		Services: s.Registry.Registrations(), Backups: s.backups.list(time.Now()), Run: s.RunID, Memory: s.Backend.Memory.Report(),
 		Leases: new(uint64(view.Leases.Len())), Importing: migration.Active(view.Import), Growth: s.growth.until(s.sample(view.KV)),
 	}
 	response.UptimeMs, response.Disk = new(uint64(time.Since(s.Started).Milliseconds())), s.disk()

@@ -25,6 +25,8 @@ const (
 	clockEvery = 8
 	// unreservedBytes is the memory that a read may use without waiting, so that pages do not wait for huge reads.
 	unreservedBytes = 256 << 10
+	// Long reads may use 1/memoryShare of the process's budget.
+	memoryShare = 4
 )
 
 // Scheduler admits and paces the long reads of one node. It is safe for concurrent use.
@@ -40,8 +42,8 @@ type Scheduler struct {
 }
 
 // New returns a Scheduler. otherWork returns a number that changes whenever the node has done other work.
-func New(memoryBytes int64, processors int, otherWork func() uint64) *Scheduler {
-	s := &Scheduler{Memory: fair.New("scan_memory", memoryBytes), CPU: fair.New("scan_cpu", int64(max(1, processors/2)))}
+func New(memory *fair.Budget, processors int, otherWork func() uint64) *Scheduler {
+	s := &Scheduler{Memory: memory.Queue("scan_memory", memory.Size()/memoryShare), CPU: fair.New("scan_cpu", int64(max(1, processors/2)))}
 	if processors == 1 {
 		s.otherWork = otherWork
 	}
@@ -85,7 +87,6 @@ type Read struct {
 func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) {
 	r := &Read{scheduler: s, ctx: ctx, client: claim.Client}
 	if claim.Cost > unreservedBytes {
-		claim.Cost = min(claim.Cost, s.Memory.Capacity())
 		if err := s.Memory.Acquire(ctx, claim); err != nil {
 			return nil, err
 		}

@@ -47,7 +47,7 @@ func TestOnlyABusySingleCPUPauses(t *testing.T) {
 		"busy, spare CPUs": {2, busy, time.Second},
 	} {
 		simtime.Test(t, func(t *testing.T) {
-			took, err := work(t.Context(), New(memory, tc.processors, tc.otherWork), 1, time.Second)
+			took, err := work(t.Context(), New(fair.NewBudget(2*memoryShare*memory), tc.processors, tc.otherWork), 1, time.Second)
 			require.NoError(t, err)
 			require.Equal(t, tc.want, took, name)
 		})
@@ -56,7 +56,7 @@ func TestOnlyABusySingleCPUPauses(t *testing.T) {
 
 func TestAFloodDelaysAnotherClientByItsShare(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		s := New(memory, 2, idle)
+		s := New(fair.NewBudget(2*memoryShare*memory), 2, idle)
 		flooding, stop := context.WithCancel(t.Context())
 		var flood sync.WaitGroup
 		for range 100 {
@@ -78,7 +78,7 @@ func TestAFloodDelaysAnotherClientByItsShare(t *testing.T) {
 
 func TestMemory(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		s := New(memory, 2, idle)
+		s := New(fair.NewBudget(2*memoryShare*memory), 2, idle)
 		huge, err := s.Begin(t.Context(), fair.Claim{Cost: 100 * memory})
 		require.NoError(t, err)
 		require.NoError(t, huge.Blocked(func() error {

@@ -70,7 +70,7 @@ func (unobserved) Ops(mvcc.Ops)               {}
 func readKeys(ctx context.Context, d *Dispatcher, view *node.View, k keyRead, long bool) (err error) {
 	var turn *longread.Read
 	if long {
-		if turn, err = longread.New(1, 2, nil).Begin(ctx, fair.Claim{}); err != nil {
+		if turn, err = longread.New(nil, 2, nil).Begin(ctx, fair.Claim{}); err != nil {
 			return err
 		}
 		defer turn.End()

@@ -29,7 +29,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
@@ -79,7 +78,7 @@ func New(cfg Config) *Dispatcher {
 		lag:      lag{backend: cfg.Backend},
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
 	}
-	d.LongReads = longread.New(collector.ReadBudget(), runtime.GOMAXPROCS(0), d.otherWork)
+	d.LongReads = longread.New(cfg.Backend.Memory, runtime.GOMAXPROCS(0), d.otherWork)
 	d.handlers = d.newHandlers(cfg.Maintenance, cfg.Auth)
 	return d
 }

@@ -110,6 +110,13 @@ func (r *Ring) State() State {
 	return r.state
 }
 
+// Bytes returns the memory of the changes that the ring holds.
+func (r *Ring) Bytes() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return int64(r.bytes)
+}
+
 // Span returns the interval of revisions that the ring holds, (from, to].
 func (r *Ring) Span() (from, to int64) {
 	r.mu.Lock()

@@ -43,6 +43,7 @@
 package propose
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -174,6 +175,8 @@ type Config struct {
 	FirstID uint64
 	// Timeout is how long a write waits for its outcome before it fails with one of etcd's timeout errors.
 	Timeout time.Duration
+	// QueueBytes limits the queued ordinary writes; 0 means QueueBytesMax.
+	QueueBytes int
 	// Now reads a monotonic clock.
 	Now func() time.Duration
 	// Follows reports that this node is not the leader. Writes are then proposed without delay, so that Raft
@@ -220,7 +223,7 @@ func (p *Packer) Submit(w Write) {
 	}
 	size := w.Command.SizeVT() + 16
 	p.mu.Lock()
-	queue, bytesMax := p.backlog.of(w.Command)
+	queue, bytesMax := p.backlog.of(w.Command, cmp.Or(p.cfg.QueueBytes, QueueBytesMax))
 	var refusal error
 	switch {
 	case p.closed:

@@ -11,7 +11,7 @@ import (
 const (
 	// PackBytesMax limits the size of an entry, so that none delays replication or apply for long.
 	PackBytesMax = 256 << 10
-	// QueueBytesMax limits the queued ordinary writes. Further ones fail with "too many requests".
+	// QueueBytesMax is the default limit of the queued ordinary writes. Further ones fail with "too many requests".
 	QueueBytesMax = 64 << 20
 	// UrgentBytesMax limits the queued urgent writes separately, so that puts cannot crowd out a
 	// revoke.
@@ -107,11 +107,11 @@ type backlog struct {
 	run              int // consecutive urgent-only entries while an ordinary write waited
 }
 
-func (b *backlog) of(c *journalv1.Command) (q *queue, bytesMax int) {
+func (b *backlog) of(c *journalv1.Command, ordinaryBytesMax int) (q *queue, bytesMax int) {
 	if urgent(c) {
 		return &b.urgent, UrgentBytesMax
 	}
-	return &b.ordinary, QueueBytesMax
+	return &b.ordinary, ordinaryBytesMax
 }
 
 // next returns the number of urgent and ordinary writes for the next entry, and their size. Urgent writes

@@ -138,3 +138,9 @@ func (n *Node) LogBegins() uint64 {
 	base, _, _ := n.storage.extent()
 	return base
 }
+
+// LogBytes returns the size of the entries in memory.
+func (n *Node) LogBytes() int64 {
+	_, _, bytes := n.storage.extent()
+	return int64(bytes)
+}

@@ -27,6 +27,9 @@ const (
 	proposalsPerRound = 128
 )
 
+// DefaultLogBytesKept is the default of Config.LogBytesKept.
+const DefaultLogBytesKept = 32 << 20
+
 // Config holds a node's identity, settings, initial state and dependencies.
 type Config struct {
 	// ID is this member's ID. It must not be 0.
@@ -108,7 +111,7 @@ func (c Config) withDefaults() Config {
 	c.SnapshotCount = cmp.Or(c.SnapshotCount, 10_000)
 	c.CatchUpEntries = cmp.Or(c.CatchUpEntries, 5_000)
 	c.LogBytesMax = cmp.Or(c.LogBytesMax, 256<<20)
-	c.LogBytesKept = min(cmp.Or(c.LogBytesKept, 32<<20), c.LogBytesMax)
+	c.LogBytesKept = min(cmp.Or(c.LogBytesKept, DefaultLogBytesKept), c.LogBytesMax)
 	if c.LogDiskBytes > 0 {
 		c.LogBytesKept, c.LogBytesMax = min(c.LogBytesKept, c.LogDiskBytes/2), min(c.LogBytesMax, c.LogDiskBytes)
 	}

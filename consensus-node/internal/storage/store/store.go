@@ -261,6 +261,9 @@ func (s *Store) Durable() uint64 { return s.durable.Load() }
 // Generation returns a counter that increases with each commit, install and defragmentation.
 func (s *Store) Generation() uint64 { return s.generation.Load() }
 
+// PendingBytes returns the size of the changes that are not committed yet.
+func (s *Store) PendingBytes() int64 { return s.bytes.Load() }
+
 // Pressure returns the fraction of MaxPendingBytes in use. Apply blocks at 1 or more.
 func (s *Store) Pressure() float64 {
 	return float64(s.bytes.Load()) / float64(s.opts.MaxPendingBytes)

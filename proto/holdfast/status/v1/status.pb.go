@@ -647,7 +647,9 @@ type Instance struct {
 	// See DescribeResponse.verified_age_ms. Set for members only.
 	VerifiedAgeMs *uint64 `protobuf:"varint,10,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
 	// Set for members that answered, if it was requested.
-	Details       *MemberDetails `protobuf:"bytes,11,opt,name=details,proto3" json:"details,omitempty"`
+	Details *MemberDetails `protobuf:"bytes,11,opt,name=details,proto3" json:"details,omitempty"`
+	// The budget of the instance's process. Unset if it is down or runs an older release.
+	Memory        *v1.MemoryBudget `protobuf:"bytes,12,opt,name=memory,proto3" json:"memory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -755,6 +757,13 @@ func (x *Instance) GetVerifiedAgeMs() uint64 {
 func (x *Instance) GetDetails() *MemberDetails {
 	if x != nil {
 		return x.Details
+	}
+	return nil
+}
+
+func (x *Instance) GetMemory() *v1.MemoryBudget {
+	if x != nil {
+		return x.Memory
 	}
 	return nil
 }
@@ -1048,7 +1057,9 @@ type DescribeResponse struct {
 	TableSums *TableSums `protobuf:"bytes,41,opt,name=table_sums,json=tableSums,proto3" json:"table_sums,omitempty"`
 	// A compaction would free almost nothing, because nearly all stored revisions are current. It is checked only while
 	// half of the quota is in use.
-	NoHistory     bool `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
+	NoHistory bool `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
+	// Older releases omit it.
+	Memory        *v1.MemoryBudget `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1249,6 +1260,13 @@ func (x *DescribeResponse) GetNoHistory() bool {
 		return x.NoHistory
 	}
 	return false
+}
+
+func (x *DescribeResponse) GetMemory() *v1.MemoryBudget {
+	if x != nil {
+		return x.Memory
+	}
+	return nil
 }
 
 // Disk is the state of a member's storage.
@@ -1755,7 +1773,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\aFinding\x128\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x1c.holdfast.status.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1b\n" +
-	"\tnext_step\x18\x03 \x01(\tR\bnextStep\"\xa2\x03\n" +
+	"\tnext_step\x18\x03 \x01(\tR\bnextStep\"\xdf\x03\n" +
 	"\bInstance\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x18.holdfast.status.v1.RoleR\x04role\x12\x1b\n" +
@@ -1768,7 +1786,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\bwarnings\x18\t \x03(\tR\bwarnings\x12+\n" +
 	"\x0fverified_age_ms\x18\n" +
 	" \x01(\x04H\x01R\rverifiedAgeMs\x88\x01\x01\x12;\n" +
-	"\adetails\x18\v \x01(\v2!.holdfast.status.v1.MemberDetailsR\adetailsB\x06\n" +
+	"\adetails\x18\v \x01(\v2!.holdfast.status.v1.MemberDetailsR\adetails\x12;\n" +
+	"\x06memory\x18\f \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memoryB\x06\n" +
 	"\x04_lagB\x12\n" +
 	"\x10_verified_age_ms\"\xca\x03\n" +
 	"\rMemberDetails\x12\x1b\n" +
@@ -1797,7 +1816,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\fauth_version\x18\x01 \x01(\x04R\vauthVersion\x12\x12\n" +
 	"\x04auth\x18\x02 \x01(\aR\x04auth\x12%\n" +
 	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\x16\n" +
-	"\x06leases\x18\x04 \x01(\aR\x06leases\"\xe1\t\n" +
+	"\x06leases\x18\x04 \x01(\aR\x06leases\"\x9e\n" +
+	"\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1827,7 +1847,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"table_sums\x18) \x01(\v2\x1d.holdfast.status.v1.TableSumsR\ttableSums\x12\x1d\n" +
 	"\n" +
-	"no_history\x182 \x01(\bR\tnoHistory\x1a>\n" +
+	"no_history\x182 \x01(\bR\tnoHistory\x12;\n" +
+	"\x06memory\x18< \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memory\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -1945,8 +1966,9 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	nil,                      // 21: holdfast.status.v1.MemberDetails.RoundTripUsEntry
 	nil,                      // 22: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
 	nil,                      // 23: holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
-	(*v1.BusLink)(nil),       // 24: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 25: holdfast.consensus.v1.Announcement
+	(*v1.MemoryBudget)(nil),  // 24: holdfast.consensus.v1.MemoryBudget
+	(*v1.BusLink)(nil),       // 25: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 26: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -1959,31 +1981,33 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	1,  // 7: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
 	2,  // 8: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
 	10, // 9: holdfast.status.v1.Instance.details:type_name -> holdfast.status.v1.MemberDetails
-	21, // 10: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
-	14, // 11: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
-	20, // 12: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	24, // 13: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	16, // 14: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	19, // 15: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	22, // 16: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	4,  // 17: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
-	14, // 18: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
-	15, // 19: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
-	23, // 20: holdfast.status.v1.DescribeResponse.clock_offset_ms:type_name -> holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
-	12, // 21: holdfast.status.v1.DescribeResponse.table_sums:type_name -> holdfast.status.v1.TableSums
-	17, // 22: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	25, // 23: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 24: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	11, // 25: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	17, // 26: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	5,  // 27: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	13, // 28: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	18, // 29: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	27, // [27:30] is the sub-list for method output_type
-	24, // [24:27] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	24, // 10: holdfast.status.v1.Instance.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	21, // 11: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	14, // 12: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
+	20, // 13: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	25, // 14: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	16, // 15: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	19, // 16: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	22, // 17: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	4,  // 18: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
+	14, // 19: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
+	15, // 20: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
+	23, // 21: holdfast.status.v1.DescribeResponse.clock_offset_ms:type_name -> holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
+	12, // 22: holdfast.status.v1.DescribeResponse.table_sums:type_name -> holdfast.status.v1.TableSums
+	24, // 23: holdfast.status.v1.DescribeResponse.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	17, // 24: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	26, // 25: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 26: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	11, // 27: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	17, // 28: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 29: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	13, // 30: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	18, // 31: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	29, // [29:32] is the sub-list for method output_type
+	26, // [26:29] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }

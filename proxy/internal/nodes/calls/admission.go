@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// waitingBytesMax limits the writes that wait in all admission queues of a client.
+	// waitingBytesMax limits the writes that wait in all admission queues of a client, scaled to the memory budget.
 	waitingBytesMax = 256 << 20
 	// capacityPoll is the interval at which the head of a queue checks for capacity. The writes behind it follow at once.
 	capacityPoll = 5 * time.Millisecond
@@ -126,7 +126,7 @@ func (a *attempts) sendQueued(queue *admissionQueue, transport transport, endpoi
 	ad := &a.admission
 	waiting := a.client.waiting.Add(int64(bytes))
 	defer a.client.waiting.Add(-int64(bytes))
-	if ad.overflowed = ad.heads == nil && waiting > waitingBytesMax; ad.overflowed {
+	if ad.overflowed = ad.heads == nil && waiting > int64(a.client.config.Memory.Scale(waitingBytesMax)); ad.overflowed {
 		return 0, batch.ErrFull
 	}
 	timeout := time.NewTimer(time.Until(a.admissionDeadline()))

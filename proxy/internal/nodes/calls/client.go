@@ -78,6 +78,7 @@ func (c *Call) size() int { return len(c.Request) + len(c.Credentials.GetToken()
 
 // Config configures a Client.
 type Config struct {
+	Memory   *fair.Budget // may be nil
 	Name     string
 	Pool     *cluster.Pool
 	Topology *topology.Follower

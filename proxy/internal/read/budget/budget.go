@@ -1,11 +1,11 @@
-// Package budget limits the memory of the large responses that a proxy holds.
+// Package budget charges the large responses that a proxy holds to the process's memory budget.
 //
 // gRPC takes a unary response as a whole, so the proxy holds it until the client has read it. A Response reserves its
 // size in a fair queue before any of it is fetched, and returns the memory part by part as gRPC writes it. A response that
 // exceeds its queue's capacity is sent alone.
 //
-// A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate allowance of
-// the same size as the budget. While that is used up and other clients wait, connections that have stopped
+// A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate
+// queue. While that is used up and other clients wait, connections that have stopped
 // reading are closed. gRPC has no other way to drop a response that it has accepted. A client that reads, however
 // slowly, is never closed.
 package budget
@@ -23,9 +23,10 @@ import (
 )
 
 const (
-	// Responses of up to pageBytesMax have 1/pageShare of the budget to themselves, so that paged lists never wait for huge ones.
+	// Responses of up to pageBytesMax have their own queue, so that paged lists never wait for huge ones.
 	pageBytesMax = 8 << 20
-	pageShare    = 5
+	// Each queue may hold 1/share of the process's budget.
+	pageShare, largeShare, overdueShare = 16, 4, 2
 
 	overdueAfter  = 2 * time.Second
 	checkInterval = 250 * time.Millisecond
@@ -37,6 +38,7 @@ const (
 
 // Budget is the memory for large responses of one proxy. It is safe for concurrent use.
 type Budget struct {
+	memory                *fair.Budget
 	pages, large, overdue *fair.Queue
 	buffers               *buffers.Pool
 	evicted               prometheus.Counter
@@ -44,11 +46,12 @@ type Budget struct {
 	blockedAt atomic.Pointer[time.Time]
 }
 
-// New returns a Budget of the given size. Sent parts go to pool, which may be nil.
-func New(bytes int64, pool *buffers.Pool) *Budget {
+// New returns a Budget within memory. Sent parts go to pool, which may be nil.
+func New(memory *fair.Budget, pool *buffers.Pool) *Budget {
+	size := memory.Size()
 	return &Budget{
-		pages: fair.New("page_responses", bytes/pageShare), large: fair.New("large_responses", bytes-bytes/pageShare),
-		overdue: fair.New("overdue_responses", bytes), buffers: pool,
+		pages: memory.Queue("page_responses", size/pageShare), large: memory.Queue("large_responses", size/largeShare),
+		overdue: memory.Queue("overdue_responses", size/overdueShare), memory: memory, buffers: pool,
 		evicted: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "holdfast_proxy_slow_readers_closed_total",
 			Help: "Client connections closed because they did not read a large response while other clients waited for its memory.",
@@ -61,21 +64,24 @@ func (b *Budget) Collectors() []prometheus.Collector {
 	return []prometheus.Collector{b.pages, b.large, b.overdue, b.evicted}
 }
 
-// place returns the queue for a response of the given size, and its cost there.
-func (b *Budget) place(bytes int64) (*fair.Queue, int64) {
-	queue := b.large
+// Overdue returns the queue of responses to slow clients and the count of closed connections, which watches use too.
+func (b *Budget) Overdue() (*fair.Queue, prometheus.Counter) { return b.overdue, b.evicted }
+
+// Fits reports whether the process can ever hold a response of the given size, which is up to three quarters of its limit.
+func (b *Budget) Fits(bytes int64) bool { return bytes <= b.memory.Limit()/4*3 }
+
+// place returns the queue for a response of the given size.
+func (b *Budget) place(bytes int64) *fair.Queue {
 	if bytes <= pageBytesMax {
-		queue = b.pages
+		return b.pages
 	}
-	return queue, min(bytes, queue.Capacity())
+	return b.large
 }
 
 // Reserve waits for the memory of a response of about claim.Cost bytes. It returns the errors of
 // fair.Queue.Acquire. Otherwise the caller must call Release.
 func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, error) {
-	r := &Response{budget: b, client: claim.Client}
-	r.queue, r.reserved = b.place(claim.Cost)
-	claim.Cost = r.reserved
+	r := &Response{budget: b, client: claim.Client, queue: b.place(claim.Cost), reserved: claim.Cost}
 	if err := r.queue.Acquire(ctx, claim); err != nil {
 		return nil, err
 	}
@@ -108,20 +114,21 @@ type part struct {
 // up to an eighth larger than its reservation keeps it, because fetching it again would cost more.
 func (r *Response) Resize(bytes int64) bool {
 	if r.queue == r.budget.large || bytes <= pageBytesMax+pageBytesMax/8 {
-		cost := min(bytes, r.queue.Capacity())
-		if cost <= r.reserved {
-			r.shrink(cost)
+		if r.shrink(bytes); bytes <= r.reserved+r.reserved/8 {
+			return true
 		}
-		if cost <= r.reserved+r.reserved/8 {
+		if r.reserved >= r.queue.Capacity() { // it is alone in its queue already
+			r.queue.Take(bytes - r.reserved)
+			r.reserved = bytes
 			return true
 		}
 	}
 	r.shrink(0)
-	queue, cost := r.budget.place(bytes)
-	if !queue.TryAcquire(cost) {
+	queue := r.budget.place(bytes)
+	if !queue.TryAcquire(bytes) {
 		return false
 	}
-	r.queue, r.reserved = queue, cost
+	r.queue, r.reserved = queue, bytes
 	return true
 }
 

@@ -15,8 +15,13 @@ import (
 
 const mib = 1 << 20
 
-// newBudget returns a budget with 10 MiB for pages and 40 MiB for larger responses.
-func newBudget() *Budget { return New(50*mib, nil) }
+// newBudget returns a budget with 10 MiB for pages, 40 MiB for larger responses and 50 MiB for overdue ones.
+func newBudget() *Budget {
+	memory := fair.NewBudget(320 * mib)
+	b := New(memory, nil)
+	b.overdue = memory.Queue("overdue_responses", 50*mib)
+	return b
+}
 
 type connection struct {
 	id              uint64
@@ -52,7 +57,7 @@ func TestMemoryReturnsAsPartsAreSent(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		b, c := newBudget(), &connection{id: 1}
 		parts, _ := c.send(t, b, 60)
-		require.EqualValues(t, 40*mib, b.large.Used(), "a response above the capacity takes all of it")
+		require.EqualValues(t, 60*mib, b.large.Used(), "a response above the capacity is sent alone")
 		page, waited := c.send(t, b, 2)
 		require.Zero(t, waited, "a page does not wait for a large response")
 		page.Free()

@@ -93,7 +93,7 @@ func (d *delivery) check(elapsed time.Duration) (evict bool) {
 	case len(d.unsent) == 0:
 		return false
 	case r.queue == b.overdue, elapsed < overdueAfter:
-	case b.overdue.TryAcquire(r.reserved):
+	case r.reserved <= b.overdue.Capacity() && b.overdue.TryAcquire(r.reserved):
 		r.queue.Release(r.reserved)
 		r.queue = b.overdue
 	case r.queue.OthersWait(r.client):

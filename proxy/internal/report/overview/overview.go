@@ -186,7 +186,7 @@ func memberRows(members []member) []verdict.Instance {
 	for i, m := range members {
 		row := &statusv1.Instance{
 			Name: m.Name, MemberId: m.ID, Address: m.Address, Version: m.description.GetVersion(), Role: m.role(term),
-			Warnings: m.description.GetWarnings(),
+			Warnings: m.description.GetWarnings(), Memory: m.description.GetMemory(),
 		}
 		if m.description != nil {
 			row.VerifiedAgeMs = m.description.VerifiedAgeMs //nolint:protogetter // nil means unknown

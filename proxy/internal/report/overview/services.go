@@ -68,7 +68,7 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, a.GetHealth().GetProblem())
 		}
 		if p.running() && a.GetHealth() != nil {
-			row.Lag, row.Warnings = new(a.GetHealth().GetLag()), a.GetHealth().GetWarnings()
+			row.Lag, row.Warnings, row.Memory = new(a.GetHealth().GetLag()), a.GetHealth().GetWarnings(), a.GetHealth().GetMemory()
 		}
 		rows = append(rows, verdict.Instance{Instance: row, Announcement: a})
 	}

@@ -8,7 +8,8 @@
 //
 // Package freshness decides whether any hub follows the cluster. While none does, streams that require a leader end,
 // and other streams stay open and catch up later. A slow client does not delay other clients, and the data
-// buffered for one client is limited by its watch.Limits.
+// buffered for one client is limited by its watch.Limits. The events of all clients are charged to Memory, once
+// however many streams share them. When that is used up, streams catch up in turns, and slow ones yield what they hold.
 //
 // Without a quorum, a watch starts at the revision of any member, as in etcd. It cannot be created
 // if no member responds, or if there is a quorum and no hub. If a creation waits longer than the request timeout, its stream ends with

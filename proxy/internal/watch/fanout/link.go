@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -349,20 +350,61 @@ func (l *link) judge(r *watchv1.HubResponse) {
 	}
 }
 
+// pieceBytes is the size of the pieces in which a delivery is encoded and charged, unless one revision is larger. A
+// stream can then take part of a delivery, and a slow client keeps no more in memory than it has yet to read.
+const pieceBytes = 60 << 10
+
+// deliver passes a delivery to its streams piece by piece, for as long as any of them takes it.
 func (l *link) deliver(d *watchv1.Delivery) {
 	regs := make([]placement, 0, len(d.GetRegistrations()))
+	for from, rest := d.GetFrom(), d.GetRevisions(); ; {
+		if regs = l.appendCurrent(regs[:0], d.GetRegistrations()); len(regs) == 0 {
+			return
+		}
+		n := firstPiece(rest)
+		if n == len(rest) {
+			deliverPiece(regs, from, d.GetTo(), rest)
+			return
+		}
+		to := rest[n-1].GetRevision()
+		deliverPiece(regs, from, to, rest[:n])
+		from, rest = max(from, to), rest[n:]
+	}
+}
+
+// appendCurrent appends those of the registrations that have not been cancelled.
+func (l *link) appendCurrent(regs []placement, ids []uint64) []placement {
 	l.mu.Lock()
-	for _, id := range d.GetRegistrations() {
+	defer l.mu.Unlock()
+	for _, id := range ids {
 		if reg, ok := l.regs[id]; ok {
 			regs = append(regs, placement{id, reg})
 		}
 	}
-	l.mu.Unlock()
-	if len(regs) == 0 {
-		return
+	return regs
+}
+
+// firstPiece returns the number of revisions that fit into a piece, which is at least one if there are any.
+func firstPiece(revisions []*feedv1.Revision) int {
+	const eventBytes = 16 // tags and lengths
+	bytes := 0
+	for i, revision := range revisions {
+		for _, event := range revision.GetEvents() {
+			bytes += eventBytes + len(event.GetKv()) + len(event.GetPreviousKv())
+		}
+		if bytes > pieceBytes {
+			return max(i, 1)
+		}
 	}
+	return len(revisions)
+}
+
+func deliverPiece(regs []placement, from, to int64, revisions []*feedv1.Revision) {
 	// All registrations of a delivery have the same options, so they share one encoding.
-	events := wire.EncodeEvents(d.GetRevisions(), regs[0].watch.PreviousKV)
+	events := wire.EncodeEvents(revisions, regs[0].watch.PreviousKV)
+	events.Charge = &charge{bytes: int64(events.Size(0, events.Len()))}
+	events.Hold()
+	defer events.Release()
 	if len(regs) > 1 {
 		events.ForMany()
 	}
@@ -370,7 +412,7 @@ func (l *link) deliver(d *watchv1.Delivery) {
 	for _, reg := range regs {
 		reg.owner.with(false, func(c *watch.Core) {
 			c.At(now)
-			c.Deliver(reg.watch, reg.id, d.GetFrom(), d.GetTo(), events)
+			c.Deliver(reg.watch, reg.id, from, to, events)
 		})
 	}
 }

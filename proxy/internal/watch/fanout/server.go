@@ -54,6 +54,7 @@ type Config struct {
 	Hubs           *Hubs
 	Barriers       *Barriers
 	Limits         watch.Limits
+	Memory         *Memory // nil means no limit
 	NotifyInterval time.Duration
 	Observer       Observer
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
@@ -67,6 +68,8 @@ type Server struct {
 	config     Config
 	workerPool *workerPool
 	streams    streamSet
+	awaiting   atomic.Int64 // streams that wait for a turn
+	reclaiming atomic.Bool  // reclaim is scheduled or running
 }
 
 // NewServer returns a Server. As in etcd, a notify interval that is not positive selects the
@@ -92,9 +95,11 @@ type clientStream struct {
 	task          task
 	inbox         chan *wire.Frame // client requests; capacity 1
 	err           error            // set when the task ends the stream
+	transit       transit
 
 	mu                 sync.Mutex
 	core               *watch.Core
+	turns              turns
 	watches, suspended int
 	over               error // the error that ends the stream; nil while it is open
 	awaitingBarrier    bool  // a barrier has been requested and not yet handled
@@ -120,6 +125,10 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 	}
 	cs := &clientStream{
 		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
+	}
+	if s.config.Memory != nil {
+		cs.turns.stream = cs
+		cs.core.Share(&cs.turns)
 	}
 	cs.task.init(s.workerPool, cs.work)
 	cs.mu.Lock() // the task may be woken at once
@@ -339,10 +348,15 @@ func (cs *clientStream) next() (s step, err error) {
 	if s.wanted, err = cs.withhold(); s.wanted {
 		return s, err
 	}
+	cs.turns.sending = false
+	resumed := cs.core.Resume()
 	s.response, s.found = cs.core.Next()
-	if s.found {
+	if s.found || resumed {
 		cs.settle(false)
-		s.last = cs.core.Idle() && len(cs.inbox) == 0
+	}
+	if s.found {
+		cs.turns.sending = true
+		s.last = cs.core.Idle() && len(cs.inbox) == 0 && cs.core.Suspended() == 0
 		return s, nil
 	}
 	s.wanted = cs.core.Wanted()
@@ -409,6 +423,12 @@ func (cs *clientStream) write(response *watch.Response) error {
 	if len(response.Parts) == 0 {
 		return cs.grpc.SendMsg(frame)
 	}
+	if bytes > freeBytes && cs.server.config.Memory != nil {
+		cs.transit.wrap(frame, response.Held)
+	} else {
+		release(response.Held)
+	}
+	clear(response.Held)
 	done := cs.server.config.Observer.Sent(cs.grpc.Context(), bytes, response.Events, response.Spans)
 	err := cs.grpc.SendMsg(frame)
 	if done != nil {
@@ -462,5 +482,6 @@ func (cs *clientStream) close() {
 	cs.count()
 	cs.closed = true
 	cs.mu.Unlock()
+	cs.transit.abandon()
 	cs.server.config.Hubs.drop(watches)
 }

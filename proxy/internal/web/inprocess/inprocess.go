@@ -34,7 +34,7 @@ func New(codec encoding.CodecV2, requestBytesMax int) *Conn {
 func (c *Conn) Close() { c.direct.Close() }
 
 // encoded is the one message type that is passed over the direct.Conn.
-type encoded struct{ data []byte }
+type encoded struct{ data mem.BufferSlice }
 
 // side is the client's or the server's end.
 type side struct {
@@ -47,8 +47,7 @@ func (s side) encode(message any) (*encoded, error) {
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
 	}
-	defer data.Free()
-	return &encoded{data.Materialize()}, nil
+	return &encoded{data}, nil
 }
 
 func (s side) send(send func(any) error, message any) error {
@@ -64,10 +63,11 @@ func (s side) receive(receive func(any) error, message any) error {
 	if err := receive(&in); err != nil {
 		return err
 	}
-	if s.recvBytesMax > 0 && len(in.data) > s.recvBytesMax {
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", len(in.data), s.recvBytesMax)
+	defer in.data.Free() // only now, so that a message stays charged to the memory budget while it is queued
+	if s.recvBytesMax > 0 && in.data.Len() > s.recvBytesMax {
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", in.data.Len(), s.recvBytesMax)
 	}
-	if err := s.codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(in.data)}, message); err != nil {
+	if err := s.codec.Unmarshal(in.data, message); err != nil {
 		return status.Errorf(codes.Internal, "grpc: error unmarshalling message: %v", err)
 	}
 	return nil
@@ -83,7 +83,12 @@ func (c *Conn) RegisterService(desc *grpc.ServiceDesc, impl any) {
 			if err != nil {
 				return nil, err
 			}
-			return c.server.encode(response)
+			out, err := c.server.encode(response)
+			if err != nil {
+				return nil, err
+			}
+			defer out.data.Free() // the caller may have gone, and would then never free it
+			return &encoded{mem.BufferSlice{mem.SliceBuffer(out.data.Materialize())}}, nil
 		}
 	}
 	for i, s := range desc.Streams {

@@ -1,0 +1,109 @@
+package fanout
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+// reclaimInterval is the interval at which slow streams are asked for their memory while others wait for it.
+const reclaimInterval = 250 * time.Millisecond
+
+// Memory is the part of the process's budget that holds the events of all client streams.
+type Memory struct {
+	// Live holds the events of watches that have caught up. No stream waits here, so that these events never queue
+	// behind a catch-up. CatchUp holds all other events, and streams wait in it for their turns.
+	Live, CatchUp *fair.Queue
+	// Overdue takes over the responses that gRPC has accepted and a client is slow to read.
+	Overdue *fair.Queue
+	// Evicted counts the connections that were closed because Overdue was full.
+	Evicted prometheus.Counter
+	// Origin returns the client of a stream and its connection, which may be nil.
+	Origin func(context.Context) (fair.Client, Connection)
+}
+
+// Connection is the client connection of a stream. package budget describes its methods.
+type Connection interface {
+	Drained() int64
+	Evict()
+}
+
+// charge is the memory of events that any number of streams share. It implements wire.Charge.
+type charge struct {
+	bytes int64
+	users atomic.Int64
+	// admitted is true once a stream has paid for the events. Only the goroutine that delivers them uses it.
+	admitted bool
+
+	mu    sync.Mutex
+	queue *fair.Queue // nil before admission and after the last Release
+}
+
+// Hold adds a user.
+func (c *charge) Hold() { c.users.Add(1) }
+
+// Release removes a user, and returns the memory after the last one.
+func (c *charge) Release() {
+	if c.users.Add(-1) > 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.queue != nil {
+		c.queue.Release(c.bytes)
+		c.queue = nil
+	}
+}
+
+// moveTo transfers the charge to another queue, and reports false if that has no room for it.
+func (c *charge) moveTo(queue *fair.Queue) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.queue == nil || c.queue == queue {
+		return true
+	}
+	if c.bytes > queue.Capacity() || !queue.TryAcquire(c.bytes) {
+		return false
+	}
+	c.queue.Release(c.bytes)
+	c.queue = queue
+	return true
+}
+
+// reclaimSoon schedules reclaim, unless it is scheduled already.
+func (s *Server) reclaimSoon() {
+	if !s.reclaiming.Swap(true) {
+		time.AfterFunc(reclaimInterval, s.reclaim)
+	}
+}
+
+// reclaim takes memory back from slow streams, and repeats for as long as any stream waits for a turn.
+func (s *Server) reclaim() {
+	now := time.Now()
+	for _, stream := range s.Streams() {
+		stream.cs.yield(now)
+	}
+	if s.reclaiming.Store(false); s.awaiting.Load() > 0 {
+		s.reclaimSoon()
+	}
+}
+
+// yield gives up the stream's memory if its client is slow.
+func (cs *clientStream) yield(now time.Time) {
+	cs.mu.Lock()
+	yielded := !cs.closed && cs.core.Yield(now)
+	if yielded {
+		cs.turns.shorten()
+		cs.settle(false)
+	}
+	cs.mu.Unlock()
+	if yielded {
+		cs.task.wake()
+	}
+	cs.transit.yield(cs.grpc.Context(), cs.server.config.Memory, now)
+}
