@@ -239,12 +239,11 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 // watchMemory returns the memory for events. Live watches and those that catch up may each use a quarter of the budget.
 func (p *Proxy) watchMemory(memory *fair.Budget, responses *budget.Budget) *fanout.Memory {
 	const share = 4
-	m := &fanout.Memory{
+	return &fanout.Memory{
 		Live: memory.Queue("watch_events", memory.Size()/share), CatchUp: memory.Queue("watch_catch_up", memory.Size()/share),
-		Origin: func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) },
+		Overdue: responses.Overdue(),
+		Origin:  func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) },
 	}
-	m.Overdue, m.Evicted = responses.Overdue()
-	return m
 }
 
 // status returns the lag and the problem that the proxy announces.

@@ -13,7 +13,6 @@ package budget
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -38,12 +37,10 @@ const (
 
 // Budget is the memory for large responses of one proxy. It is safe for concurrent use.
 type Budget struct {
-	memory                *fair.Budget
-	pages, large, overdue *fair.Queue
-	buffers               *buffers.Pool
-	evicted               prometheus.Counter
-	// blockedAt is when an overdue response last found no allowance while other clients waited for its memory.
-	blockedAt atomic.Pointer[time.Time]
+	memory       *fair.Budget
+	pages, large *fair.Queue
+	overdue      *Overdue
+	buffers      *buffers.Pool
 }
 
 // New returns a Budget within memory. Sent parts go to pool, which may be nil.
@@ -51,21 +48,17 @@ func New(memory *fair.Budget, pool *buffers.Pool) *Budget {
 	size := memory.Size()
 	return &Budget{
 		pages: memory.Queue("page_responses", size/pageShare), large: memory.Queue("large_responses", size/largeShare),
-		overdue: memory.Queue("overdue_responses", size/overdueShare), memory: memory, buffers: pool,
-		evicted: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "holdfast_proxy_slow_readers_closed_total",
-			Help: "Client connections closed because they did not read a large response while other clients waited for its memory.",
-		}),
+		overdue: NewOverdue(memory.Queue("overdue_responses", size/overdueShare)), memory: memory, buffers: pool,
 	}
 }
 
 // Collectors returns the budget's metrics.
 func (b *Budget) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{b.pages, b.large, b.overdue, b.evicted}
+	return []prometheus.Collector{b.pages, b.large, b.overdue.Queue, b.overdue.Evicted}
 }
 
-// Overdue returns the queue of responses to slow clients and the count of closed connections, which watches use too.
-func (b *Budget) Overdue() (*fair.Queue, prometheus.Counter) { return b.overdue, b.evicted }
+// Overdue returns the queue of responses to slow clients, which watches use too.
+func (b *Budget) Overdue() *Overdue { return b.overdue }
 
 // Fits reports whether the process can ever hold a response of the given size, which is up to three quarters of its limit.
 func (b *Budget) Fits(bytes int64) bool { return bytes <= b.memory.Limit()/4*3 }

@@ -19,7 +19,7 @@ const mib = 1 << 20
 func newBudget() *Budget {
 	memory := fair.NewBudget(320 * mib)
 	b := New(memory, nil)
-	b.overdue = memory.Queue("overdue_responses", 50*mib)
+	b.overdue = NewOverdue(memory.Queue("overdue_responses", 50*mib))
 	return b
 }
 

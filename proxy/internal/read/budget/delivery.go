@@ -59,7 +59,7 @@ func (r *Response) Send(conn Connection) mem.BufferSlice {
 			d.abandon()
 		} else if d.check(time.Since(began)) {
 			d.abandon()
-			r.budget.evicted.Inc()
+			r.budget.overdue.Evicted.Inc()
 			conn.Evict()
 		}
 	})
@@ -88,22 +88,23 @@ func (d *delivery) check(elapsed time.Duration) (evict bool) {
 	r, drained := d.response, d.conn.Drained()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	b, now := r.budget, time.Now()
+	b, now, blocks := r.budget, time.Now(), false
 	switch {
 	case len(d.unsent) == 0:
 		return false
-	case r.queue == b.overdue, elapsed < overdueAfter:
-	case r.reserved <= b.overdue.Capacity() && b.overdue.TryAcquire(r.reserved):
+	case r.queue == b.overdue.Queue, elapsed < overdueAfter:
+	case b.overdue.Admit(r.reserved):
 		r.queue.Release(r.reserved)
-		r.queue = b.overdue
+		r.queue = b.overdue.Queue
 	case r.queue.OthersWait(r.client):
-		b.blockedAt.Store(&now)
+		blocks = true
+		b.overdue.Block(r.reserved, now)
 	}
 	if sent := d.conn.Sent(0); sent > d.sent || drained > d.drained {
 		d.sent, d.drained, d.progressAt = sent, max(drained, d.drained), elapsed
 	}
 	stopped := elapsed-d.progressAt >= min(max(d.progressAt, pauseLeast), pauseMost)
-	if blocked := b.blockedAt.Load(); stopped && blocked != nil && now.Sub(*blocked) <= 2*checkInterval {
+	if stopped && (blocks || b.overdue.Blocked(now)) {
 		return true
 	}
 	d.timer.Reset(checkInterval)

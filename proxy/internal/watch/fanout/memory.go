@@ -6,8 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -20,9 +19,7 @@ type Memory struct {
 	// behind a catch-up. CatchUp holds all other events, and streams wait in it for their turns.
 	Live, CatchUp *fair.Queue
 	// Overdue takes over the responses that gRPC has accepted and a client is slow to read.
-	Overdue *fair.Queue
-	// Evicted counts the connections that were closed because Overdue was full.
-	Evicted prometheus.Counter
+	Overdue *budget.Overdue
 	// Origin returns the client of a stream and its connection, which may be nil.
 	Origin func(context.Context) (fair.Client, Connection)
 }
@@ -60,18 +57,18 @@ func (c *charge) Release() {
 	}
 }
 
-// moveTo transfers the charge to another queue, and reports false if that has no room for it.
-func (c *charge) moveTo(queue *fair.Queue) bool {
+// moveTo transfers the charge to overdue, and reports false if that has no room for it.
+func (c *charge) moveTo(overdue *budget.Overdue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.queue == nil || c.queue == queue {
+	if c.queue == nil || c.queue == overdue.Queue {
 		return true
 	}
-	if c.bytes > queue.Capacity() || !queue.TryAcquire(c.bytes) {
+	if !overdue.Admit(c.bytes) {
 		return false
 	}
 	c.queue.Release(c.bytes)
-	c.queue = queue
+	c.queue = overdue.Queue
 	return true
 }
 

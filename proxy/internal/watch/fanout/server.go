@@ -82,7 +82,11 @@ func NewServer(config Config) *Server {
 		config.Log.Warn("--watch-progress-notify-interval is too short; using the minimum", "asked", *interval, "interval", NotifyIntervalShortest)
 		*interval = NotifyIntervalShortest
 	}
-	return &Server{config: config, workerPool: newWorkerPool()}
+	s := &Server{config: config, workerPool: newWorkerPool()}
+	if config.Memory != nil {
+		config.Memory.Overdue.OnBlock(s.reclaimSoon)
+	}
+	return s
 }
 
 // clientStream is one client stream. Its handler only waits and a second goroutine only receives.

@@ -80,38 +80,46 @@ func (t *transit) abandon() {
 	t.parcels = nil
 }
 
-// yield moves overdue responses out of the way of waiting streams. If there is no room for them and the client has stopped
-// reading, it closes the connection.
+// yield moves overdue responses out of the way of waiting streams. It closes the connection if the client has stopped
+// reading while others wait for its responses, or for room among the overdue ones.
 func (t *transit) yield(ctx context.Context, memory *Memory, now time.Time) {
-	stuckBytes := t.moveOverdue(memory, now)
-	if stuckBytes == 0 {
+	overdueBytes, stuckBytes := t.moveOverdue(memory, now)
+	if overdueBytes == 0 {
 		return
 	}
+	blocks := stuckBytes > 0 && memory.CatchUp.Waiting() > 0
+	if blocks {
+		memory.Overdue.Block(stuckBytes, now)
+	}
 	_, conn := memory.Origin(ctx)
-	if conn == nil || !t.stopped(conn.Drained(), stuckBytes, now) || memory.CatchUp.Waiting() == 0 {
+	if conn == nil || !t.stopped(conn.Drained(), overdueBytes, now) || !blocks && !memory.Overdue.Blocked(now) {
 		return
 	}
 	t.abandon()
-	memory.Evicted.Inc()
+	memory.Overdue.Evicted.Inc()
 	conn.Evict()
 }
 
-// moveOverdue returns the size of the overdue responses that it could not move.
-func (t *transit) moveOverdue(memory *Memory, now time.Time) (stuckBytes int) {
+// moveOverdue returns the size of the overdue responses, and that of the last charge that it could not move, if any.
+func (t *transit) moveOverdue(memory *Memory, now time.Time) (bytes int, stuckBytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.parcels {
 		if p.seenAt.IsZero() {
 			p.seenAt = now
 		}
-		if now.Sub(p.seenAt) >= overdueAfter && slices.ContainsFunc(p.events, func(e *wire.Events) bool {
-			c, charged := e.Charge.(*charge)
-			return charged && !c.moveTo(memory.Overdue)
-		}) {
-			stuckBytes += p.bytes
+		if now.Sub(p.seenAt) < overdueAfter {
+			continue
+		}
+		bytes += p.bytes
+		for _, e := range p.events {
+			if c, charged := e.Charge.(*charge); charged && !c.moveTo(memory.Overdue) {
+				stuckBytes = c.bytes
+				break
+			}
 		}
 	}
-	return stuckBytes
+	return bytes, stuckBytes
 }
 
 // stopped reports whether the client has stopped reading responses of the given size.

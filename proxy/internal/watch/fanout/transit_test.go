@@ -6,9 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -37,11 +38,10 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
-				budget, conn := fair.NewBudget(0), &socket{}
+				process, conn := fair.NewBudget(0), &socket{}
 				memory := &Memory{
-					CatchUp: budget.Queue("catch-up", bytes), Overdue: budget.Queue("overdue", tc.overdueBytes),
-					Evicted: prometheus.NewCounter(prometheus.CounterOpts{Name: "evicted"}),
-					Origin:  func(context.Context) (fair.Client, Connection) { return fair.Client{}, conn },
+					CatchUp: process.Queue("catch-up", bytes), Overdue: budget.NewOverdue(process.Queue("overdue", tc.overdueBytes)),
+					Origin: func(context.Context) (fair.Client, Connection) { return fair.Client{}, conn },
 				}
 				memory.CatchUp.Take(bytes)
 				events, frame := &wire.Events{Charge: &charge{bytes: bytes, queue: memory.CatchUp}}, &wire.Frame{Shared: [][]byte{make([]byte, bytes)}}
@@ -66,6 +66,56 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 				frame.Pooled.Free()
 				require.NoError(t, <-granted)
 				require.EqualValues(t, 1, memory.CatchUp.Used()+memory.Overdue.Used())
+			})
+		})
+	}
+}
+
+// A client that stopped while there was room must not keep that room from reads and from the watches of other clients.
+func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
+	const bytes = 100 << 10
+	for _, blocked := range []string{"nothing", "a read", "an oversized read", "a watch"} {
+		t.Run(blocked+" is blocked", func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				process, stopped, slow := fair.NewBudget(0), &socket{}, &socket{}
+				type socketKey struct{}
+				memory := &Memory{
+					CatchUp: process.Queue("catch-up", bytes), Overdue: budget.NewOverdue(process.Queue("overdue", bytes)),
+					Origin: func(ctx context.Context) (fair.Client, Connection) {
+						return fair.Client{}, ctx.Value(socketKey{}).(*socket) //nolint:forcetypeassert // send stores it
+					},
+				}
+				server := NewServer(Config{Memory: memory})
+				send := func(conn *socket, queue *fair.Queue) {
+					cs := &clientStream{server: server, grpc: &client{ctx: context.WithValue(t.Context(), socketKey{}, conn)}, core: watch.NewCore(watch.Limits{}, nil)}
+					queue.Take(bytes)
+					events := &wire.Events{Charge: &charge{bytes: bytes, queue: queue}}
+					events.Hold()
+					cs.transit.wrap(&wire.Frame{Shared: [][]byte{make([]byte, bytes)}}, []*wire.Events{events})
+					server.streams.add(cs)
+				}
+				send(stopped, memory.Overdue.Queue)
+				send(slow, memory.CatchUp)
+				if blocked == "a watch" {
+					go memory.CatchUp.Acquire(t.Context(), fair.Claim{Cost: 1}) // Waiting shows the result
+				}
+				for range 2 * pauseLeast / reclaimInterval {
+					synctest.Wait()
+					slow.drained++
+					switch blocked {
+					case "a read":
+						memory.Overdue.Block(bytes, time.Now())
+					case "an oversized read":
+						memory.Overdue.Block(bytes+1, time.Now())
+					default:
+						server.reclaimSoon()
+					}
+					time.Sleep(reclaimInterval)
+				}
+				synctest.Wait()
+				require.Equal(t, blocked == "a read" || blocked == "a watch", stopped.evicted)
+				require.False(t, slow.evicted)
+				require.Zero(t, memory.CatchUp.Waiting())
 			})
 		})
 	}
