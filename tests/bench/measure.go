@@ -207,7 +207,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	got.GapMs, got.GapMedianMs = gapFigures(st.gaps)
 	got.maintenanceFigures(st)
 	got.Row, got.System, got.Run, got.Time = r.name, name, n, time.Now().UTC().Truncate(time.Second)
-	got.Base, got.Connections = r.base, connections
+	got.Base, got.sameOnEtcd, got.Connections = r.base, r.sameOnEtcd, connections
 	if name == split && err == nil {
 		all, followers := st.nodesTime()
 		ops := got.OpsPerS * got.Seconds

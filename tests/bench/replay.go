@@ -12,7 +12,11 @@ import (
 )
 
 const (
+	// replayPerSecond is the rate at which space and memory are compared. It nearly fills the servers' CPU.
 	replayPerSecond = 1000
+	// Latency is compared at latencyPerSecond, where the CPU has idle time. latencyChanges takes 15 s at that rate.
+	latencyPerSecond = 300
+	latencyChanges   = 4500
 	// replayPendingMax limits the writes that await a response, so that a slow machine lowers the rate instead of
 	// causing timeouts. Later writes start late, which their latency includes.
 	replayPendingMax = 250
@@ -22,59 +26,93 @@ const (
 
 // replayRows returns the rows that replay -recording, each with and without compression.
 func replayRows() (rows []row) {
-	plain := row{
-		name: "replay", about: "the history of a real Kubernetes control plane from -recording, at 1,000 writes a second to three watchers",
-		clients: apiServers, connections: apiServers, load: idle, steps: replaying(false), threeOnly: true, recorded: true,
+	replayRow := func(name, about string, plan replayPlan) row {
+		return row{
+			name: name, about: about, clients: apiServers, connections: apiServers, load: idle, steps: plan.steps,
+			threeOnly: true, recorded: true,
+		}
 	}
-	relayed, random := plain, plain
-	relayed.name, relayed.about, relayed.relayed = "replay-relayed", "the same through relays that count the bytes between the servers", true
-	random.name, random.about = "replay-random", "the same without relays, with random bytes in place of each value"
-	random.steps, random.oursOnly = replaying(true), true
-	for _, r := range []row{plain, relayed, random, kubernetesRow()} {
+	highest := replayRow("replay-highest", "the history of a real Kubernetes control plane from -recording, as fast as possible, "+
+		"to three watchers", replayPlan{})
+	latency := replayRow("replay-latency", "4,500 writes from the middle of that history, at 300 a second",
+		replayPlan{perSecond: latencyPerSecond, changesMax: latencyChanges})
+	space := replayRow("replay", "the whole history at 1,000 writes a second, for the sizes on disk and in memory",
+		replayPlan{perSecond: replayPerSecond})
+	relayed := replayRow("replay-relayed", "the same through relays that count the bytes between the servers",
+		replayPlan{perSecond: replayPerSecond})
+	random := replayRow("replay-random", "the same without relays, with random bytes in place of each value",
+		replayPlan{perSecond: replayPerSecond, randomValues: true})
+	relayed.relayed, random.oursOnly = true, true
+	for _, r := range []row{highest, latency, space, relayed, random, kubernetesRow()} {
 		compressed := r
 		compressed.name, compressed.about = r.name+"-compressed", "the same with "+compressFlag
-		compressed.base, compressed.ownArgs = r.name, []string{compressFlag}
+		compressed.base, compressed.ownArgs, compressed.sameOnEtcd = r.name, []string{compressFlag}, true
 		rows = append(rows, r, compressed)
 	}
 	return rows
 }
 
-// replaying returns the steps that replay the whole recording, and then check and list the result.
-func replaying(randomValues bool) steps {
-	return func(ctx context.Context, st *stage) error {
-		changes, err := readRecording(st.recording)
-		if err != nil {
-			return err
-		}
-		changes = withoutUnknownDeletes(changes)
-		if random := rand.New(rand.NewPCG(8, 0)); randomValues {
-			for i := range changes {
-				changes[i].value = value(random, len(changes[i].value))
-			}
-		}
-		if err := st.warmUp(ctx); err != nil {
-			return err
-		}
-		if err := (replay{st, changes}).measure(ctx); err != nil {
-			return err
-		}
-		if err := st.measureDatabases(ctx); err != nil {
-			return err
-		}
-		return st.measureLists(ctx, finalValues(changes))
+// replayPlan says which changes of the recording a row writes, and how fast.
+type replayPlan struct {
+	perSecond    int // 0 means as fast as replayPendingMax allows
+	changesMax   int // 0 means all
+	randomValues bool
+}
+
+// choose returns the changes to write. It takes a part from the middle, because a recording begins with the
+// start of the control plane, which is not typical.
+func (p replayPlan) choose(changes []change) []change {
+	if p.changesMax > 0 && p.changesMax < len(changes) {
+		changes = changes[(len(changes)-p.changesMax)/2:][:p.changesMax]
 	}
+	changes = withoutUnknownDeletes(changes)
+	if random := rand.New(rand.NewPCG(8, 0)); p.randomValues {
+		for i := range changes {
+			changes[i].value = value(random, len(changes[i].value))
+		}
+	}
+	return changes
+}
+
+// due returns when change n is due, if the first one was at began.
+func (p replayPlan) due(began time.Time, n int) time.Time {
+	if p.perSecond == 0 {
+		return time.Now()
+	}
+	return began.Add(time.Duration(n) * time.Second / time.Duration(p.perSecond))
+}
+
+// steps replays the recording, and then checks and lists the result.
+func (p replayPlan) steps(ctx context.Context, st *stage) error {
+	changes, err := readRecording(st.recording)
+	if err != nil {
+		return err
+	}
+	changes = p.choose(changes)
+	if err := st.warmUp(ctx); err != nil {
+		return err
+	}
+	if err := (replay{st, p, changes}).measure(ctx); err != nil {
+		return err
+	}
+	if err := st.measureDatabases(ctx); err != nil {
+		return err
+	}
+	return st.measureLists(ctx, finalValues(changes))
 }
 
 // replay writes changes as API servers do, while each of them watches all keys.
 type replay struct {
 	*stage
 
+	plan    replayPlan
 	changes []change
 }
 
 // measure returns when every watcher has received every change.
 func (r replay) measure(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout+r.due(len(r.changes))*10)
+	const timeEach = 20 * time.Millisecond // far more than any plan takes
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout+time.Duration(len(r.changes))*timeEach)
 	defer cancel()
 	granted, err := pb.NewLeaseClient(r.target.conn(0)).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: eventsTTL})
 	if err != nil {
@@ -99,16 +137,13 @@ func (r replay) measure(ctx context.Context) error {
 	return errors.Join(group.Wait(), r.shut())
 }
 
-// due returns the time from the first change to change n.
-func (replay) due(n int) time.Duration { return time.Duration(n) * time.Second / replayPerSecond }
-
 // write sends each change when it is due, and not before the previous change of its key has returned.
 func (r replay) write(ctx context.Context, lease int64) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(replayPendingMax)
 	revisions, began := map[string]chan int64{}, time.Now() // each key's next mod revision
 	for n, c := range r.changes {
-		due, previous, next := began.Add(r.due(n)), revisions[string(c.key)], make(chan int64, 1)
+		due, previous, next := r.plan.due(began, n), revisions[string(c.key)], make(chan int64, 1)
 		revisions[string(c.key)] = next
 		if err := pause(ctx, time.Until(due)); err != nil {
 			return errors.Join(group.Wait(), err)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -36,7 +37,29 @@ func TestRowWithoutRecording(t *testing.T) {
 	var out bytes.Buffer
 	s := settings{recording: filepath.Join(t.TempDir(), "missing"), runs: 1, systems: systemNames(), out: filepath.Join(t.TempDir(), "results")}
 	require.NoError(t, compare(t.Context(), s, replayRows()[:1], &out, &out))
-	require.Regexp(t, `^replay +skipped: .*missing.*run make recording`, out.String())
+	require.Regexp(t, `^replay-highest +skipped: .*missing.*run make recording`, out.String())
+}
+
+func TestAPartOfARecordingComesFromItsMiddle(t *testing.T) {
+	changes := []change{{key: []byte("a")}, {key: []byte("b")}, {key: []byte("a"), deleted: true}, {key: []byte("c")}, {key: []byte("d")}}
+	require.Equal(t, []change{changes[1], changes[3]}, replayPlan{changesMax: 3}.choose(changes))
+	require.Equal(t, changes, replayPlan{changesMax: 6}.choose(changes))
+}
+
+func TestEtcdRunsACompressedRowOnlyWithoutItsBase(t *testing.T) {
+	twins := chooseRows(regexp.MustCompile("^replay-highest"))
+	require.Len(t, trials(twins[1:], []string{etcd}, 1), 1)
+	var results []result
+	for _, trial := range trials(twins, []string{etcd, split}, 1) {
+		results = append(results, result{
+			Row: trial.row.name, Base: trial.row.base, sameOnEtcd: trial.row.sameOnEtcd, System: trial.system,
+			CPUUsPerOp: float64(1 + len(results)),
+		})
+	}
+	require.Len(t, results, 3)
+	var out bytes.Buffer
+	writeTable(&out, results)
+	require.Regexp(t, `replay-highest-compressed +split.*\n  to etcd +3\.00x`, out.String())
 }
 
 func TestCopiesHaveTheirOwnKeysAndIDs(t *testing.T) {

@@ -71,6 +71,8 @@ type result struct {
 	Connections      int       `json:"connections"`
 	Seconds          float64   `json:"seconds"`
 	Time             time.Time `json:"time"`
+
+	sameOnEtcd bool // etcd's results for Base also hold for Row
 }
 
 // loadLimit is the CPU share at which the load generator counts as the bottleneck.

@@ -38,6 +38,7 @@ type row struct {
 	replica     bool                      // the split system has a read replica
 	limited     bool                      // the result is the least memory limit under which the row succeeds
 	oursOnly    bool                      // exceeds etcd's capacity
+	sameOnEtcd  bool                      // differs from its base only by ownArgs
 }
 
 // oneNode is the name suffix of single-node rows.
@@ -137,14 +138,17 @@ type trial struct {
 }
 
 // trials orders the measurements. Machine speed drifts within minutes, so compared measurements are
-// adjacent: a row and its base alternate fastest, then the systems, then the runs.
+// adjacent: a row and its base alternate fastest, then the systems, then the runs. etcd does not
+// run a row that is the same for it as a chosen base.
 func trials(chosen []row, systems []string, runs int) []trial {
 	var all []trial
 	for _, family := range families(chosen) {
 		for run := 1; run <= runs; run++ {
 			for _, system := range family[0].systems(systems) {
 				for _, r := range family {
-					all = append(all, trial{r, system, run})
+					if system != etcd || !r.sameOnEtcd || family[0].name != r.base {
+						all = append(all, trial{r, system, run})
+					}
 				}
 			}
 		}

@@ -132,13 +132,17 @@ func writeTable(w io.Writer, results []result) {
 	_, _ = fmt.Fprintln(table, "\t")
 	for _, g := range grouped(results) {
 		g.write(table, columns)
+		base := g.results[0].Base
 		if g.system != etcd {
-			g.writeRatios(table, columns, etcd, resultsOf(results, g.row, etcd))
+			theirs := resultsOf(results, g.row, etcd)
+			if len(theirs) == 0 && g.results[0].sameOnEtcd {
+				theirs = resultsOf(results, base, etcd)
+			}
+			g.writeRatios(table, columns, etcd, theirs)
 		}
 		if current, _, other := strings.Cut(g.system, "@"); other {
 			g.writeRatios(table, columns, current, resultsOf(results, g.row, current))
 		}
-		base := g.results[0].Base
 		g.writeRatios(table, columns, base, resultsOf(results, base, g.system))
 	}
 	_ = table.Flush()
