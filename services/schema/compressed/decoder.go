@@ -19,8 +19,10 @@ type Decoder struct {
 }
 
 type dictionary struct {
-	base Revision
 	*s2.Dict
+
+	base  Revision
+	value []byte // the content of Dict
 }
 
 // Expand appends the plain form of a row to dst. It returns an error if the row or its base is damaged or missing.
@@ -44,25 +46,31 @@ func (d *Decoder) Expand(dst, row []byte) ([]byte, error) {
 // Dictionary returns the dictionary of a base: the first 64 KiB of its value. A cached one is returned even if the
 // row is gone.
 func (d *Decoder) Dictionary(base Revision) (*s2.Dict, error) {
+	found, err := d.dictionary(base)
+	return found.Dict, err
+}
+
+func (d *Decoder) dictionary(base Revision) (dictionary, error) {
 	at := slices.IndexFunc(d.cache, func(cached dictionary) bool { return cached.base == base })
 	if at < 0 {
-		loaded, err := load(d.Find(base))
+		value, err := load(d.Find(base))
 		if err != nil {
-			return nil, fmt.Errorf("base %d_%d: %w", base.Main, base.Sub, err)
+			return dictionary{}, fmt.Errorf("base %d_%d: %w", base.Main, base.Sub, err)
 		}
 		at = min(len(d.cache), max(d.Dictionaries, 1)-1)
-		d.cache = append(d.cache[:at], dictionary{base, loaded})
+		d.cache = append(d.cache[:at], dictionary{s2.MakeDict(value, nil), base, value})
 	}
 	found := d.cache[at]
 	copy(d.cache[1:], d.cache[:at])
 	d.cache[0] = found
-	return found.Dict, nil
+	return found, nil
 }
 
 // dictionarySlack is the spare capacity with which S2 uses a dictionary's bytes instead of copying them.
 const dictionarySlack = 16
 
-func load(row []byte) (*s2.Dict, error) {
+// load returns the content of the dictionary of a row.
+func load(row []byte) ([]byte, error) {
 	parsed, err := Parse(row)
 	if err != nil || parsed.Base != (Revision{}) {
 		return nil, errMalformed
@@ -81,5 +89,5 @@ func load(row []byte) (*s2.Dict, error) {
 		value = value[:min(len(value), s2.MaxDictSize)]
 		value = append(make([]byte, 0, len(value)+dictionarySlack), value...)
 	}
-	return s2.MakeDict(value, nil), nil
+	return value, nil
 }

@@ -20,8 +20,8 @@ import (
 const (
 	// valueBytesMin is the smallest value that can shrink by more than the header of a compressed row.
 	valueBytesMin = 96
-	// dictionaries is how many bases are kept ready for encoding. Each takes 32 KiB and its value.
-	dictionaries = 64
+	// dictionaries is how many bases are kept ready for encoding. Each takes the size of its value.
+	dictionaries = 128
 	// baseSizeFactor limits how much larger than a row its base may be, because a read may have to expand both.
 	baseSizeFactor = 4
 	// A base suits a value that shrinks to 1/goodShare with it.
@@ -34,6 +34,7 @@ const (
 // What it remembers is only a hint, so it stays valid when rows are deleted or a transaction is rolled back.
 type Encoder struct {
 	candidates candidates
+	blocks     compressed.Encoder
 	decoder    compressed.Decoder
 	backoff    compression.Backoff
 	together   func(key, baseKey []byte) bool // nil allows every base
@@ -96,11 +97,14 @@ func (e *Encoder) encodeValue(rowBytes int, h hint) (best *candidate) {
 		if i >= len(neighbors) && slices.Contains(neighbors[:], c) {
 			continue
 		}
-		dictionary := e.dictionary(c, rowBytes)
-		if dictionary == nil {
+		if !e.usable(c, rowBytes) {
 			continue
 		}
-		if e.other = dictionary.Encode(e.other, value); best == nil || len(e.other) < len(e.block) {
+		block, err := e.blocks.Block(e.other, value, c.rev, &e.decoder)
+		if err != nil {
+			continue // the checksum of the database reports a damaged base
+		}
+		if e.other = block; best == nil || len(e.other) < len(e.block) {
 			best, e.block, e.other = c, e.other, e.block
 		}
 		if len(e.block) <= good {
@@ -119,22 +123,18 @@ func (e *Encoder) encodeValue(rowBytes int, h hint) (best *candidate) {
 	return nil
 }
 
-// dictionary returns that of a candidate, or nil if it cannot be the base of a row of the given size.
-func (e *Encoder) dictionary(c *candidate, rowBytes int) *s2.Dict {
+// usable reports whether a candidate, which may be nil, can be the base of a row of the given size.
+func (e *Encoder) usable(c *candidate, rowBytes int) bool {
 	if c == nil {
-		return nil
+		return false
 	}
 	stored := e.decoder.Find(c.rev)
 	row, err := compressed.Parse(stored)
 	if stored == nil || err != nil || row.Base != (compressed.Revision{}) {
 		e.candidates.remove(c)
-		return nil
+		return false
 	}
-	if row.Size > baseSizeFactor*rowBytes || !e.allows(row) {
-		return nil
-	}
-	dictionary, _ := e.decoder.Dictionary(c.rev) // the checksum of the database reports a damaged base
-	return dictionary
+	return row.Size <= baseSizeFactor*rowBytes && e.allows(row)
 }
 
 // allows reports whether the restriction lets the current row have base. A candidate has only the start of its key.
