@@ -4,16 +4,24 @@ package compression
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/holdfastdb/holdfast/services/internal/lz"
 )
 
 const (
 	// windowBytes is how far back a message can refer, which determines the memory of both sides.
-	windowBytes = 256 << 10
+	windowBits  = 18
+	windowBytes = 1 << windowBits
+	// historyBytes is the size of an Encoder's buffer. The window is moved to its start whenever a block may not fit.
+	historyBytes = 2*windowBytes + blockBytesMax
+	// tableBits gives an Encoder an index of 64 KiB.
+	tableBits = 14
 	// WindowBytesMax is the largest window that a Decoder accepts.
 	WindowBytesMax = 1 << 20
 	// MessageBytesMax limits a message. It allows for a request of the default maximum size.
@@ -26,8 +34,10 @@ const (
 
 // Encoder compresses the messages of one frame. The zero value is ready to use, and allocates on first use.
 type Encoder struct {
-	encoder *zstd.Encoder
-	out     bytes.Buffer
+	finder lz.Finder
+	// history ends with the last windowBytes of the frame's messages. It is empty before the frame's header is written.
+	history []byte
+	out     []byte
 	backoff Backoff
 }
 
@@ -44,37 +54,52 @@ func Bound(size int) int {
 
 // Encode returns the compressed concatenation of parts, which is valid until the next call. The caller must deliver it
 // even if it is larger.
-func (e *Encoder) Encode(parts ...[]byte) (_ []byte, err error) {
-	if e.encoder == nil {
-		e.encoder, err = zstd.NewWriter(&e.out, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes),
-			zstd.WithLowerEncoderMem(true), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false)) // the frame never ends, so no checksum is sent
-		if err != nil {
-			return nil, err
-		}
+func (e *Encoder) Encode(parts ...[]byte) ([]byte, error) {
+	if e.out = e.out[:0]; cap(e.out) > keptBytesMax {
+		e.out = nil
 	}
-	if e.out.Reset(); e.out.Cap() > keptBytesMax {
-		e.out = bytes.Buffer{}
-	}
-	size := 0
+	size, start := 0, len(e.history) // history[start:] is the next block
 	for _, part := range parts {
-		if _, err := e.encoder.Write(part); err != nil {
-			return nil, err
-		}
 		size += len(part)
+		for len(part) > 0 {
+			if len(e.history) == 0 {
+				e.startFrame()
+			}
+			if len(e.history) == start && start+blockBytesMax > cap(e.history) {
+				e.finder.Discard(start - windowBytes)
+				e.history, start = append(e.history[:0], e.history[start-windowBytes:]...), windowBytes
+			}
+			n := min(len(part), start+blockBytesMax-len(e.history))
+			if e.history, part = append(e.history, part[:n]...), part[n:]; len(e.history)-start == blockBytesMax {
+				start = e.encodeBlock(start)
+			}
+		}
 	}
-	if err := e.encoder.Flush(); err != nil {
-		return nil, err
+	if start < len(e.history) {
+		e.encodeBlock(start)
 	}
-	e.backoff.Useful(size, e.out.Len())
-	return e.out.Bytes(), nil
+	e.backoff.Useful(size, len(e.out))
+	return e.out, nil
+}
+
+// startFrame writes the header of a frame without a size or a checksum, because it never ends.
+func (e *Encoder) startFrame() {
+	const magic, noOptions, windowBitsMin = 0xfd2fb528, 0, 10
+	e.out = append(binary.LittleEndian.AppendUint32(e.out, magic), noOptions, (windowBits-windowBitsMin)<<3)
+	e.finder.Reset(tableBits)
+	if e.history == nil {
+		e.history = make([]byte, 0, historyBytes)
+	}
+}
+
+// encodeBlock writes the history from start on as one block, and returns its end.
+func (e *Encoder) encodeBlock(start int) int {
+	e.out = appendBlock(e.out, e.history[start:], e.finder.Find(e.history, start, 0, windowBytes))
+	return len(e.history)
 }
 
 // Restart makes the next message start a new frame.
-func (e *Encoder) Restart() {
-	if e.encoder != nil {
-		e.encoder.Reset(&e.out)
-	}
-}
+func (e *Encoder) Restart() { e.history = e.history[:0] }
 
 // Decoder expands the messages of one frame. The zero value is ready to use.
 type Decoder struct {

@@ -3,11 +3,14 @@ package compression_test
 import (
 	"bytes"
 	"crypto/rand"
+	mathrand "math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/internal/lz/lztest"
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 func noise(size int) []byte {
@@ -28,6 +31,62 @@ func TestMessagesStayWithinTheBound(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(message, got))
 	}
+}
+
+// The Decoder is the library's, which all releases use.
+func TestFramesAreZstandard(t *testing.T) {
+	rng := mathrand.New(mathrand.NewPCG(testseed.For(t), 0))
+	var encoder compression.Encoder
+	for range 4 {
+		var decoder compression.Decoder
+		var all []byte
+		encoder.Restart()
+		for len(all) < 2<<20 { // several windows
+			size := lztest.Size(rng, 19)
+			all = lztest.Extend(rng, all, size)
+			message, cut := all[len(all)-size:], rng.IntN(size+1)
+			data, err := encoder.Encode(message[:cut], message[cut:])
+			require.NoError(t, err)
+			require.LessOrEqual(t, len(data), compression.Bound(size))
+			got, err := decoder.Decode(data, size)
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(message, got))
+		}
+	}
+}
+
+func TestAMessageRefersToEarlierOnesOfItsFrame(t *testing.T) {
+	var encoder compression.Encoder
+	encoded := func(message []byte) int {
+		data, err := encoder.Encode(message)
+		require.NoError(t, err)
+		return len(data)
+	}
+	message := noise(5000)
+	encoded(message)
+	for range 100 { // the window moves several times
+		encoded(noise(20_000))
+		require.Less(t, encoded(message), 50)
+	}
+	encoder.Restart()
+	require.Greater(t, encoded(message), len(message))
+}
+
+func FuzzEncode(f *testing.F) {
+	f.Add(bytes.Repeat([]byte("message"), 100), []byte("another message, and another"))
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		var encoder compression.Encoder
+		var decoder compression.Decoder
+		for _, message := range [][]byte{first, second} {
+			data, err := encoder.Encode(message)
+			require.NoError(t, err)
+			if len(message) > 0 {
+				got, err := decoder.Decode(data, len(message))
+				require.NoError(t, err)
+				require.Equal(t, message, got)
+			}
+		}
+	})
 }
 
 func TestIncompressibleMessagesAreRarelyTried(t *testing.T) {
