@@ -49,3 +49,17 @@ func TestCompression(t *testing.T) {
 		require.Equal(t, version, binary.LittleEndian.Uint32(fsys.Content(segmentPath(seq))[8:]), "segment %d", seq)
 	}
 }
+
+// A segment is full by the uncompressed size of its records, so the next one is needed long before its file is half full.
+func TestACompressedSegmentWantsItsSuccessorHalfway(t *testing.T) {
+	const segmentBytes, entryBytes = 1 << 20, 100_000
+	log, err := wal.Create(faultfs.New(1), dir, wal.Metadata{}, wal.Options{SegmentBytes: segmentBytes})
+	require.NoError(t, err)
+	log.Compress()
+	for index := range uint64(segmentBytes/2/entryBytes + 1) {
+		require.Empty(t, log.Wanted())
+		require.NoError(t, log.Append([]*raftpb.Entry{entry(index+1, 1, strings.Repeat("v", entryBytes))}, hardState(1, 1, 0), true))
+	}
+	require.Len(t, log.Wanted(), 1)
+	require.NoError(t, log.Close())
+}

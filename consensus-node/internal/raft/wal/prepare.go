@@ -12,7 +12,8 @@ func (l *Log) Wanted() <-chan struct{} { return l.wanted }
 
 // wantSpare signals Wanted if a spare file is needed. The caller must hold mu.
 func (l *Log) wantSpare() {
-	if l.end < l.size/2 || l.preparing || len(l.spares) > 0 || l.opts.Spares < 1 {
+	// l.size shrinks by what compression saves, so the whole segment is the measure of the rest.
+	if l.size-l.end > l.segments[len(l.segments)-1].size/2 || l.preparing || len(l.spares) > 0 || l.opts.Spares < 1 {
 		return
 	}
 	select {
