@@ -118,8 +118,17 @@ func (f *Feeder) busIsCurrent() bool {
 	return !f.busHeard.IsZero() && time.Since(f.busHeard) <= f.silenceMax() && !f.busLags
 }
 
+// decode is bus.Decode without a copy of each value. As with a message from a stream, the values share the payload.
+func decode(message bus.Message) (*feedv1.Message, error) {
+	if message.Value != nil {
+		return bus.Decode[feedv1.Message](message)
+	}
+	m := &feedv1.Message{}
+	return m, m.UnmarshalVTUnsafe(message.Payload)
+}
+
 func (f *Feeder) fromBus(message bus.Message) {
-	m, err := bus.Decode[feedv1.Message](message)
+	m, err := decode(message)
 	if err != nil {
 		f.config.Log.Warn("cannot decode a bus message", "subject", message.Subject, "error", err)
 		f.config.Gap("malformed")

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/compression"
 )
 
@@ -24,6 +25,7 @@ const (
 // compressor compresses the batches of one stream.
 type compressor struct {
 	encoder      compression.Encoder
+	buffers      buffers.Pool
 	always       bool        // Config.Compress
 	confidential func() bool // Config.Confidential
 }
@@ -55,7 +57,9 @@ func carriesCommitted(m *raftpb.Message) bool {
 
 // compress returns the batch in compressed form, which the caller must send before the next call.
 func (c *compressor) compress(batch *outgoing) (*peerv1.MessageBatch, error) {
-	plain := make([]byte, batch.SizeVT())
+	size := batch.SizeVT()
+	plain := c.buffers.Take(size)[:size]
+	defer c.buffers.Put(&plain)
 	if _, err := batch.MarshalToSizedBufferVT(plain); err != nil {
 		return nil, err
 	}
