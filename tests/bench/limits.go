@@ -49,7 +49,7 @@ func memoryRows() []row {
 		},
 		limited(row{
 			name: "limit-replay", about: "the least memory limit of each process under which the row replay succeeds",
-			clients: apiServers, connections: apiServers, load: idle, steps: replaying(false), recorded: true,
+			clients: apiServers, connections: apiServers, load: idle, steps: replayPlan{perSecond: replayPerSecond}.steps, recorded: true,
 		}),
 		limited(row{
 			name: "limit-flood", about: "the same for 6 clients that each list 50 MB ten times, beside puts and a watch",
