@@ -3,6 +3,7 @@ package compression
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 
 	"github.com/holdfastdb/holdfast/services/internal/lz"
 )
@@ -61,8 +62,7 @@ func appendSequences(out []byte, matches []lz.Match) []byte {
 	// The decoder reads the bits from the end, so everything is written in reverse order.
 	w := bitWriter{out: append(out, predefinedTables)}
 	var literalsState, lengthState, offsetState uint8
-	for i := len(matches) - 1; i >= 0; i-- {
-		m := matches[i]
+	for i, m := range slices.Backward(matches) {
 		offset := m.Offset + 3 // 1 to 3 name recent offsets
 		if i > 0 && m.Literals > 0 && m.Offset == matches[i-1].Offset {
 			offset = 1

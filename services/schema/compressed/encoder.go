@@ -56,10 +56,10 @@ func (e *Encoder) Block(buffer, value []byte, base Revision, bases *Decoder) ([]
 
 // The two lowest bits of an element of an S2 block give its kind. The copies differ in the size of their offset.
 const (
-	tagLiteral = iota
-	tagCopy1
-	tagCopy2
-	tagCopy4
+	tagLiteral = 0b00
+	tagCopy1   = 0b01
+	tagCopy2   = 0b10
+	tagCopy4   = 0b11
 )
 
 // blockWriter appends the elements of an S2 block, none of which may be longer than 65,535 bytes.
