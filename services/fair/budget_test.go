@@ -54,6 +54,7 @@ func TestAHolderNeverWaitsForAnotherAlone(t *testing.T) {
 	require.False(t, responses.TryAcquire(1))
 	require.True(t, scans.TryAcquire(10*mib), "an empty queue grants one claim")
 	require.False(t, scans.TryAcquire(1))
-	require.True(t, writes.TryAcquire(mib) && writes.TryAcquire(mib), "the guaranteed part")
+	require.True(t, writes.TryAcquire(mib))
+	require.True(t, writes.TryAcquire(mib), "the guaranteed part")
 	require.False(t, writes.TryAcquire(1))
 }
