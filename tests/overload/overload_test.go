@@ -144,6 +144,8 @@ func TestLargeReads(t *testing.T) {
 
 			t.Run("responses are complete", func(t *testing.T) { completeResponses(bounded(t), t, client) })
 			t.Run("concurrent lists wait and none is refused", func(t *testing.T) { concurrentLists(t, c, endpoint) })
+			t.Run("a response that can never fit is refused", func(t *testing.T) { refusesWhatCanNeverFit(t, client) })
+			t.Run("status shows the budgets", func(t *testing.T) { statusShowsTheBudgets(t, endpoint) })
 			t.Run("clients that stop reading block nothing for long", func(t *testing.T) { frozenReaders(t, client, endpoint) })
 			for _, queue := range []string{"writes", "page_responses", "large_responses", "overdue_responses"} {
 				require.Eventually(t, func() bool { return metric(t, endpoint, usedRatio(queue)) == 0 }, timeout, 10*time.Millisecond, queue)

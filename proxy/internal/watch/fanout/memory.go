@@ -6,6 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -102,5 +105,7 @@ func (cs *clientStream) yield(now time.Time) {
 	if yielded {
 		cs.task.wake()
 	}
-	cs.transit.yield(cs.grpc.Context(), cs.server.config.Memory, now)
+	if cs.transit.yield(cs.grpc.Context(), cs.server.config.Memory, now) { // a stream of the JSON API has no socket to close
+		cs.finish(status.Error(codes.Unavailable, "holdfast: the client has stopped reading its watch responses"))
+	}
 }

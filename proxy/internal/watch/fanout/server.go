@@ -352,7 +352,9 @@ func (cs *clientStream) next() (s step, err error) {
 	if s.wanted, err = cs.withhold(); s.wanted {
 		return s, err
 	}
-	cs.turns.sending = false
+	if cs.turns.sending = cs.transit.full(&cs.task); cs.turns.sending {
+		return s, nil
+	}
 	resumed := cs.core.Resume()
 	s.response, s.found = cs.core.Next()
 	if s.found || resumed {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/mem"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -49,6 +50,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 				var sending transit
 				sending.wrap(frame, []*wire.Events{events})
 				require.Equal(t, bytes, frame.Size())
+				require.True(t, sending.full(nil), "the next response stays in the queue")
 
 				granted := make(chan error, 1)
 				go func() { granted <- memory.CatchUp.Acquire(t.Context(), fair.Claim{Cost: 1}) }()
@@ -65,6 +67,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 
 				frame.Pooled.Free()
 				require.NoError(t, <-granted)
+				require.False(t, sending.full(nil))
 				require.EqualValues(t, 1, memory.CatchUp.Used()+memory.Overdue.Used())
 			})
 		})
@@ -88,6 +91,7 @@ func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
 				server := NewServer(Config{Memory: memory})
 				send := func(conn *socket, queue *fair.Queue) {
 					cs := &clientStream{server: server, grpc: &client{ctx: context.WithValue(t.Context(), socketKey{}, conn)}, core: watch.NewCore(watch.Limits{}, nil)}
+					cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 					queue.Take(bytes)
 					events := &wire.Events{Charge: &charge{bytes: bytes, queue: queue}}
 					events.Hold()
@@ -119,4 +123,30 @@ func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
 			})
 		})
 	}
+}
+
+// How long a client may pause depends on what it has read, not on the size of what waits for it.
+func TestOnlyReadingPostponesTheClose(t *testing.T) {
+	const bytes = 8 * slowestBytesPerS
+	var sending transit
+	send := func() *mem.Reader {
+		frame := &wire.Frame{Shared: [][]byte{make([]byte, bytes)}}
+		sending.wrap(frame, nil)
+		defer frame.Pooled.Free()
+		return frame.Pooled.Reader()
+	}
+	pause := func() (pause time.Duration) {
+		for began := time.Now(); !sending.stopped(0, began.Add(pause)); {
+			pause += time.Second
+		}
+		return pause
+	}
+	first := send()
+	require.Equal(t, pauseLeast, pause())
+	_, err := first.Discard(2 * stepBytes)
+	require.NoError(t, err)
+	require.False(t, sending.stopped(0, time.Now().Add(time.Hour)), "it has read a part")
+	require.NoError(t, first.Close())
+	send()
+	require.Equal(t, 8*time.Second, pause())
 }
