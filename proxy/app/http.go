@@ -47,7 +47,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	}
 	if c.Gateway {
 		handler, err = gateway.New(ctx, gateway.Config{
-			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused,
+			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused, Memory: p.json,
 			CertAuth: func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
 		}, handler)
 		if err != nil {

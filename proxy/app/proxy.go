@@ -24,6 +24,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
@@ -39,6 +40,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/httpapi"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -102,6 +104,8 @@ type Proxy struct {
 	fresh    *freshness.Checker
 	leases   *lease.Instances
 	edge     *edge.Edge
+	intake   *intake.Intake
+	json     *gateway.Memory
 	usage    *usage.Server
 	prober   *topology.Prober
 	observer *edge.Observer
@@ -154,9 +158,10 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 			grpc.ForceServerCodecV2(codec),
 			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth())),
 			grpc.MaxSendMsgSize(math.MaxInt32),
+			grpc.StaticStreamWindowSize(p.intake.WindowBytes),
 		},
 	}, listeners...)
-	chain := p.edge.Chain(p.server, p.local)
+	chain := p.edge.Chain(intake.Server{ServiceRegistrar: p.server, Intake: p.intake, Codec: codec, RequestBytesMax: requestBytesMax}, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
 	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf})
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
@@ -233,7 +238,19 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),
 		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
+	p.chargeMessages(deps, responses)
 	p.usage = &usage.Server{Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
+}
+
+// chargeMessages creates the queues for large requests, and for the JSON gateway's copies of large responses.
+func (p *Proxy) chargeMessages(deps Dependencies, responses *budget.Budget) {
+	const jsonShare = 4
+	p.intake = intake.New(deps.Memory, p.edge.ClientOf)
+	p.json = &gateway.Memory{
+		Admit: p.intake.Admit, Responses: deps.Memory.Queue("json_responses", deps.Memory.Size()/jsonShare),
+		Fits: responses.Fits, ClientOf: p.edge.ClientOf,
+	}
+	deps.Metrics.MustRegister(p.intake.Queue, p.json.Responses)
 }
 
 // watchMemory returns the memory for events. Live watches and those that catch up may each use a quarter of the budget.

@@ -36,14 +36,17 @@ func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credential
 	return fair.Client{Identity: hash(identity), Connection: hash(address)}
 }
 
+// ClientOf returns the client of a call in fair queues.
+func (e *Edge) ClientOf(ctx context.Context) fair.Client {
+	return e.clientOf(ctx, credentialsOf(ctx, connectionOf(ctx)))
+}
+
 // WatchOrigin returns the client of a watch stream and its connection, which may be nil.
 func (e *Edge) WatchOrigin(ctx context.Context) (fair.Client, fanout.Connection) {
-	conn := connectionOf(ctx)
-	client := e.clientOf(ctx, credentialsOf(ctx, conn))
-	if conn == nil {
-		return client, nil
+	if conn := connectionOf(ctx); conn != nil {
+		return e.ClientOf(ctx), conn
 	}
-	return client, conn
+	return e.ClientOf(ctx), nil
 }
 
 // write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -38,6 +39,8 @@ type Config struct {
 	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
 	CertAuth func() bool
 	Refused  Refusals
+	// Memory may be nil.
+	Memory *Memory
 }
 
 type gateway struct {
@@ -94,7 +97,8 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	if r.TLS != nil {
 		client.AuthInfo = credentials.TLSInfo{State: *r.TLS} // for the audit log; the user comes from Connection, which has none
 	}
-	r = r.WithContext(direct.WithValues(r.Context(), peer.NewContext(context.Background(), client)))
+	values := peer.NewContext(context.Background(), client)
+	r = r.WithContext(direct.WithValues(r.Context(), values))
 	switch {
 	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && r.TLS.VerifiedChains[0][0].Subject.CommonName != "" && g.config.CertAuth():
 		g.config.Refused.deny(w, r, errCommonName, http.StatusBadRequest)
@@ -103,9 +107,27 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 		g.config.Refused.deny(w, r, "holdfast: the page's origin is not listed in --cors", http.StatusForbidden)
 	case websocket.IsWebSocketUpgrade(r):
 		g.serveWebSocket(w, r)
+	case g.config.Memory != nil && strings.HasPrefix(r.URL.Path, "/v3/kv/"):
+		g.routeCharged(values, w, r)
 	default:
 		g.route(w, r)
 	}
+}
+
+// routeCharged is route for a call of the KV service, whose copies count against Config.Memory. values has the
+// values that the call's handler sees.
+func (g *gateway) routeCharged(values context.Context, w http.ResponseWriter, r *http.Request) {
+	client, _ := peer.FromContext(values)
+	release, err := g.config.Memory.receive(peer.NewContext(r.Context(), client), r, g.codec.bytesMax)
+	defer release()
+	if err != nil {
+		writeError(r.Context(), g.routes, g.codec, w, r, err)
+		return
+	}
+	ended, end := context.WithCancel(values)
+	defer end()
+	x := &exchange{ResponseWriter: w, memory: g.config.Memory, ended: ended, readOnly: r.URL.Path == "/v3/kv/range"}
+	g.route(x, r.WithContext(direct.WithValues(r.Context(), inprocess.WithReservation(values, x.reserve))))
 }
 
 // streamedRequests has a constructor for the messages of each route whose body is a stream of them.

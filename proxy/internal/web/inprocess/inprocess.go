@@ -33,6 +33,17 @@ func New(codec encoding.CodecV2, requestBytesMax int) *Conn {
 // Close cancels all calls and waits for their handlers.
 func (c *Conn) Close() { c.direct.Close() }
 
+// Reservation waits for the memory that a caller needs for its copy of a unary response. An error fails the call.
+type Reservation func(ctx context.Context, responseBytes int) error
+
+type reservationKey struct{}
+
+// WithReservation adds a Reservation to the values for direct.WithValues. It is called while the handler's
+// response is still charged to the memory budget.
+func WithReservation(values context.Context, reserve Reservation) context.Context {
+	return context.WithValue(values, reservationKey{}, reserve)
+}
+
 // encoded is the one message type that is passed over the direct.Conn.
 type encoded struct{ data mem.BufferSlice }
 
@@ -88,6 +99,11 @@ func (c *Conn) RegisterService(desc *grpc.ServiceDesc, impl any) {
 				return nil, err
 			}
 			defer out.data.Free() // the caller may have gone, and would then never free it
+			if reserve, ok := ctx.Value(reservationKey{}).(Reservation); ok {
+				if err := reserve(ctx, out.data.Len()); err != nil {
+					return nil, err
+				}
+			}
 			return &encoded{mem.BufferSlice{mem.SliceBuffer(out.data.Materialize())}}, nil
 		}
 	}

@@ -1,0 +1,66 @@
+// Package intake makes large requests wait for memory before they are received.
+//
+// A client may send the first part of a request, up to the flow-control window of its stream, at any time. It can send the
+// rest only when the server reads the request. So a call that waits here holds no more than that window.
+package intake
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+const (
+	// windowBytesLeast is the least window that gRPC accepts.
+	windowBytesLeast = 64 << 10
+	// A window is 1/windowShare of the memory limit, and at most windowBytesMax.
+	windowShare, windowBytesMax = 4096, 1 << 20
+	// queueShare is the part of the memory budget for requests.
+	queueShare = 8
+	// lapseAfter is how long a request may take to arrive before its memory is offered to others.
+	lapseAfter = time.Second
+)
+
+// Intake admits the large requests of one proxy. It is safe for concurrent use.
+type Intake struct {
+	// Queue holds the requests from before they are received until their calls end.
+	Queue *fair.Queue
+	// WindowBytes is the flow-control window that the server must give each stream.
+	WindowBytes int32
+
+	clientOf func(context.Context) fair.Client
+}
+
+// New returns an Intake within memory. clientOf returns the client of a call.
+func New(memory *fair.Budget, clientOf func(context.Context) fair.Client) *Intake {
+	return &Intake{
+		Queue: memory.Queue("large_requests", memory.Size()/queueShare), clientOf: clientOf,
+		WindowBytes: int32(min(max(memory.Limit()/windowShare, windowBytesLeast), windowBytesMax)),
+	}
+}
+
+// Admit waits until a request of the given size fits, and then calls receive. A request within the window has been sent
+// already, and does not wait. Admit returns the errors of
+// fair.Queue.Acquire, or that of receive. The caller must call release when the call ends, even after an error.
+//
+// A client that sends slowly, or has stopped, must not block the others. So a request that has not arrived after
+// lapseAfter does not count until it has.
+func (in *Intake) Admit(ctx context.Context, bytes int64, receive func() error) (release func(), err error) {
+	if bytes <= int64(in.WindowBytes) {
+		return func() {}, receive()
+	}
+	if !in.Queue.TryAcquire(bytes) {
+		if err := in.Queue.Acquire(ctx, fair.Claim{Client: in.clientOf(ctx), Cost: bytes, HeldBytes: int(in.WindowBytes)}); err != nil {
+			return func() {}, err
+		}
+	}
+	release = sync.OnceFunc(func() { in.Queue.Release(bytes) })
+	lapse := time.AfterFunc(lapseAfter, release)
+	if err = receive(); lapse.Stop() {
+		return release, err
+	}
+	in.Queue.Take(bytes)
+	return func() { in.Queue.Release(bytes) }, err
+}

@@ -1,0 +1,103 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+const (
+	// Decoding a message and encoding it as JSON needs this multiple of its size, and so does the reverse.
+	copies = 4
+	// Messages up to these sizes are not charged.
+	smallRequestBytes, smallResponseBytes = 64 << 10, 1 << 20
+	// A client has stopped reading a charged response if it takes longer than partTimeout for partBytes.
+	partBytes, partTimeout = 64 << 10, 30 * time.Second
+)
+
+// Memory charges the gateway's copies of large messages to the process's memory budget.
+type Memory struct {
+	// Admit is intake.Intake.Admit.
+	Admit func(ctx context.Context, bytes int64, receive func() error) (release func(), err error)
+	// Responses holds the copies of responses.
+	Responses *fair.Queue
+	// Fits reports whether the process can ever hold that many bytes.
+	Fits func(bytes int64) bool
+	// ClientOf returns the client of a call.
+	ClientOf func(context.Context) fair.Client
+}
+
+// exchange is the memory of one HTTP request and its response. It is also the response's writer.
+type exchange struct {
+	http.ResponseWriter
+	memory *Memory
+	// ended is done when the response has been written. The call that reserves memory can outlive the request.
+	ended context.Context //nolint:containedctx // the lifetime of the reservation
+	// readOnly is set if the call has no effect, so that its response may be refused.
+	readOnly bool
+	charged  atomic.Bool
+}
+
+// reserve waits for the memory to copy a response of the given size, and keeps it until the exchange ends.
+func (x *exchange) reserve(ctx context.Context, size int) error {
+	cost := copies * int64(size)
+	switch {
+	case size <= smallResponseBytes:
+		return nil
+	case x.readOnly && !x.memory.Fits(cost):
+		return status.Errorf(codes.ResourceExhausted,
+			"holdfast: a response of %d bytes does not fit into the server's memory limit as JSON: request less data at a time, or use gRPC", size)
+	}
+	if err := x.memory.Responses.Acquire(ctx, fair.Claim{Client: x.memory.ClientOf(ctx), Cost: cost}); err != nil {
+		if x.readOnly || ctx.Err() != nil {
+			return err
+		}
+		x.memory.Responses.Take(cost) // a refusal would say that the write had no effect
+	}
+	context.AfterFunc(x.ended, func() { x.memory.Responses.Release(cost) })
+	x.charged.Store(true)
+	return nil
+}
+
+// Unwrap returns the underlying writer, for http.ResponseController.
+func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
+
+// Write fails if the client stops reading a response that holds memory.
+func (x *exchange) Write(data []byte) (written int, _ error) {
+	if !x.charged.Load() {
+		return x.ResponseWriter.Write(data)
+	}
+	control := http.NewResponseController(x.ResponseWriter)
+	for part := range slices.Chunk(data, partBytes) {
+		_ = control.SetWriteDeadline(time.Now().Add(partTimeout)) // the write reports a closed connection
+		n, err := x.ResponseWriter.Write(part)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, control.SetWriteDeadline(time.Time{})
+}
+
+// receive reads the body of a request that states its size, once there is memory to decode it. Decoding then reports a
+// body that is incomplete or too large. The caller must call release, even after an error.
+func (m *Memory) receive(ctx context.Context, r *http.Request, bytesMax int) (release func(), _ error) {
+	size := min(r.ContentLength, int64(bytesMax))
+	if size <= smallRequestBytes {
+		return func() {}, nil
+	}
+	return m.Admit(ctx, copies*size, func() error {
+		data := make([]byte, size)
+		n, _ := io.ReadFull(r.Body, data)
+		r.Body = streamedBody{io.MultiReader(bytes.NewReader(data[:n]), r.Body), r.Body}
+		return nil
+	})
+}

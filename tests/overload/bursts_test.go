@@ -1,0 +1,109 @@
+package overload
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
+)
+
+// post sends a request to the JSON API, and returns the response without reading it.
+func post(ctx context.Context, url string, request map[string][]byte) (*http.Response, error) {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	return http.DefaultClient.Do(r)
+}
+
+func postAndRead(ctx context.Context, url string, request map[string][]byte) ([]byte, error) {
+	response, err := post(ctx, url, request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", response.Status, body)
+	}
+	return body, err
+}
+
+func waits(t *testing.T, endpoint, queue string) float64 {
+	t.Helper()
+	return metric(t, endpoint, `holdfast_queue_wait_seconds_count{queue="`+queue+`"}`)
+}
+
+// Together the writes are several times the memory for requests, and the disk is slow.
+func TestABurstOfLargeWritesWaitsItsTurn(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{})
+		endpoint, value := c.Endpoints()[0], make([]byte, 1_000_000)
+		world.Current().Machine("s1").SetSyncTime(150 * time.Millisecond)
+		var group errgroup.Group
+		for i := range 60 {
+			client, key := c.ClientAt(t, endpoint), fmt.Sprint("burst/", i)
+			group.Go(func() (err error) {
+				if i%4 == 0 {
+					_, err = postAndRead(t.Context(), endpoint+"/v3/kv/put", map[string][]byte{"key": []byte(key), "value": value})
+				} else {
+					_, err = client.Put(t.Context(), key, string(value))
+				}
+				return err
+			})
+		}
+		require.NoError(t, group.Wait())
+		require.Positive(t, waits(t, endpoint, "large_requests"))
+		stored, err := c.ClientAt(t, endpoint).Get(t.Context(), "burst/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		require.NoError(t, err)
+		require.EqualValues(t, 60, stored.Count)
+		require.Zero(t, metric(t, endpoint, usedRatio("large_requests")))
+	})
+}
+
+func TestJSONListsTakeTurns(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{})
+		endpoint := c.Endpoints()[0]
+		client, url := c.ClientAt(t, endpoint), endpoint+"/v3/kv/range"
+		fill(t.Context(), t, client)
+		all := map[string][]byte{"key": []byte("list/"), "range_end": []byte("list0")}
+		unread, err := post(t.Context(), url, all)
+		require.NoError(t, err)
+		defer unread.Body.Close()
+		require.Positive(t, metric(t, endpoint, usedRatio("json_responses")))
+
+		body, err := postAndRead(t.Context(), url, all)
+		require.NoError(t, err, "a client that has stopped reading loses its turn")
+		var got pb.RangeResponse
+		require.NoError(t, protojson.Unmarshal(body, &got))
+		require.NoError(t, checkList(&got))
+		require.Positive(t, waits(t, endpoint, "json_responses"))
+
+		for n := range 10 {
+			_, err := client.Put(t.Context(), fmt.Sprint("list/more", n), string(make([]byte, 1_000_000)))
+			require.NoError(t, err)
+		}
+		_, err = postAndRead(t.Context(), url, all)
+		require.ErrorContains(t, err, "does not fit into the server's memory limit as JSON")
+		require.Zero(t, metric(t, endpoint, usedRatio("json_responses")))
+	})
+}
