@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -28,7 +29,7 @@ const (
 	pageShare, largeShare, overdueShare = 16, 4, 2
 
 	overdueAfter  = 2 * time.Second
-	checkInterval = 250 * time.Millisecond
+	checkInterval = overdue.CheckInterval
 
 	// A client has stopped if it has read nothing for as long as it had been reading, within these bounds. Slow clients
 	// read in bursts, and a lossy link pauses for its retransmissions.
@@ -39,7 +40,7 @@ const (
 type Budget struct {
 	memory       *fair.Budget
 	pages, large *fair.Queue
-	overdue      *Overdue
+	overdue      *overdue.Queue
 	buffers      *buffers.Pool
 }
 
@@ -48,7 +49,7 @@ func New(memory *fair.Budget, pool *buffers.Pool) *Budget {
 	size := memory.Size()
 	return &Budget{
 		pages: memory.Queue("page_responses", size/pageShare), large: memory.Queue("large_responses", size/largeShare),
-		overdue: NewOverdue(memory.Queue("overdue_responses", size/overdueShare)), memory: memory, buffers: pool,
+		overdue: overdue.New(memory.Queue("overdue_responses", size/overdueShare)), memory: memory, buffers: pool,
 	}
 }
 
@@ -58,7 +59,7 @@ func (b *Budget) Collectors() []prometheus.Collector {
 }
 
 // Overdue returns the queue of responses to slow clients, which watches use too.
-func (b *Budget) Overdue() *Overdue { return b.overdue }
+func (b *Budget) Overdue() *overdue.Queue { return b.overdue }
 
 // Fits reports whether the process can ever hold a response of the given size, which is up to three quarters of its limit.
 func (b *Budget) Fits(bytes int64) bool { return bytes <= b.memory.Limit()/4*3 }

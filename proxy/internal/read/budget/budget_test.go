@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
@@ -19,7 +20,7 @@ const mib = 1 << 20
 func newBudget() *Budget {
 	memory := fair.NewBudget(320 * mib)
 	b := New(memory, nil)
-	b.overdue = NewOverdue(memory.Queue("overdue_responses", 50*mib))
+	b.overdue = overdue.New(memory.Queue("overdue_responses", 50*mib))
 	return b
 }
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
+	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -22,7 +22,7 @@ type Memory struct {
 	// behind a catch-up. CatchUp holds all other events, and streams wait in it for their turns.
 	Live, CatchUp *fair.Queue
 	// Overdue takes over the responses that gRPC has accepted and a client is slow to read.
-	Overdue *budget.Overdue
+	Overdue *overdue.Queue
 	// Origin returns the client of a stream and its connection, which may be nil.
 	Origin func(context.Context) (fair.Client, Connection)
 }
@@ -61,17 +61,17 @@ func (c *charge) Release() {
 }
 
 // moveTo transfers the charge to overdue, and reports false if that has no room for it.
-func (c *charge) moveTo(overdue *budget.Overdue) bool {
+func (c *charge) moveTo(to *overdue.Queue) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.queue == nil || c.queue == overdue.Queue {
+	if c.queue == nil || c.queue == to.Queue {
 		return true
 	}
-	if !overdue.Admit(c.bytes) {
+	if !to.Admit(c.bytes) {
 		return false
 	}
 	c.queue.Release(c.bytes)
-	c.queue = overdue.Queue
+	c.queue = to.Queue
 	return true
 }
 

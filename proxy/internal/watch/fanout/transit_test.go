@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
+	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -41,7 +41,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
 				process, conn := fair.NewBudget(0), &socket{}
 				memory := &Memory{
-					CatchUp: process.Queue("catch-up", bytes), Overdue: budget.NewOverdue(process.Queue("overdue", tc.overdueBytes)),
+					CatchUp: process.Queue("catch-up", bytes), Overdue: overdue.New(process.Queue("overdue", tc.overdueBytes)),
 					Origin: func(context.Context) (fair.Client, Connection) { return fair.Client{}, conn },
 				}
 				memory.CatchUp.Take(bytes)
@@ -83,7 +83,7 @@ func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
 				process, stopped, slow := fair.NewBudget(0), &socket{}, &socket{}
 				type socketKey struct{}
 				memory := &Memory{
-					CatchUp: process.Queue("catch-up", bytes), Overdue: budget.NewOverdue(process.Queue("overdue", bytes)),
+					CatchUp: process.Queue("catch-up", bytes), Overdue: overdue.New(process.Queue("overdue", bytes)),
 					Origin: func(ctx context.Context) (fair.Client, Connection) {
 						return fair.Client{}, ctx.Value(socketKey{}).(*socket) //nolint:forcetypeassert // send stores it
 					},
