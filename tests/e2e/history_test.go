@@ -139,12 +139,9 @@ func TestTimesSurviveFailures(t *testing.T) {
 		}
 		putAndWait(t, c, c.ClientURL(followers[0]), written)
 		for _, name := range followers {
-			harness.Await(t, func(context.Context) error {
-				if begins := harness.Metric(t, c, name, "holdfast_raft_log_begins_index"); begins <= float64(missed.RaftIndex) {
-					return fmt.Errorf("the log of %s begins at %v", name, begins)
-				}
-				return nil
-			})
+			require.Eventually(t, func() bool {
+				return harness.Metric(t, c, name, "holdfast_raft_log_begins_index") > float64(missed.RaftIndex)
+			}, time.Minute, time.Second, "%s keeps the entries that the old leader lacks", name)
 		}
 		c.Start(t, leader)
 		historianAt(t, c, c.ClientURL(leader)).requireTimes(written)

@@ -52,12 +52,12 @@ func waits(t *testing.T, endpoint, queue string) float64 {
 	return metric(t, endpoint, `holdfast_queue_wait_seconds_count{queue="`+queue+`"}`)
 }
 
-// Together the writes are several times the memory for requests, and the disk is slow.
+// Together the writes are several times the memory for requests, and the disk is slower than the network.
 func TestABurstOfLargeWritesWaitsItsTurn(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := framework.Standalone(t, framework.Options{})
 		endpoint, value := c.Endpoints()[0], make([]byte, 1_000_000)
-		world.Current().Machine("s1").SetSyncTime(150 * time.Millisecond)
+		world.Current().Machine("s1").SetSyncTime(20 * time.Millisecond)
 		var group errgroup.Group
 		for i := range 60 {
 			client, key := c.ClientAt(t, endpoint), fmt.Sprint("burst/", i)

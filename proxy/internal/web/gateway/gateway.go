@@ -97,8 +97,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	if r.TLS != nil {
 		client.AuthInfo = credentials.TLSInfo{State: *r.TLS} // for the audit log; the user comes from Connection, which has none
 	}
-	values := peer.NewContext(context.Background(), client)
-	r = r.WithContext(direct.WithValues(r.Context(), values))
+	r = r.WithContext(direct.WithValues(r.Context(), peer.NewContext(context.Background(), client)))
 	switch {
 	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && r.TLS.VerifiedChains[0][0].Subject.CommonName != "" && g.config.CertAuth():
 		g.config.Refused.deny(w, r, errCommonName, http.StatusBadRequest)
@@ -108,26 +107,24 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	case websocket.IsWebSocketUpgrade(r):
 		g.serveWebSocket(w, r)
 	case g.config.Memory != nil && strings.HasPrefix(r.URL.Path, "/v3/kv/"):
-		g.routeCharged(values, w, r)
+		g.routeCharged(w, r, client)
 	default:
 		g.route(w, r)
 	}
 }
 
-// routeCharged is route for a call of the KV service, whose copies count against Config.Memory. values has the
-// values that the call's handler sees.
-func (g *gateway) routeCharged(values context.Context, w http.ResponseWriter, r *http.Request) {
-	client, _ := peer.FromContext(values)
+// routeCharged is route for a call of the KV service, whose copies count against Config.Memory.
+func (g *gateway) routeCharged(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
 	release, err := g.config.Memory.receive(peer.NewContext(r.Context(), client), r, g.codec.bytesMax)
 	defer release()
 	if err != nil {
 		writeError(r.Context(), g.routes, g.codec, w, r, err)
 		return
 	}
-	ended, end := context.WithCancel(values)
-	defer end()
-	x := &exchange{ResponseWriter: w, memory: g.config.Memory, ended: ended, readOnly: r.URL.Path == "/v3/kv/range"}
-	g.route(x, r.WithContext(direct.WithValues(r.Context(), inprocess.WithReservation(values, x.reserve))))
+	x := &exchange{ResponseWriter: w, memory: g.config.Memory, readOnly: r.URL.Path == "/v3/kv/range"}
+	defer x.end()
+	values := inprocess.WithReservation(peer.NewContext(context.Background(), client), x.reserve)
+	g.route(x, r.WithContext(direct.WithValues(r.Context(), values))) //nolint:contextcheck // the handler sees only these values
 }
 
 // streamedRequests has a constructor for the messages of each route whose body is a stream of them.

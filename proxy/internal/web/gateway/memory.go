@@ -40,11 +40,10 @@ type Memory struct {
 type exchange struct {
 	http.ResponseWriter
 	memory *Memory
-	// ended is done when the response has been written. The call that reserves memory can outlive the request.
-	ended context.Context //nolint:containedctx // the lifetime of the reservation
 	// readOnly is set if the call has no effect, so that its response may be refused.
 	readOnly bool
-	charged  atomic.Bool
+	// held is the memory that is reserved, or -1 after end. The call that reserves it can outlive the request.
+	held atomic.Int64
 }
 
 // reserve waits for the memory to copy a response of the given size, and keeps it until the exchange ends.
@@ -63,9 +62,17 @@ func (x *exchange) reserve(ctx context.Context, size int) error {
 		}
 		x.memory.Responses.Take(cost) // a refusal would say that the write had no effect
 	}
-	context.AfterFunc(x.ended, func() { x.memory.Responses.Release(cost) })
-	x.charged.Store(true)
+	if !x.held.CompareAndSwap(0, cost) {
+		x.memory.Responses.Release(cost)
+	}
 	return nil
+}
+
+// end releases the memory.
+func (x *exchange) end() {
+	if held := x.held.Swap(-1); held > 0 {
+		x.memory.Responses.Release(held)
+	}
 }
 
 // Unwrap returns the underlying writer, for http.ResponseController.
@@ -73,7 +80,7 @@ func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
 // Write fails if the client stops reading a response that holds memory.
 func (x *exchange) Write(data []byte) (written int, _ error) {
-	if !x.charged.Load() {
+	if x.held.Load() == 0 {
 		return x.ResponseWriter.Write(data)
 	}
 	control := http.NewResponseController(x.ResponseWriter)
