@@ -47,6 +47,6 @@ func statusShowsTheBudgets(t *testing.T, endpoint string) {
 			require.Positive(t, p.Memory.Held["feed_history"], p.Name)
 		}
 	}
-	require.EqualValues(t, memoryLimit/2, metric(t, endpoint, "holdfast_memory_budget_bytes"))
+	require.InDelta(t, memoryLimit/2, metric(t, endpoint, "holdfast_memory_budget_bytes"), 0)
 	require.Zero(t, metric(t, endpoint, `holdfast_memory_held_bytes{holder="watch_catch_up"}`))
 }
