@@ -22,7 +22,8 @@ func newSharedHTTP(config Config) *sharedHTTP {
 	h := &sharedHTTP{config: config, server: newHTTPServer(config), conns: newBranch(&net.UnixAddr{Net: "h2split"}, nil)}
 	h.server.Protocols.SetUnencryptedHTTP2(true) // net/http cannot see the TLS below
 	h.server.Handler = h2split.Handler(h.server.Handler)
-	// Clients get only gRPC's settings, so these must be the same. h2split keeps the window of the connection.
+	// Clients get only gRPC's settings, so these must be the same, except that Config.Options may give gRPC a smaller
+	// stream window. h2split keeps the window of the connection.
 	h.server.HTTP2 = &http.HTTP2Config{
 		MaxConcurrentStreams: int(min(or(config.StreamsMax, streamsMax), streamsMax)), MaxReadFrameSize: h2split.FrameBytesMax,
 		MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: h2split.HTTPWindow,
