@@ -21,8 +21,11 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
+// object is a JSON object.
+type object map[string]any
+
 // post sends a request to the JSON API, and returns the response without reading it.
-func post(ctx context.Context, url string, request map[string][]byte) (*http.Response, error) {
+func post(ctx context.Context, url string, request any) (*http.Response, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -34,7 +37,7 @@ func post(ctx context.Context, url string, request map[string][]byte) (*http.Res
 	return http.DefaultClient.Do(r)
 }
 
-func postAndRead(ctx context.Context, url string, request map[string][]byte) ([]byte, error) {
+func postAndRead(ctx context.Context, url string, request any) ([]byte, error) {
 	response, err := post(ctx, url, request)
 	if err != nil {
 		return nil, err
@@ -104,6 +107,41 @@ func TestJSONListsTakeTurns(t *testing.T) {
 		}
 		_, err = postAndRead(t.Context(), url, all)
 		require.ErrorContains(t, err, "does not fit into the server's memory limit as JSON")
+		_, err = postAndRead(t.Context(), endpoint+"/v3/kv/txn", object{"success": []object{{"request_range": all}}})
+		require.ErrorContains(t, err, "does not fit into the server's memory limit as JSON")
 		require.Zero(t, metric(t, endpoint, usedRatio("json_responses")))
+	})
+}
+
+// The first client does not read its response, and the response of the second waits for that memory.
+func TestJSONResponsesHoldUpNoLargeWrite(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{})
+		endpoint, value := c.Endpoints()[0], make([]byte, 1_400_000)
+		client, url := c.ClientAt(t, endpoint), endpoint+"/v3/kv/txn"
+		fill(t.Context(), t, client)
+		putAndList := func(key string) object {
+			return object{"success": []object{
+				{"request_put": object{"key": []byte(key), "value": value}},
+				{"request_range": object{"key": []byte("list/"), "range_end": []byte("list0")}},
+			}}
+		}
+		unread, err := post(t.Context(), url, putAndList("first"))
+		require.NoError(t, err)
+		defer unread.Body.Close()
+		require.Equal(t, http.StatusOK, unread.StatusCode)
+		require.Zero(t, metric(t, endpoint, usedRatio("large_requests")))
+
+		var second errgroup.Group
+		second.Go(func() error {
+			_, err := postAndRead(t.Context(), url, putAndList("second"))
+			return err
+		})
+		require.NotEmpty(t, (<-client.Watch(t.Context(), "second", clientv3.WithRev(1))).Events)
+		_, err = client.Put(t.Context(), "third", string(value))
+		require.NoError(t, err)
+		require.Zero(t, metric(t, endpoint, usedRatio("large_requests")))
+		require.NoError(t, unread.Body.Close())
+		require.NoError(t, second.Wait())
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 
 	"github.com/gorilla/websocket"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -56,7 +57,7 @@ func New(ctx context.Context, config Config, next http.Handler) (http.Handler, e
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, g.codec), runtime.WithErrorHandler(writeError), runtime.WithIncomingHeaderMatcher(matchHeader))
 	conn := config.Conn
 	err := errors.Join(
-		gw.RegisterKVHandlerClient(ctx, g.routes, pb.NewKVClient(conn)),
+		gw.RegisterKVHandlerClient(ctx, g.routes, kvClient{pb.NewKVClient(conn)}),
 		gw.RegisterWatchHandlerClient(ctx, g.routes, pb.NewWatchClient(conn)),
 		gw.RegisterLeaseHandlerClient(ctx, g.routes, pb.NewLeaseClient(conn)),
 		gw.RegisterClusterHandlerClient(ctx, g.routes, pb.NewClusterClient(conn)),
@@ -116,15 +117,15 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 // routeCharged is route for a call of the KV service, whose copies count against Config.Memory.
 func (g *gateway) routeCharged(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
 	release, err := g.config.Memory.receive(peer.NewContext(r.Context(), client), r, g.codec.bytesMax)
-	defer release()
+	x := &exchange{ResponseWriter: w, memory: g.config.Memory, releaseRequest: sync.OnceFunc(release), readOnly: r.URL.Path == "/v3/kv/range"}
+	defer x.end()
 	if err != nil {
 		writeError(r.Context(), g.routes, g.codec, w, r, err)
 		return
 	}
-	x := &exchange{ResponseWriter: w, memory: g.config.Memory, readOnly: r.URL.Path == "/v3/kv/range"}
-	defer x.end()
 	values := inprocess.WithReservation(peer.NewContext(context.Background(), client), x.reserve)
-	g.route(x, r.WithContext(direct.WithValues(r.Context(), values))) //nolint:contextcheck // the handler sees only these values
+	ctx := context.WithValue(r.Context(), exchangeKey{}, x)
+	g.route(x, r.WithContext(direct.WithValues(ctx, values)))
 }
 
 // streamedRequests has a constructor for the messages of each route whose body is a stream of them.

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -40,14 +42,33 @@ type Memory struct {
 type exchange struct {
 	http.ResponseWriter
 	memory *Memory
+	// releaseRequest releases the memory of the request. It may be called more than once.
+	releaseRequest func()
 	// readOnly is set if the call has no effect, so that its response may be refused.
 	readOnly bool
 	// held is the memory that is reserved, or -1 after end. The call that reserves it can outlive the request.
 	held atomic.Int64
 }
 
-// reserve waits for the memory to copy a response of the given size, and keeps it until the exchange ends.
+// exchangeKey is the key of the exchange in the context of its request.
+type exchangeKey struct{}
+
+// kvClient marks the exchange of a transaction that only reads.
+type kvClient struct{ pb.KVClient }
+
+// Txn implements pb.KVClient.
+func (c kvClient) Txn(ctx context.Context, request *pb.TxnRequest, opts ...grpc.CallOption) (*pb.TxnResponse, error) {
+	if x, ok := ctx.Value(exchangeKey{}).(*exchange); ok {
+		mayWrite := func(op *pb.RequestOp) bool { return op.GetRequestRange() == nil }
+		x.readOnly = !slices.ContainsFunc(request.GetSuccess(), mayWrite) && !slices.ContainsFunc(request.GetFailure(), mayWrite)
+	}
+	return c.KVClient.Txn(ctx, request, opts...)
+}
+
+// reserve waits for the memory to copy a response of the given size, and keeps it until the exchange ends. It first
+// releases the request, so that other large requests do not wait for a client that reads slowly.
 func (x *exchange) reserve(ctx context.Context, size int) error {
+	x.releaseRequest()
 	cost := copies * int64(size)
 	switch {
 	case size <= smallResponseBytes:
@@ -70,6 +91,7 @@ func (x *exchange) reserve(ctx context.Context, size int) error {
 
 // end releases the memory.
 func (x *exchange) end() {
+	x.releaseRequest()
 	if held := x.held.Swap(-1); held > 0 {
 		x.memory.Responses.Release(held)
 	}
