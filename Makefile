@@ -226,7 +226,7 @@ QUICK_RACED = $(filter-out tests/% consensus-node/app,$(RACED)) tests/watchsim
 QUICK_SUITES := tests/docs lease-service/internal/decider
 SMOKE_TESTS := TestMutualTLSOnEveryHop|TestGRPCAndJSONShareAConnection
 SMOKE_PATTERN := ^($(SMOKE_TESTS))$$/^(standalone|split)
-SIMULATION_TESTS := TestRealStore|TestSameSeedSameRun
+SIMULATION_TESTS := TestRealStore|TestSameSeedSameRun|TestSimulatedAvailability
 QUICK_PATTERN := $(SMOKE_PATTERN)|^($(SIMULATION_TESTS))$$
 QUICK_PATTERN_SUITES = $(sort $(dir $(shell grep -lE '^func ($(SMOKE_TESTS)|$(SIMULATION_TESTS))\b' \
 	$(addsuffix /*_test.go,$(filter-out $(QUICK_SUITES),$(SUITES))))))
@@ -237,7 +237,7 @@ RACE ?= $(filter test-all,$(MAKECMDGOALS))
 # With TESTS_BIN, a suite does not build the tools that only its other tests need.
 ## test: Run the quick tests: unit tests, short simulations and each shape with real clients; RACE=1 adds the race detector
 .PHONY: test
-test: build bin/cluster bin/etcdctl bin/nats-server
+test: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server
 	@failed=0; export TESTS_BIN="$${TESTS_BIN:-$(CURDIR)/bin}"; \
 	$(if $(RACE),$(GO_TEST_RACE),go test) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
 	go test $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_SUITES)) || failed=1; \
@@ -322,7 +322,7 @@ test-faults: test-programs
 .PHONY: test-sim
 test-sim: test-programs
 	go test -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
-	-run TestSimulation -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
+	-run TestSimulatedAvailability -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
 .PHONY: test-fuzz

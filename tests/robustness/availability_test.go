@@ -27,22 +27,24 @@ import (
 type plan struct{ choices, scenarios string }
 
 // shortPass returns the clusters that run without -duration and -only.
-func shortPass(kind string, simulated bool) []plan {
+func shortPass(kind string, simulated bool) (plans []plan) {
 	const usual = "plain,auth=on,tls=on,backup=on,compaction=on"
-	switch {
-	case simulated:
-		return make([]plan, 2) // drawn from the seeds
-	case kind == "split":
-		return []plan{{usual, "killed:leader+killed:hub,killed:follower+killed:lease,killed:proxy+killed:nats,partitioned:hub:all," +
+	switch kind {
+	case "split":
+		plans = []plan{{usual, "killed:leader+killed:hub,killed:follower+killed:lease,killed:proxy+killed:nats,partitioned:hub:all," +
 			"partitioned:all:nats,old-address:proxy:leader,restore:same-token:auth-off:proxies"}}
-	case kind == "etcd":
-		return []plan{{usual, "dropped:all:follower,partitioned:leader:follower,enable-auth:healthy"}}
+	case "etcd":
+		plans = []plan{{usual, "dropped:all:follower,partitioned:leader:follower,enable-auth:healthy"}}
 	default:
-		return []plan{
+		plans = []plan{
 			{usual, "dropped:all:follower,partitioned:leader:follower,enable-auth:healthy,raise-replicas:1-to-3,partitioned:follower:all"},
 			{"plain,distance=regional,replica=on,auto-membership=on,balancer=on", "killed:voters,replace-member:follower,change-address:follower,changed-bytes:follower"},
 		}
 	}
+	if simulated {
+		plans = append(plans, plan{"plain", "frozen:leader,frozen:all,swap-addresses:leader"})
+	}
+	return plans
 }
 
 // TestAvailability plays generated faults and operator actions on generated clusters of real processes, several at
@@ -53,8 +55,8 @@ func TestAvailability(t *testing.T) {
 	generate(t, false)
 }
 
-// TestSimulation is TestAvailability in simulated time.
-func TestSimulation(t *testing.T) {
+// TestSimulatedAvailability is TestAvailability in simulated time.
+func TestSimulatedAvailability(t *testing.T) {
 	t.Parallel()
 	require.Empty(t, *releaseFlag, "a released build cannot run in simulated time")
 	require.NotContains(t, *systemFlag, "etcd", "etcd cannot run in simulated time")
