@@ -29,7 +29,7 @@ type Config struct {
 	WindowBytes int
 	Limits      hub.Limits
 	Egress      egress.Limits
-	// Memory, which may be nil, scales the bytes in Limits and Egress, and is told what the hub holds.
+	// Memory, which may be nil, scales the bytes in Limits and Egress, and tracks what the hub holds.
 	Memory   *fair.Budget
 	Bus      bus.Bus // may be nil
 	Nodes    *source.Nodes
