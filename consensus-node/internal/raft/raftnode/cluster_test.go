@@ -180,11 +180,19 @@ type cluster struct {
 	tune    func(*Config)
 }
 
-func newCluster(t *testing.T, seed uint64, size int, tune func(*Config)) *cluster {
+// firstIsFar puts member 1 a round trip of 120 ms away from the others.
+func firstIsFar(w *network) { w.far = map[uint64]time.Duration{1: 60 * time.Millisecond} }
+
+// newCluster starts the members after setUp has shaped the network. They measure their distances from the first message
+// on, so a member whose link is slowed any later counts as degraded, not as far.
+func newCluster(t *testing.T, seed uint64, size int, tune func(*Config), setUp ...func(*network)) *cluster {
 	t.Helper()
 	w := &network{
 		t: t, rand: rand.New(rand.NewPCG(seed, 1)), nodes: map[uint64]*member{}, cut: map[[2]uint64]bool{},
 		faults: faults{delayMin: time.Millisecond, delayMax: 2 * time.Millisecond},
+	}
+	for _, shape := range setUp {
+		shape(w)
 	}
 	c := &cluster{t: t, net: w, tune: tune}
 	var peers []raft.Peer

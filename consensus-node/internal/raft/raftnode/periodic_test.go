@@ -13,8 +13,7 @@ import (
 // quietCluster returns an idle cluster whose messages take far less than a tick.
 func quietCluster(t *testing.T, tick time.Duration) *cluster {
 	t.Helper()
-	c := newCluster(t, 1, 3, func(cfg *Config) { cfg.Tick = tick })
-	c.net.set(func() { c.net.faults.delayMin, c.net.faults.delayMax = time.Millisecond, time.Millisecond })
+	c := newCluster(t, 1, 3, func(cfg *Config) { cfg.Tick = tick }, func(w *network) { w.faults.delayMax = w.faults.delayMin })
 	c.mustPut("a")
 	time.Sleep(10 * tick)
 	return c

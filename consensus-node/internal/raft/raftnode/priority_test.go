@@ -38,8 +38,8 @@ func TestTheHighestPriorityLeads(t *testing.T) {
 		for _, avoidDegraded := range []bool{false, true} {
 			t.Run(fmt.Sprint(size, avoidDegraded), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					c := newCluster(t, testseed.For(t), size, func(cfg *Config) { cfg.Priority, cfg.AvoidDegraded = 1-int64(cfg.ID), avoidDegraded })
-					c.net.set(func() { c.net.far = map[uint64]time.Duration{1: 60 * time.Millisecond} })
+					tune := func(cfg *Config) { cfg.Priority, cfg.AvoidDegraded = 1-int64(cfg.ID), avoidDegraded }
+					c := newCluster(t, testseed.For(t), size, tune, firstIsFar)
 					c.mustPut("a")
 					defer c.write(8)()
 					c.settlesOn(1, 8*time.Second)

@@ -41,9 +41,8 @@ func TestRandomFaults(t *testing.T) {
 }
 
 func randomRun(t *testing.T, seed uint64) {
-	c := newCluster(t, seed, 3, shortLog)
-	c.net.set(func() {
-		c.net.faults = faults{drop: 0.05, duplicate: 0.05, delayMin: time.Millisecond, delayMax: 60 * time.Millisecond}
+	c := newCluster(t, seed, 3, shortLog, func(w *network) {
+		w.faults = faults{drop: 0.05, duplicate: 0.05, delayMin: time.Millisecond, delayMax: 60 * time.Millisecond}
 	})
 	h := &history{acked: map[uint64]string{}}
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)

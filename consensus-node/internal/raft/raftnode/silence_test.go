@@ -124,9 +124,8 @@ func TestNothingIsConfirmedBehindASuccessor(t *testing.T) {
 }
 
 func successorsRun(t *testing.T, seed uint64, size int) {
-	c := newCluster(t, seed, size, bubbleClock())
-	c.net.set(func() {
-		c.net.faults = faults{drop: 0.02, duplicate: 0.05, delayMin: time.Millisecond, delayMax: 200 * time.Millisecond}
+	c := newCluster(t, seed, size, bubbleClock(), func(w *network) {
+		w.faults = faults{drop: 0.02, duplicate: 0.05, delayMin: time.Millisecond, delayMax: 200 * time.Millisecond}
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
 	defer cancel()

@@ -15,8 +15,7 @@ import (
 // is a round trip of 120 ms away.
 func withFarVoter(t *testing.T, size int) (*cluster, *member) {
 	t.Helper()
-	c := newCluster(t, testseed.For(t), size, nil)
-	c.net.set(func() { c.net.far = map[uint64]time.Duration{1: 60 * time.Millisecond} })
+	c := newCluster(t, testseed.For(t), size, nil, firstIsFar)
 	c.mustPut("a")
 	require.NoError(t, c.leader().node.TransferLeader(t.Context(), uint64(size)))
 	time.Sleep(4 * time.Second)
