@@ -7,31 +7,37 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 )
 
-// ActiveSince returns the start of the current uninterrupted connection to member id, or the zero
-// time if the member is disconnected or unknown.
-func (t *Transport) ActiveSince(id uint64) time.Time {
-	p, err := t.peer(id)
-	if err != nil {
-		return time.Time{}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.active
+// link is what this member's connections have shown of another member.
+type link struct {
+	// url is where the member is connected, and since is when that connection began. Both are zero while it is disconnected.
+	url   string
+	since time.Time
+	// trips holds the latest round trips of the current connection, the newest last.
+	trips []time.Duration
+	// clockOffset is the result of Transport.ClockOffset.
+	clockOffset time.Duration
+	// level and replica are what the member reported when it last identified itself.
+	level   feature.Level
+	replica bool
 }
 
-// ConnectedURL returns the URL at which member id is connected, or "".
-func (t *Transport) ConnectedURL(id uint64) string {
+// link returns a copy of what is known of member id, or the zero link for an unknown member.
+func (t *Transport) link(id uint64) link {
 	p, err := t.peer(id)
 	if err != nil {
-		return ""
+		return link{}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.active.IsZero() {
-		return ""
-	}
-	return p.current.url
+	return p.link
 }
+
+// ActiveSince returns the start of the current uninterrupted connection to member id, or the zero
+// time if the member is disconnected or unknown.
+func (t *Transport) ActiveSince(id uint64) time.Time { return t.link(id).since }
+
+// ConnectedURL returns the URL at which member id is connected, or "".
+func (t *Transport) ConnectedURL(id uint64) string { return t.link(id).url }
 
 // FeatureLevel returns the highest feature level that member id reported when it last connected, or 0 if it
 // has not connected since this process started.
@@ -39,13 +45,7 @@ func (t *Transport) FeatureLevel(id uint64) feature.Level {
 	if id == t.cfg.ID {
 		return feature.Supported
 	}
-	p, err := t.peer(id)
-	if err != nil {
-		return 0
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.level
+	return t.link(id).level
 }
 
 // Replica reports whether member id ran with --replica when it last connected. It is false if the member
@@ -54,26 +54,21 @@ func (t *Transport) Replica(id uint64) bool {
 	if id == t.cfg.ID {
 		return t.cfg.Replica
 	}
-	p, err := t.peer(id)
-	if err != nil {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.replica
+	return t.link(id).replica
 }
 
-func (p *peer) setActive(since time.Time) {
+// setActive records the URL and the start of a new connection, or zero values for the end of one.
+func (p *peer) setActive(url string, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch was := p.active; {
+	switch was := p.link.since; {
 	case was.IsZero() && !since.IsZero():
 		p.counts.active.Set(1)
 	case !was.IsZero() && since.IsZero():
 		p.counts.active.Set(0)
 		p.counts.disconnected.Inc()
 	}
-	p.active, p.trips, p.clockOffset = since, nil, 0
+	p.link = link{url: url, since: since, level: p.link.level, replica: p.link.replica}
 	p.counts.clockOffset.Set(0)
 }
 
@@ -82,21 +77,17 @@ const tripsMin, tripsMax = 2, 30
 
 // RoundTrip returns the fastest recent round trip to member id, or 0 if that is not known.
 func (t *Transport) RoundTrip(id uint64) time.Duration {
-	p, err := t.peer(id)
-	if err != nil {
+	trips := t.link(id).trips
+	if len(trips) < tripsMin {
 		return 0
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.trips) < tripsMin {
-		return 0
-	}
-	return slices.Min(p.trips)
+	return slices.Min(trips)
 }
 
 func (p *peer) observeRoundTrip(trip time.Duration) {
 	p.counts.roundTrip.Observe(trip.Seconds())
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.trips = append(p.trips[max(0, len(p.trips)+1-tripsMax):], trip)
+	trips := p.link.trips // copies of the link share the elements, so none is overwritten
+	p.link.trips = append(trips[max(0, len(trips)+1-tripsMax):], trip)
 }

@@ -11,15 +11,7 @@ const clockOffsetMax = time.Second
 
 // ClockOffset returns how far the wall clock of member id is ahead of this member's at least. It is negative for a
 // clock that is behind, and 0 if the member is not connected or of an earlier release.
-func (t *Transport) ClockOffset(id uint64) time.Duration {
-	p, err := t.peer(id)
-	if err != nil {
-		return 0
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.clockOffset
-}
+func (t *Transport) ClockOffset(id uint64) time.Duration { return t.link(id).clockOffset }
 
 // observeClock records the member's wall clock. It was read at an unknown moment of the round trip that has just
 // ended, so only a difference beyond that counts.
@@ -30,8 +22,8 @@ func (p *peer) observeClock(wallMs int64, trip time.Duration) {
 	ahead := time.Duration(wallMs-host.Now().UnixMilli()) * time.Millisecond
 	offset := max(ahead, min(ahead+trip, 0))
 	p.mu.Lock()
-	before := p.clockOffset
-	p.clockOffset = offset
+	before := p.link.clockOffset
+	p.link.clockOffset = offset
 	p.mu.Unlock()
 	p.counts.clockOffset.Set(offset.Seconds())
 	if offset.Abs() > clockOffsetMax && before.Abs() <= clockOffsetMax && p.clockWarnings.Allow("") {

@@ -37,7 +37,7 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 		return err
 	}
 	p.mu.Lock()
-	p.level, p.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
+	p.link.level, p.link.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
 	p.mu.Unlock()
 	p.cfg.OnHints(p.id, who.GetHints())
 	return p.compare(who)

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -53,18 +52,12 @@ type peer struct {
 	current target // the one that was tried last
 	next    int    // index of the one to try next, modulo len(targets)
 	moved   context.CancelFunc
-	active  time.Time     // start of the current connection; zero while disconnected
-	level   feature.Level // supported by the member when it last identified itself
-	replica bool          // as it reported then
-	// trips holds the latest round trips of the current connection, the newest last.
-	trips []time.Duration
-	// clockOffset is the result of Transport.ClockOffset.
-	clockOffset   time.Duration
-	clockWarnings logging.Limiter
+	link    link
 
-	refusals   int              // consecutive sessions whose connection was refused
-	warnings   *logging.Limiter // by the reason for being unreachable; nil before the first
-	loggedDown bool             // the member has not been logged as reachable since its last logged failure
+	clockWarnings logging.Limiter
+	refusals      int              // consecutive sessions whose connection was refused
+	warnings      *logging.Limiter // by the reason for being unreachable; nil before the first
+	loggedDown    bool             // the member has not been logged as reachable since its last logged failure
 	// reached is set once the member has been connected. firstFailure is when the first attempt failed.
 	reached      bool
 	firstFailure time.Time
@@ -108,7 +101,7 @@ func (p *peer) run(ctx context.Context) {
 		cancel()
 		p.urgent.reset(false)
 		p.appends.reset(false)
-		p.setActive(time.Time{})
+		p.setActive("", time.Time{})
 		if ctx.Err() != nil {
 			return
 		}
@@ -210,7 +203,7 @@ func (p *peer) move(targets []target) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	added := slices.IndexFunc(targets, func(t target) bool { return !slices.Contains(p.targets, t) })
-	stays := !p.active.IsZero() && slices.Contains(targets, p.current)
+	stays := !p.link.since.IsZero() && slices.Contains(targets, p.current)
 	p.targets, p.next = targets, max(0, added)
 	if p.moved != nil && !stays {
 		p.moved()
@@ -234,7 +227,7 @@ func (p *peer) connected(to target) {
 		p.cfg.Logger.Info("established TCP streaming connection with remote peer", "member", fmt.Sprintf("%x", p.id), "url", to.url)
 		p.loggedDown = false
 	}
-	p.setActive(time.Now())
+	p.setActive(to.url, time.Now())
 }
 
 // note logs that the member is unreachable, and repeats that periodically. A connection that fails
