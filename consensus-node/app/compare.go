@@ -3,7 +3,6 @@ package app
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
@@ -17,7 +16,7 @@ func (n *Node) buildComparisons() {
 	recheck := func() { offer(n.damaged, struct{}{}) }
 	n.hashChecker = peers.NewHashChecker(&peers.HashChecker{MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: recheck})
 	n.verifier = consistency.NewVerifier(&consistency.Verifier{Dir: n.dir, Replace: n.cfg.auto.Enabled, Log: n.log, Changed: recheck})
-	n.prober = &peers.Prober{Configured: slices.Clone(n.cfg.initialPeerURLs()), Copied: n.cfg.flags().Copied, Changed: n.registry.Changed}
+	n.prober = peers.NewProber(&peers.Prober{Copied: n.cfg.flags().Copied, Changed: n.registry.Changed}, n.cfg.initialPeerURLs())
 }
 
 func (n *Node) comparisonParts() []lifecycle.Part {

@@ -45,7 +45,6 @@ type target struct {
 
 // answer is the result of asking one address.
 type answer struct {
-	target   target
 	relation relation
 	// theirs is set for another cluster or generation. It names a leader only if that leader has confirmed it.
 	theirs *peerv1.InspectResponse
@@ -62,7 +61,7 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	}
 	silent := func(report automember.Report) bool { return report.InspectResponse == nil && !report.Refused }
 	report := client.Inspect(ctx, []string{to.url})[to.url]
-	theirs, got := report.InspectResponse, answer{target: to, incomplete: silent(report)}
+	theirs, got := report.InspectResponse, answer{incomplete: silent(report)}
 	if !otherGeneration(own, theirs) {
 		if theirs.GetClusterId() == own.GetClusterId() && theirs.GetGeneration() == own.GetGeneration() {
 			got.relation = sameGeneration
@@ -71,7 +70,7 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	}
 	topology, err := t.Client.Topology(ctx, to.url)
 	if err != nil {
-		return answer{target: to, incomplete: true}
+		return answer{incomplete: true}
 	}
 	if got.theirs, got.relation = theirs, unrelated; !isFork(ctx, to, self, own, theirs, topology) {
 		return got
@@ -139,7 +138,7 @@ func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings)
 			if o.theirs.GetLeader() != 0 {
 				led[o.theirs.GetMemberId()] = true
 			}
-		case o.relation == unrelated && !o.target.caller:
+		case o.relation == unrelated:
 			f.Stranger = cmp.Or(f.Stranger, o.warning())
 		}
 	}
@@ -153,10 +152,10 @@ func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings)
 	return f
 }
 
-func (a answer) warning() string {
-	text := fmt.Sprintf("an unrelated cluster (%016x) answers at %s", a.theirs.GetClusterId(), a.target.url)
-	if holder := a.target.holder; holder.ID != 0 {
-		return fmt.Sprintf("%s, the URL of member %x: check where that address leads, or run `holdfast ctl member update`", text, holder.ID)
+func (o *occupant) warning() string {
+	text := fmt.Sprintf("an unrelated cluster (%016x) answers at %s", o.theirs.GetClusterId(), o.url)
+	if o.holder.ID != 0 {
+		return fmt.Sprintf("%s, the URL of member %x: check where that address leads, or run `holdfast ctl member update`", text, o.holder.ID)
 	}
 	return text + ", which is no member's URL: remove it from --initial-cluster"
 }

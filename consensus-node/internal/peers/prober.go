@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -30,28 +32,39 @@ const (
 // if another one answers as this member.
 type Prober struct {
 	Reconciler *MembershipReconciler
-	// Configured are the URLs to watch besides those of the member list.
-	Configured []string
 	// Copied returns the error for a process whose member runs in another process, at the URLs.
 	Copied func(memberID uint64, peerURLs []string) error
 	// Changed is called when the Findings have changed.
 	Changed func()
 
 	findings atomic.Pointer[Findings]
-	logged   rate.Sometimes
+	// locating is set while checkOwn runs, and only that call uses ownURLs, which have been found to lead to this process.
+	locating atomic.Bool
+	ownURLs  []string
 
 	mu sync.Mutex
-	// callers are the URLs that callers of other clusters have given as theirs.
-	callers map[string]bool
+	// table has the addresses that are watched, by URL.
+	table  map[string]*occupant
+	logged rate.Sometimes
 }
 
 // occupant is what the Prober knows of one URL.
 type occupant struct {
+	target
 	answer
 	// asking is set while a query is in progress, and misses counts the last queries that were not answered.
 	asking    bool
 	misses    int
 	notBefore time.Time
+}
+
+// NewProber completes p, and returns it. configured are the URLs to watch besides those of the member list.
+func NewProber(p *Prober, configured []string) *Prober {
+	p.table = map[string]*occupant{}
+	for _, url := range configured {
+		p.table[url] = &occupant{target: target{url: url}}
+	}
+	return p
 }
 
 // Findings returns what the last queries have shown.
@@ -66,124 +79,92 @@ func (p *Prober) Findings() Findings {
 func (p *Prober) Called(urls []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.callers == nil {
-		p.callers = map[string]bool{}
+	callers := 0
+	for _, o := range p.table {
+		if o.caller {
+			callers++
+		}
 	}
-	if len(urls) > 0 && len(p.callers) < callersMax {
-		p.callers[urls[0]] = true
+	if len(urls) > 0 && p.table[urls[0]] == nil && callers < callersMax {
+		p.table[urls[0]] = &occupant{target: target{url: urls[0], caller: true}}
 	}
 }
 
 // Run asks each address once a second until ctx ends. Each has its own pace, because some may be silent.
 // It returns the result of Copied if this process is a copy.
 func (p *Prober) Run(ctx context.Context) error {
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	queries, ctx := errgroup.WithContext(ctx)
 	ticker := clock.Boottime{}.NewTicker(probeInterval)
 	defer ticker.Stop()
-	// A query runs in its own goroutine, and returns a function that records its result in this one.
-	results := make(chan func() error)
-	start := func(query func() (record func() error)) {
-		asking.Go(func() {
-			select {
-			case results <- query():
-			case <-ctx.Done():
-			}
-		})
-	}
-	table, own := map[string]*occupant{}, &ownAddress{urls: p.Reconciler.FlagURLs}
+	p.ownURLs = p.Reconciler.FlagURLs
 	for {
 		select {
 		case <-ctx.Done():
-			return nil
-		case record := <-results:
-			if err := record(); err != nil {
-				return err
-			}
+			return queries.Wait()
 		case <-ticker.C():
-			p.askOthers(ctx, table, start)
-			p.askOwn(ctx, own, start)
 		}
-		p.publish(summarize(table, p.Reconciler))
+		p.askOthers(ctx, queries)
+		if p.locating.CompareAndSwap(false, true) {
+			queries.Go(func() error {
+				defer p.locating.Store(false)
+				return p.checkOwn(ctx)
+			})
+		}
 	}
 }
 
-// askOthers makes table hold the URLs to watch, and starts the queries that are due.
-func (p *Prober) askOthers(ctx context.Context, table map[string]*occupant, start func(func() func() error)) {
-	targets := p.targets()
-	maps.DeleteFunc(table, func(url string, _ *occupant) bool { _, watched := targets[url]; return !watched })
-	for url, to := range targets {
-		if table[url] == nil {
-			table[url] = &occupant{}
+// askOthers brings the table up to date, and starts the queries that are due.
+func (p *Prober) askOthers(ctx context.Context, queries *errgroup.Group) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.followMembers()
+	p.publish()
+	for _, o := range p.table {
+		if to := o.target; !o.asking && !time.Now().Before(o.notBefore) {
+			o.asking = true
+			queries.Go(func() error { p.record(o, p.ask(ctx, to)); return nil })
 		}
-		o := table[url]
-		if o.asking || time.Now().Before(o.notBefore) {
-			continue
-		}
-		o.asking = true
-		start(func() func() error {
-			got := p.ask(ctx, to)
-			return func() error { p.record(o, to, got); return nil }
-		})
 	}
 }
 
-func (p *Prober) record(o *occupant, to target, got answer) {
+// followMembers watches a member's URL for as long as the member is absent. A configured URL that has been a member's is
+// thus dropped with that member, because another cluster may get the address before the flag is updated.
+func (p *Prober) followMembers() {
+	t, absent := p.Reconciler.Tracker, map[string]bool{}
+	for _, m := range t.Views.Members().Members() {
+		for _, url := range m.PeerURLs {
+			p.table[url] = cmp.Or(p.table[url], &occupant{})
+			p.table[url].target = target{url: url, holder: m}
+			absent[url] = m.ID != t.Self.GetId() && t.Transport.ActiveSince(m.ID).IsZero()
+		}
+	}
+	maps.DeleteFunc(p.table, func(url string, o *occupant) bool { return o.holder.ID != 0 && !absent[url] })
+}
+
+func (p *Prober) record(o *occupant, got answer) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if o.asking = false; got.incomplete && o.relation >= unrelated && o.misses < missesMax {
 		o.misses++
 		return
 	}
 	o.answer, o.misses = got, 0
 	switch {
-	case to.caller && got.relation != fork:
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.callers, to.url)
-	case got.relation == sameGeneration && to.holder.ID == 0:
+	case o.caller && got.relation != fork:
+		delete(p.table, o.url)
+	case got.relation == sameGeneration && o.holder.ID == 0:
 		o.notBefore = time.Now().Add(aliasInterval)
 	}
+	p.publish()
 }
 
-// targets returns the addresses to ask, by URL.
-func (p *Prober) targets() map[string]target {
-	t, targets := p.Reconciler.Tracker, map[string]target{}
-	p.mu.Lock()
-	for url := range p.callers {
-		targets[url] = target{url: url, caller: true}
-	}
-	p.mu.Unlock()
-	for _, url := range p.Configured {
-		targets[url] = target{url: url}
-	}
-	for _, m := range t.Views.Members().Members() {
-		connected := m.ID == t.Self.GetId() || !t.Transport.ActiveSince(m.ID).IsZero()
-		for _, url := range m.PeerURLs {
-			if delete(targets, url); !connected {
-				targets[url] = target{url: url, holder: m}
-			}
-		}
-		// If the member is removed, another cluster may get its address before the flag is updated.
-		p.Configured = slices.DeleteFunc(p.Configured, func(url string) bool { return slices.Contains(m.PeerURLs, url) })
-	}
-	return targets
-}
-
-// ownAddress is what the Prober knows of this member's listed URLs.
-type ownAddress struct {
-	// urls are known to lead to this process.
-	urls   []string
-	asking bool
-}
-
-// askOwn repeats the check for a copy that precedes the start, because the member may have been down then. A leader
+// checkOwn repeats the check for a copy that precedes the start, because the member may have been down then. A leader
 // reaches the listed URLs, so the check is needed only without a leader, or while those may lead to another process.
-func (p *Prober) askOwn(ctx context.Context, own *ownAddress, start func(func() func() error)) {
+func (p *Prober) checkOwn(ctx context.Context) error {
 	t := p.Reconciler.Tracker
 	state := t.Views.State()
-	if own.asking || state == nil || state.GenerationPending() {
-		return
+	if state == nil || state.GenerationPending() {
+		return nil
 	}
 	self := Identity{MemberID: t.Self.GetId(), Generation: state.Generation(), RunID: p.Reconciler.RunID, Index: state.Index}
 	for _, m := range state.Members.Members() {
@@ -193,25 +174,21 @@ func (p *Prober) askOwn(ctx context.Context, own *ownAddress, start func(func() 
 			self.Others = append(self.Others, t.Client.URLsOf(m)...)
 		}
 	}
-	if len(self.PeerURLs) == 0 || len(self.Others) == 0 || t.Raft.Status().Leader != 0 && slices.Equal(own.urls, self.PeerURLs) {
-		return
+	if len(self.PeerURLs) == 0 || len(self.Others) == 0 || t.Raft.Status().Leader != 0 && slices.Equal(p.ownURLs, self.PeerURLs) {
+		return nil
 	}
-	own.asking = true
-	start(func() func() error {
-		found := t.Client.Locate(ctx, self)
-		return func() error {
-			if own.asking = false; found.Other {
-				return p.Copied(self.MemberID, found.PeerURLs)
-			} else if found.Self {
-				own.urls = found.PeerURLs
-			}
-			return nil
-		}
-	})
+	switch found := t.Client.Locate(ctx, self); {
+	case found.Other:
+		return p.Copied(self.MemberID, found.PeerURLs)
+	case found.Self:
+		p.ownURLs = found.PeerURLs
+	}
+	return nil
 }
 
-func (p *Prober) publish(now Findings) {
-	log, before := p.Reconciler.Tracker.Log, p.Findings()
+// publish updates the Findings from the table, and logs their changes. The caller holds mu.
+func (p *Prober) publish() {
+	log, before, now := p.Reconciler.Tracker.Log, p.Findings(), summarize(p.table, p.Reconciler)
 	if now == before {
 		return
 	}
