@@ -107,16 +107,18 @@ func (f *Flags) checkListed(ctx context.Context, cluster config.Cluster) error {
 	return f.PeerURLs.Set(strings.Join(cluster.Strings(f.Name), ","))
 }
 
+// cluster returns the parsed Cluster, which Finish or findCluster has checked.
+func (f *Flags) cluster() config.Cluster {
+	cluster, _ := config.ParseCluster(f.Cluster)
+	return cluster
+}
+
 // Member returns the member that the flags describe.
 func (f *Flags) Member() (datadir.Member, error) {
 	cluster, err := config.ParseCluster(f.Cluster)
 	if err != nil {
 		return datadir.Member{}, err
 	}
-	return f.member(cluster)
-}
-
-func (f *Flags) member(cluster config.Cluster) (datadir.Member, error) {
 	urls := map[string][]string{}
 	for name := range cluster {
 		urls[name] = cluster.Strings(name)
@@ -173,23 +175,18 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 			return Result{}, err
 		}
 	}
-	if listed, err := config.ParseCluster(flags.Cluster); err == nil && (fresh || d.databaseEmpty()) {
-		peers.LookUp(ctx, listed.PeerURLs(flags.Name))
+	if fresh || d.databaseEmpty() {
+		peers.LookUp(ctx, flags.cluster().PeerURLs(flags.Name))
 	}
-	if flags.Auto.Enabled {
-		return d.automatic(ctx)
-	}
-	if !fresh && (!flags.Existing || !d.databaseEmpty()) {
-		return d.restart(ctx)
-	}
-	cluster, err := config.ParseCluster(flags.Cluster)
 	switch {
-	case err != nil:
-		return Result{}, err
-	case flags.Existing:
-		return d.join(ctx, cluster, fresh)
+	case flags.Auto.Enabled:
+		return d.automatic(ctx)
+	case flags.Existing && (fresh || d.databaseEmpty()):
+		return d.join(ctx, fresh)
+	case fresh:
+		return Result{}, d.checkFirstStart(ctx)
 	}
-	return Result{}, d.checkFirstStart(ctx, cluster)
+	return d.restart(ctx)
 }
 
 // warnIfShared warns, as etcd does, about an existing data directory that other users can access.

@@ -28,8 +28,8 @@ const (
 // has forgotten its votes and acknowledgements, so it must not vote under the same ID. A member has
 // run once its client URLs are recorded. A removed member, which a supervisor may restart before it
 // is added again, is refused too. If no member replies, the cluster is assumed to be new.
-func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) error {
-	flagged, err := d.member(cluster)
+func (d discovery) checkFirstStart(ctx context.Context) error {
+	flagged, err := d.Member()
 	if err != nil {
 		return err
 	}
@@ -37,8 +37,7 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 	if err != nil {
 		return err
 	}
-	clusterID, peerURLs := member.ClusterID(flagged.Initial), cluster.PeerURLs(d.Name)
-	replies := d.client.Topologies(ctx, peerURLs)
+	replies := d.client.Topologies(ctx, d.cluster().PeerURLs(d.Name))
 	for _, topology := range replies {
 		members := membersOf(topology)
 		listed := findByURLs(ctx, members, self.PeerURLs)
@@ -50,7 +49,7 @@ func (d discovery) checkFirstStart(ctx context.Context, cluster config.Cluster) 
 		case i < 0 && listed != nil && !listed.Started() && topology.GetLeader() != 0:
 			return refuse("member %x (%s) was added to the running cluster %x: start it with --initial-cluster-state existing",
 				listed.ID, d.Name, topology.GetClusterId())
-		case i < 0 && topology.GetClusterId() == clusterID && changed:
+		case i < 0 && topology.GetClusterId() == member.ClusterID(flagged.Initial) && changed:
 			return refuse("member %x (%s) was removed: add it again, with %s, and start it with --initial-cluster-state existing",
 				self.ID, d.Name, d.addCommand(self.PeerURLs))
 		}
@@ -110,7 +109,8 @@ func (d discovery) runningCluster(ctx context.Context, initial []member.Member, 
 }
 
 // join queries the cluster to join. fresh means that the data directory has no log yet.
-func (d discovery) join(ctx context.Context, cluster config.Cluster, fresh bool) (Result, error) {
+func (d discovery) join(ctx context.Context, fresh bool) (Result, error) {
+	cluster := d.cluster()
 	joined, err := d.awaitListed(ctx, cluster, fresh)
 	if err != nil {
 		if fresh || ctx.Err() != nil {

@@ -107,7 +107,7 @@ func (p *placement) decide(ctx context.Context) (wait string, _ error) {
 // inspectOthers returns a stored URL at which its member still runs, or "", and whether all other voters run at the
 // URLs that --initial-cluster has for them. Only --auto-membership finds them there.
 func (p *placement) inspectOthers(ctx context.Context) (original string, allMoved bool) {
-	flagged, _ := config.ParseCluster(p.Cluster) // Finish has checked it
+	flagged := p.cluster()
 	reports := p.client.Inspect(ctx, append(flagged.PeerURLs(p.Name), p.self.Others...))
 	allMoved = true
 	for _, m := range p.others {
@@ -123,7 +123,7 @@ func (p *placement) inspectOthers(ctx context.Context) (original string, allMove
 // foreignList reports whether the flags name none of the other members, so that nothing says that the process is meant
 // for their cluster.
 func (p *placement) foreignList(ctx context.Context) bool {
-	flagged, _ := config.ParseCluster(p.Cluster)
+	flagged := p.cluster()
 	for name := range flagged {
 		if findByURLs(ctx, p.others, flagged.Strings(name)) != nil {
 			return false

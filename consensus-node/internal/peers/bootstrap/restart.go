@@ -52,22 +52,17 @@ func (d discovery) restart(ctx context.Context) (Result, error) {
 // not had a leader yet.
 func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []member.Member, others []string) error {
 	if len(stored) == 0 { // nothing was applied yet
-		cluster, err := config.ParseCluster(d.Cluster)
+		flagged, err := d.Member()
 		if err != nil {
 			return err
 		}
-		flagged, err := d.member(cluster)
-		if err != nil {
-			return err
-		}
-		stored, others = flagged.Initial, cluster.PeerURLs(d.Name)
+		stored = flagged.Initial
 	}
-	flagged, _ := config.ParseCluster(d.Cluster) // Finish has checked it
 	var replies map[string]*consensusv1.Topology
 	// What is left of a stopped cluster names a leader for up to two election timeouts.
 	for settled := time.Now().Add(leaderStaleElections * d.Election); ; {
 		late := time.Now().After(settled)
-		replies = d.client.Topologies(ctx, append(flagged.PeerURLs(d.Name), others...))
+		replies = d.client.Topologies(ctx, append(d.cluster().PeerURLs(d.Name), others...))
 		err := d.checkNotReplaced(self, stored, replies)
 		if err == nil {
 			break
