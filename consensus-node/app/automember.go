@@ -114,15 +114,11 @@ func (n *Node) markUnusable(err error) error {
 	if replaced := n.dir.CheckPins(); replaced != nil { // err is not about the data that is there now
 		return replaced
 	}
-	unusable := &bootstrap.UnusableError{Cause: err, Pins: n.dir.Pins, Others: slices.Concat(c.discovered.Others, c.listed().PeerURLs(c.Name))}
-	for _, m := range n.views.Members().Members() {
-		if m.ID != n.memberID {
-			unusable.Others = append(unusable.Others, m.PeerURLs...)
-		}
-	}
-	if len(unusable.Others) == 0 {
+	others := slices.Concat(c.initialPeerURLs(), peers.PeerURLs(n.views.Members().Members(), n.memberID))
+	if len(others) == 0 {
 		return err
 	}
+	unusable := &bootstrap.UnusableError{Cause: err, Pins: n.dir.Pins, Others: others}
 	if n.reconciler != nil {
 		unusable.Generation = n.reconciler.Generation()
 		unusable.Cause = errors.Join(n.disk.Store.Damage(), err)

@@ -93,6 +93,16 @@ func (a *Addresses) Members(list *member.List) []uint64 {
 	return slices.Collect(maps.Keys(a.announced))
 }
 
+// PeerURLs returns the peer URLs of the members, without those of the member except.
+func PeerURLs(members []member.Member, except uint64) (urls []string) {
+	for _, m := range members {
+		if m.ID != except {
+			urls = append(urls, m.PeerURLs...)
+		}
+	}
+	return urls
+}
+
 // appendMissing returns urls followed by those of more that it lacks. It does not modify urls.
 func appendMissing(urls, more []string) []string {
 	urls = slices.Clip(urls)

@@ -54,12 +54,7 @@ func describeGeneration(r *peerv1.InspectResponse) string {
 // generation. For any other member it returns nil.
 func (k *MembershipReconciler) ExplainRemoval(ctx context.Context) error {
 	t, own := k.Tracker, k.Describe()
-	var urls []string
-	for _, m := range t.Views.Members().Members() {
-		if m.ID != own.GetMemberId() {
-			urls = append(urls, m.PeerURLs...)
-		}
-	}
+	urls := PeerURLs(t.Views.Members().Members(), own.GetMemberId())
 	reports := t.Client.Inspect(ctx, urls)
 	for _, url := range urls {
 		if theirs := reports[url].InspectResponse; theirs.GetClusterId() == own.GetClusterId() && otherGeneration(own, theirs) {

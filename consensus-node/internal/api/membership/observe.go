@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
@@ -44,12 +45,7 @@ func (a *Auto) observe(ctx context.Context) (*observation, error) {
 
 // inspect completes an observation.
 func (a *Auto) inspect(ctx context.Context, o *observation, callerURLs []string) error {
-	urls := slices.Clone(callerURLs)
-	for _, m := range o.List.Members() {
-		if m.ID != o.Leader {
-			urls = append(urls, m.PeerURLs...)
-		}
-	}
+	urls := slices.Concat(callerURLs, peers.PeerURLs(o.List.Members(), o.Leader))
 	o.Reports = a.Client.ForCaller(ctx).Inspect(ctx, urls)
 	self, _ := o.List.Get(o.Leader)
 	for _, url := range self.PeerURLs {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 )
@@ -34,9 +35,7 @@ func (e *entrant) findAdded(ctx context.Context, reports automember.Reports) (_ 
 		if added == nil {
 			continue
 		}
-		for _, m := range found.List.Members() { // --initial-cluster may not list all
-			urls = append(urls, m.PeerURLs...)
-		}
+		urls = append(urls, peers.PeerURLs(found.List.Members(), 0)...) // --initial-cluster may not list all
 		take, wait := e.core.MayTake(*added, found, e.rosters(ctx, urls), reports)
 		switch {
 		case take && e.unusable != nil:

@@ -108,9 +108,7 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 	if e.flagged, err = d.Member(); err != nil {
 		return Result{}, err
 	}
-	for _, m := range e.flagged.Initial {
-		e.urls = append(e.urls, m.PeerURLs...)
-	}
+	e.urls = peers.PeerURLs(e.flagged.Initial, 0)
 	if e.unusable != nil {
 		if err := e.unusable.Pins.Check(); err != nil {
 			return Result{}, err
@@ -234,16 +232,9 @@ func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait stri
 func (e *entrant) takeAdded(joined *datadir.Joined) error {
 	e.log.Info("joining the cluster as the member that an operator added",
 		"cluster_id", fmt.Sprintf("%x", joined.ClusterID), "member_id", fmt.Sprintf("%x", joined.Self))
-	e.result.Joined = joined
-	learner := false
-	for _, m := range joined.Members {
-		if m.ID == joined.Self {
-			e.result.PeerURLs, learner = m.PeerURLs, m.Learner
-		} else {
-			e.result.Others = append(e.result.Others, m.PeerURLs...)
-		}
-	}
-	return e.createJoined(joined, learner)
+	self := findByID(joined.Members, joined.Self)
+	e.result = Result{Joined: joined, PeerURLs: self.PeerURLs, Others: peers.PeerURLs(joined.Members, self.ID)}
+	return e.createJoined(joined, self.Learner)
 }
 
 func (e *entrant) createJoined(joined *datadir.Joined, operatorsLearner bool) error {

@@ -24,18 +24,19 @@ const (
 // checkForce refuses --force-new-cluster if the others have or elect a leader. In this generation they would be removed
 // permanently, with all their writes: the flag may have been left set after the cluster grew again. In another, there
 // would be two clusters. The polls also keep the others from bootstrapping if they are empty.
-func (d discovery) checkForce(ctx context.Context, s stored, self member.Member, others []string) error {
+func (d discovery) checkForce(ctx context.Context, s stored) error {
+	others := s.otherURLs()
 	if !d.Force || len(others) == 0 {
 		return nil
 	}
 	client := d.client
-	client.PeerURLs = self.PeerURLs
+	client.PeerURLs = s.self.PeerURLs
 	for began := time.Now(); ; {
 		elapsed := time.Since(began)
 		reports := client.Inspect(ctx, others)
 		for _, url := range others {
 			if r := reports[url].InspectResponse; elapsed > claimElections*d.Election && r.GetLeader() != 0 && r.GetLeader() == r.GetMemberId() {
-				if err := d.checkLeader(ctx, s, self.ID, url, r); err != nil {
+				if err := d.checkLeader(ctx, s, url, r); err != nil {
 					return err
 				}
 			}
@@ -50,10 +51,10 @@ func (d discovery) checkForce(ctx context.Context, s stored, self member.Member,
 }
 
 // checkLeader returns an error unless the leader at url is that of an unrelated cluster that has the address now.
-func (d discovery) checkLeader(ctx context.Context, s stored, self uint64, url string, leader *peerv1.InspectResponse) error {
+func (d discovery) checkLeader(ctx context.Context, s stored, url string, leader *peerv1.InspectResponse) error {
 	t, _ := d.client.Topology(ctx, url) // nil on failure
 	// A member that was removed is not listed, and the number 0 does not identify a generation.
-	if leader.GetGeneration() == s.generation && (s.generation != 0 || lists(t, self)) {
+	if leader.GetGeneration() == s.generation && (s.generation != 0 || lists(t, s.self.ID)) {
 		return refuse("--force-new-cluster would remove the other members for good, and they have a leader, %x: remove the flag; %s",
 			leader.GetMemberId(), d.independentHint())
 	}

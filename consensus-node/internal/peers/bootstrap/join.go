@@ -41,15 +41,15 @@ func (d discovery) checkFirstStart(ctx context.Context) error {
 	for _, topology := range replies {
 		members := membersOf(topology)
 		listed := findByURLs(ctx, members, self.PeerURLs)
-		i := slices.IndexFunc(members, func(m member.Member) bool { return m.ID == self.ID })
+		known := findByID(members, self.ID)
 		changed := topology.GetMembersVersion() > uint64(len(flagged.Initial)) // each initial member counts as one change
 		switch {
-		case i >= 0 && members[i].HasRun():
+		case known.HasRun():
 			return errRanBefore(self.ID, d.Name)
-		case i < 0 && listed != nil && !listed.Started() && topology.GetLeader() != 0:
+		case known.ID == 0 && listed != nil && !listed.Started() && topology.GetLeader() != 0:
 			return refuse("member %x (%s) was added to the running cluster %x: start it with --initial-cluster-state existing",
 				listed.ID, d.Name, topology.GetClusterId())
-		case i < 0 && topology.GetClusterId() == member.ClusterID(flagged.Initial) && changed:
+		case known.ID == 0 && topology.GetClusterId() == member.ClusterID(flagged.Initial) && changed:
 			return refuse("member %x (%s) was removed: add it again, with %s, and start it with --initial-cluster-state existing",
 				self.ID, d.Name, d.addCommand(self.PeerURLs))
 		}
@@ -244,6 +244,14 @@ func findByURLs(ctx context.Context, members []member.Member, urls []string) *me
 		return nil
 	}
 	return &members[i]
+}
+
+// findByID returns the member with the ID, or the zero Member.
+func findByID(members []member.Member, id uint64) member.Member {
+	if i := slices.IndexFunc(members, func(m member.Member) bool { return m.ID == id }); i >= 0 {
+		return members[i]
+	}
+	return member.Member{}
 }
 
 func sameURLs(a, b []string) bool {

@@ -34,15 +34,12 @@ type placement struct {
 // checkPlace returns once the process may run as the member. No other process may answer as the member at its listed
 // peer URLs. If the flags name other URLs, the process also waits for evidence that it has moved there.
 // moved is as in Result.
-func (d discovery) checkPlace(ctx context.Context, s stored, self member.Member) (moved bool, _ error) {
+func (d discovery) checkPlace(ctx context.Context, s stored) (moved bool, _ error) {
+	self := s.self
 	p := &placement{discovery: d, name: self.Name, self: peers.Identity{
-		MemberID: self.ID, Generation: s.generation, RunID: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs,
+		MemberID: self.ID, Generation: s.generation, RunID: rand.Uint64(), Index: s.index, PeerURLs: self.PeerURLs, Others: s.otherURLs(),
 	}}
-	for _, m := range s.members {
-		if m.ID != self.ID {
-			p.others, p.self.Others = append(p.others, m), append(p.self.Others, m.PeerURLs...)
-		}
-	}
+	p.others = slices.DeleteFunc(slices.Clone(s.members), func(m member.Member) bool { return m.ID == self.ID })
 	// Without a Network, the caller listens by itself, and the flags need not say where.
 	if !d.Force && d.client.Network != nil && len(p.others) > 0 && !config.SameURLs(ctx, self.PeerURLs, d.PeerURLs.Strings()) {
 		err := p.await(ctx, &p.self, "waiting: this process may be a copy of a member", p.decide)

@@ -20,50 +20,42 @@ import (
 // --initial-advertise-peer-urls apply to the first start only, and may be missing or stale later.
 func (d discovery) restart(ctx context.Context) (Result, error) {
 	s := d.readStored()
-	members, id := s.members, d.Dir.MemberID()
-	var result Result
-	var self member.Member
-	for _, m := range members {
-		if m.ID == id {
-			self = m
-		} else {
-			result.Others = append(result.Others, m.PeerURLs...)
-		}
-	}
+	result := Result{Others: s.otherURLs()}
 	peers.LookUp(ctx, result.Others)
-	if self.ID != 0 { // otherwise the member is removed, or has not applied the entry that adds it
+	if s.self.ID != 0 {
 		var err error
-		if result.Moved, err = d.checkPlace(ctx, s, self); err != nil {
+		if result.Moved, err = d.checkPlace(ctx, s); err != nil {
 			return Result{}, err
 		}
-		if listed, flagged := d.listedURLs(ctx, self, result.Others); !result.Moved {
+		if listed, flagged := d.listedURLs(ctx, s.self, result.Others); !result.Moved {
 			result.PeerURLs, result.FlagURLs = listed, flagged
 		}
 	}
-	if !d.Existing && !d.Force && !slices.ContainsFunc(members, member.Member.HasRun) {
-		if err := d.checkNeverRan(ctx, self.ID, members, result.Others); err != nil {
+	if !d.Existing && !d.Force && !slices.ContainsFunc(s.members, member.Member.HasRun) {
+		if err := d.checkNeverRan(ctx, s); err != nil {
 			return Result{}, err
 		}
 	}
-	return result, d.checkForce(ctx, s, self, result.Others)
+	return result, d.checkForce(ctx, s)
 }
 
 // checkNeverRan applies checkNoOtherCluster to a member that was bootstrapped or restored, but whose cluster has
 // not had a leader yet.
-func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []member.Member, others []string) error {
-	if len(stored) == 0 { // nothing was applied yet
+func (d discovery) checkNeverRan(ctx context.Context, s stored) error {
+	urls := append(d.cluster().PeerURLs(d.Name), s.otherURLs()...)
+	if len(s.members) == 0 { // nothing was applied yet
 		flagged, err := d.Member()
 		if err != nil {
 			return err
 		}
-		stored = flagged.Initial
+		s.members = flagged.Initial
 	}
 	var replies map[string]*consensusv1.Topology
 	// What is left of a stopped cluster names a leader for up to two election timeouts.
 	for settled := time.Now().Add(leaderStaleElections * d.Election); ; {
 		late := time.Now().After(settled)
-		replies = d.client.Topologies(ctx, append(d.cluster().PeerURLs(d.Name), others...))
-		err := d.checkNotReplaced(self, stored, replies)
+		replies = d.client.Topologies(ctx, urls)
+		err := d.checkNotReplaced(s, replies)
 		if err == nil {
 			break
 		}
@@ -72,19 +64,19 @@ func (d discovery) checkNeverRan(ctx context.Context, self uint64, stored []memb
 		}
 	}
 	// The stored list may be behind the log, so a cluster that lists this member is its own.
-	maps.DeleteFunc(replies, func(_ string, t *consensusv1.Topology) bool { return lists(t, self) })
-	return d.checkNoOtherCluster(ctx, stored, d.PeerURLs.Strings(), replies)
+	maps.DeleteFunc(replies, func(_ string, t *consensusv1.Topology) bool { return lists(t, s.self.ID) })
+	return d.checkNoOtherCluster(ctx, s.members, d.PeerURLs.Strings(), replies)
 }
 
 // leaderStaleElections is for how many election timeouts a member must name a leader to show that it has a quorum.
 const leaderStaleElections = 3
 
 // checkNotReplaced returns an error if restored data would start a second cluster beside one that names a leader.
-func (d discovery) checkNotReplaced(self uint64, stored []member.Member, replies map[string]*consensusv1.Topology) error {
+func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.Topology) error {
 	for _, url := range slices.Sorted(maps.Keys(replies)) {
 		t := replies[url]
-		outside := len(stored) == 1 && stored[0].ID != t.GetMemberId()
-		ranThere := !d.Dir.HasRun() && slices.ContainsFunc(membersOf(t), func(m member.Member) bool { return m.ID == self && m.HasRun() }) &&
+		outside := len(s.members) == 1 && s.members[0].ID != t.GetMemberId()
+		ranThere := !d.Dir.HasRun() && findByID(membersOf(t), s.self.ID).HasRun() &&
 			restore.Replaces(d.Dir.DatabasePath(), t.GetView().GetLineage()) // a database that lags behind its log has not run either
 		if t.GetLeader() != 0 && (outside || ranThere) {
 			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
@@ -126,10 +118,8 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 func (d discovery) newestURLs(ctx context.Context, id uint64, listed, others []string) []string {
 	if replies := slices.Collect(maps.Values(d.client.Topologies(ctx, others))); len(replies) > 0 {
 		newest := slices.MaxFunc(replies, func(a, b *consensusv1.Topology) int { return cmp.Compare(a.GetMembersVersion(), b.GetMembersVersion()) })
-		for _, m := range newest.GetMembers() {
-			if m.GetId() == id {
-				return m.GetPeerUrls()
-			}
+		if m := findByID(membersOf(newest), id); m.ID != 0 {
+			return m.PeerURLs
 		}
 	}
 	return listed

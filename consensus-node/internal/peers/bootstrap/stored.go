@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
@@ -8,9 +9,14 @@ import (
 
 // stored is what the database says about its cluster.
 type stored struct {
-	members           []member.Member
+	members []member.Member
+	// self is the directory's member. It is zero if that is removed, or has not applied the entry that adds it.
+	self              member.Member
 	index, generation uint64
 }
+
+// otherURLs returns the peer URLs of the other members.
+func (s stored) otherURLs() []string { return peers.PeerURLs(s.members, s.self.ID) }
 
 // readStored leaves read errors to datadir.Open.
 func (d discovery) readStored() (s stored) {
@@ -20,6 +26,7 @@ func (d discovery) readStored() (s stored) {
 		s.members = append(s.members, m)
 		return err
 	})
+	s.self = findByID(s.members, d.Dir.MemberID())
 	if err != nil {
 		return s
 	}
