@@ -16,7 +16,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/audit"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/host"
 )
@@ -138,22 +137,9 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 	e.waiter.remember.Store(new(e.state.remember))
 	d.log.Info("looking for a cluster to join or to bootstrap", "initial_cluster", d.Cluster)
 	if err = e.takeDirID(0); err == nil {
-		err = e.run(ctx)
+		err = e.waiter.await(ctx, peers.Waiting{Log: d.log, Message: "waiting to join a cluster", Starting: e.unusable == nil}, e.round)
 	}
 	return e.result, err
-}
-
-func (e *entrant) run(ctx context.Context) error {
-	for waiting := (peers.Waiting{Log: e.log, Message: "waiting to join a cluster", Starting: e.unusable == nil}); ; {
-		wait, err := e.round(ctx)
-		if err != nil || wait == "" {
-			return err
-		}
-		e.waiter.reason.Store(&wait)
-		if err := clock.Pause(ctx, waiting.Note(wait)); err != nil {
-			return err
-		}
-	}
 }
 
 // round inspects the others and makes one step. wait is empty once the log is created.

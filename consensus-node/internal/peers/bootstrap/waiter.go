@@ -129,9 +129,14 @@ func (d discovery) await(ctx context.Context, self *peers.Identity, message stri
 	if self != nil {
 		w.self.Store(&peerv1.InspectResponse{Ticket: self.RunID, MemberId: self.MemberID, Generation: self.Generation})
 	}
-	for waiting := (peers.Waiting{Log: d.log, Message: message}); ; {
+	return w.await(ctx, peers.Waiting{Log: d.log, Message: message}, decide)
+}
+
+// await repeats decide until it fails or returns no reason to wait. Readiness probes get the latest reason.
+func (w *waiter) await(ctx context.Context, waiting peers.Waiting, decide func(context.Context) (wait string, _ error)) error {
+	for {
 		wait, err := decide(ctx)
-		if wait == "" {
+		if err != nil || wait == "" {
 			return err
 		}
 		w.reason.Store(&wait)
