@@ -57,19 +57,19 @@ func (t *Transport) Replica(id uint64) bool {
 	return t.link(id).replica
 }
 
-// setActive records the URL and the start of a new connection, or zero values for the end of one.
-func (p *peer) setActive(url string, since time.Time) {
+// disconnected records the end of a session, and returns for how long the member was connected.
+func (p *peer) disconnected() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	switch was := p.link.since; {
-	case was.IsZero() && !since.IsZero():
-		p.counts.active.Set(1)
-	case !was.IsZero() && since.IsZero():
-		p.counts.active.Set(0)
-		p.counts.disconnected.Inc()
+	since := p.link.since
+	if since.IsZero() {
+		return 0
 	}
-	p.link = link{url: url, since: since, level: p.link.level, replica: p.link.replica}
+	p.link = link{level: p.link.level, replica: p.link.replica}
+	p.counts.active.Set(0)
 	p.counts.clockOffset.Set(0)
+	p.counts.disconnected.Inc()
+	return time.Since(since)
 }
 
 // A round trip is the fastest of up to tripsMax, and of at least tripsMin, so that load does not pass for distance.

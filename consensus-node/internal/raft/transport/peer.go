@@ -61,7 +61,6 @@ type peer struct {
 	// reached is set once the member has been connected. firstFailure is when the first attempt failed.
 	reached      bool
 	firstFailure time.Time
-	since        time.Time // when the member last connected
 }
 
 func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
@@ -101,11 +100,11 @@ func (p *peer) run(ctx context.Context) {
 		cancel()
 		p.urgent.reset(false)
 		p.appends.reset(false)
-		p.setActive("", time.Time{})
+		lasted := p.disconnected()
 		if ctx.Err() != nil {
 			return
 		}
-		p.note(err)
+		p.note(err, lasted)
 		if moved || time.Since(began) > backoffMost {
 			retries = 0
 		}
@@ -220,19 +219,20 @@ func (p *peer) addresses() []target {
 func (p *peer) connected(to target) {
 	p.mu.Lock()
 	p.next = max(0, slices.Index(p.targets, to)) // the next session begins where the member was last
+	p.link.url, p.link.since = to.url, time.Now()
+	p.counts.active.Set(1)
 	p.mu.Unlock()
-	p.since, p.reached = time.Now(), true
+	p.reached = true
 	if p.loggedDown {
 		// Start scripts take etcd's words as proof that the cluster still accepts this member.
 		p.cfg.Logger.Info("established TCP streaming connection with remote peer", "member", fmt.Sprintf("%x", p.id), "url", to.url)
 		p.loggedDown = false
 	}
-	p.setActive(to.url, time.Now())
 }
 
-// note logs that the member is unreachable, and repeats that periodically. A connection that fails
-// soon after it is established does not reset the log rate limit.
-func (p *peer) note(err error) {
+// note logs that the member is unreachable, and repeats that periodically. A connection that has
+// lasted only briefly does not reset the log rate limit.
+func (p *peer) note(err error, lasted time.Duration) {
 	reason := "connection closed"
 	if err != nil && !errors.Is(err, context.Canceled) {
 		reason = err.Error()
@@ -240,10 +240,9 @@ func (p *peer) note(err error) {
 	if s, ok := status.FromError(err); ok && s.Code() == codes.PermissionDenied && p.cfg.OnRemoved != nil {
 		p.cfg.OnRemoved()
 	}
-	if lasted := !p.since.IsZero() && time.Since(p.since) >= backoffMost; lasted || p.warnings == nil {
+	if lasted >= backoffMost || p.warnings == nil {
 		p.warnings = &logging.Limiter{Interval: sameReasonEvery, Keys: 1, Window: otherReasonEvery}
 	}
-	p.since = time.Time{}
 	log, key := p.cfg.Logger.Warn, reason
 	if p.firstFailure = cmp.Or(p.firstFailure, time.Now()); !p.reached && logging.MayBeStarting(p.firstFailure) {
 		log, key = p.cfg.Logger.Info, "starting: "+reason // the first warning does not wait for sameReasonEvery
