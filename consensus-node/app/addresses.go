@@ -18,13 +18,15 @@ func (c *Config) initialPeerURLs() []string {
 }
 
 // announcedURLs returns the peer URLs that this member gives as its own. A member that has moved runs at the URLs of
-// its flag, even if the list has them for another member. Otherwise the flag may be out of date.
+// its flag, even if the list has them for another member. Otherwise the flag may be out of date, and a URL that
+// the list has for another member is one that this member has left.
 func (n *Node) announcedURLs(list *member.List) []string {
 	urls := append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.discovered.FlagURLs...)
 	if n.cfg.discovered.Moved {
 		return urls
 	}
-	return peers.OwnURLs(urls, n.memberID, list)
+	taken := peers.PeerURLs(list.Members(), n.memberID)
+	return slices.DeleteFunc(urls, func(url string) bool { return slices.Contains(taken, url) })
 }
 
 // PeerAddresses returns each config.DialAddress at which others may reach this node: first those in

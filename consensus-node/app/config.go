@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -259,11 +258,8 @@ func (c *Config) PeerURLs() ([]string, error) {
 	if c.ForceNewCluster {
 		return c.AdvertisePeerURLs.Strings(), nil
 	}
-	cluster, err := config.ParseCluster(c.InitialCluster)
-	if err != nil {
+	if _, err := config.ParseCluster(c.InitialCluster); err != nil {
 		return nil, err
 	}
-	others := append(cluster.PeerURLs(c.Name), c.discovered.Others...)
-	slices.Sort(others)
-	return append(c.AdvertisePeerURLs.Strings(), slices.Compact(others)...), nil
+	return append(c.AdvertisePeerURLs.Strings(), c.initialPeerURLs()...), nil
 }

@@ -131,14 +131,6 @@ func (t *Tracker) publish(ctx context.Context) {
 	}
 }
 
-// OwnURLs returns urls without those that list assigns to a member other than self: that member has
-// taken over an address that self has left.
-func OwnURLs(urls []string, self uint64, list *member.List) []string {
-	return slices.DeleteFunc(slices.Clone(urls), func(url string) bool {
-		return slices.ContainsFunc(list.Members(), func(m member.Member) bool { return m.ID != self && slices.Contains(m.PeerURLs, url) })
-	})
-}
-
 // Levels reports the cluster's feature levels. Both are 0 once the node has stopped.
 type Levels struct {
 	Views     *node.Views
