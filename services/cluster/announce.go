@@ -118,23 +118,15 @@ func (c *Client) leave(ctx context.Context) error {
 	c.Drain()
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	for state, changed := c.State(); c.listedAsRunning(state); state, changed = c.State() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	c.await(ctx, func(state *State) bool { return !c.listedAsRunning(state) })
 	return nil
 }
 
 func (c *Client) listedAsRunning(state *State) bool {
 	self := c.config.Announcement
-	for _, report := range state.Reports {
-		for _, a := range report.GetServices() {
-			if a.GetKind() == self.GetKind() && a.GetName() == self.GetName() && a.GetRun() == self.GetRun() && !a.GetDraining() {
-				return true
-			}
+	for a := range state.services {
+		if a.GetKind() == self.GetKind() && a.GetName() == self.GetName() && a.GetRun() == self.GetRun() && !a.GetDraining() {
+			return true
 		}
 	}
 	return false

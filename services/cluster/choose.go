@@ -27,7 +27,7 @@ func (e *undecidedError) Error() string {
 // choose determines the cluster of a service that has several endpoints and no node of its own. One of them may
 // lead to another cluster, so the service asks them all, and does not announce itself to any before it has chosen.
 func (c *Client) choose(ctx context.Context) {
-	state, changed := c.State()
+	state, _ := c.State()
 	if state.own != "" || len(state.configured) < 2 {
 		return
 	}
@@ -39,15 +39,10 @@ func (c *Client) choose(ctx context.Context) {
 		sessions.Go(func() { s.run(asking) })
 	}
 	var chosen lineage.ID
-	for ; ctx.Err() == nil; state, changed = c.State() {
-		if chosen = state.choice(); chosen.Cluster != 0 {
-			break
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
+	c.await(ctx, func(state *State) bool {
+		chosen = state.choice()
+		return chosen.Cluster != 0
+	})
 	stop()
 	sessions.Wait()
 	c.update(func(state *State) *State {
@@ -90,32 +85,29 @@ func (s *State) choice() (chosen lineage.ID) {
 // of them must answer as its members. Once each has been tried, half is enough if no other cluster has as many, and
 // an endpoint that is down counts if the cluster lists it.
 func (s *State) hasMost(cluster uint64) bool {
-	votes, listed := map[uint64]int{}, map[string]bool{}
+	own, untried := 0, false
+	others, listed := map[uint64]int{}, map[string]bool{}
 	var down []string
 	for _, e := range s.configured {
-		report := cmp.Or(s.Reports[e.Address], reportIn(s.failures[e.Address]))
-		if report != nil {
-			votes[report.GetClusterId()]++
-		} else if s.failures[e.Address] != nil {
+		switch report := cmp.Or(s.Reports[e.Address], reportIn(s.failures[e.Address])); {
+		case report == nil && s.failures[e.Address] == nil:
+			untried = true
+		case report == nil:
 			down = append(down, e.Address)
-		}
-		if report.GetClusterId() == cluster {
+		case report.GetClusterId() != cluster:
+			others[report.GetClusterId()]++
+		default:
+			own++
 			for _, url := range knownURLs(report) {
 				listed[s.parse(url).Address] = true
 			}
 		}
 	}
-	tried := len(down)
-	for _, n := range votes {
-		tried += n
-	}
-	own := votes[cluster]
-	if tried < len(s.configured) {
+	if untried {
 		return 2*own > len(s.configured)
 	}
 	own += len(slices.DeleteFunc(down, func(address string) bool { return !listed[address] }))
-	delete(votes, cluster)
-	return 2*own >= len(s.configured) && !slices.Contains(slices.Collect(maps.Values(votes)), own)
+	return 2*own >= len(s.configured) && !slices.Contains(slices.Collect(maps.Values(others)), own)
 }
 
 // knownURLs returns the URLs at which a node's members run, or were meant to run.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -64,6 +65,17 @@ func New(config Config) *Client {
 
 // State returns the current State and a channel that is closed when it is replaced. It never blocks.
 func (c *Client) State() (*State, <-chan struct{}) { return c.state.get() }
+
+// await returns once done accepts the current State, or ctx has ended.
+func (c *Client) await(ctx context.Context, done func(*State) bool) {
+	for state, changed := c.State(); !done(state); state, changed = c.State() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
 
 // Timing returns the Timing of the current State. It never blocks.
 func (c *Client) Timing() timing.Model {
@@ -175,12 +187,10 @@ func (c *Client) update(change func(*State) *State) {
 		c.announcer.update(func(a *consensusv1.Announcement) { a.MemberId = after.ownID })
 	}
 	c.state.set(after)
-	var services []*consensusv1.Announcement
 	for _, report := range after.Reports {
 		c.config.Network.SawAuth(access.Version(report.GetAuthVersion()))
-		services = append(services, report.GetServices()...)
 	}
-	c.config.Network.SawServices(services)
+	c.config.Network.SawServices(slices.Collect(after.services))
 	if c.config.OnChange != nil {
 		c.config.OnChange(after)
 	}
