@@ -131,7 +131,7 @@ func repairTail(f vfs.File, s *scan) error {
 	}
 	const step = 1 << 20
 	zeros := make([]byte, min(step, int64(len(data))-end))
-	for off := end; off < s.cur.written; off += step {
+	for off := end; off < int64(len(data)); off += step {
 		part := data[off:min(off+step, int64(len(data)))]
 		if !bytes.Equal(part, zeros[:len(part)]) {
 			if _, err := f.WriteAt(zeros[:len(part)], off); err != nil {

@@ -3,6 +3,7 @@ package wal_test
 import (
 	"io/fs"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +41,28 @@ func TestOnRealFiles(t *testing.T) {
 	require.Equal(t, uint64(550), state.Snapshot.Index)
 	require.Len(t, state.Entries, 50)
 	require.Equal(t, uint64(last), state.Entries[49].GetIndex())
+	require.NoError(t, log.Close())
+}
+
+// Open does not load the preallocated zeros of a segment, and must not mistake a value's zeros for them.
+func TestOpenLoadsOnlyTheUsedPartOfASegment(t *testing.T) {
+	dir, value := filepath.Join(t.TempDir(), "log"), "v"+strings.Repeat("\x00", 1<<20)
+	log, err := wal.Create(vfs.OS{}, dir, wal.Metadata{ClusterID: 1, NodeID: 2}, wal.Options{})
+	require.NoError(t, err)
+	for index := uint64(1); index <= 2; index++ {
+		require.NoError(t, log.Append([]*raftpb.Entry{entry(index, 1, value)}, nil, true))
+		require.NoError(t, log.Close())
+
+		var before, after runtime.MemStats
+		var state *wal.State
+		runtime.ReadMemStats(&before)
+		log, state, err = wal.Open(vfs.OS{}, dir, wal.Options{})
+		runtime.ReadMemStats(&after)
+		require.NoError(t, err)
+		require.Len(t, state.Entries, int(index))
+		require.Equal(t, []byte(value), state.Entries[index-1].GetData())
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(wal.DefaultSegmentBytes/2))
+	}
 	require.NoError(t, log.Close())
 }
 

@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -127,14 +126,14 @@ func (s *scan) header(seq uint64, prev *segment) (*segment, error) {
 
 // segment reads one segment. next holds its successor's header and is nil for the last segment.
 func (s *scan) segment(seg, next *segment) error {
-	var err error
-	if s.buf, seg.written, err = readFile(s.fs, seg.path, s.buf, math.MaxInt64); err != nil {
+	data, size, err := readFile(s.fs, seg.path, s.buf, seg.size)
+	if err != nil {
 		return err
 	}
-	if int64(len(s.buf)) < seg.size {
-		return s.damage(seg.path, int64(len(s.buf)), fmt.Sprintf("the file is shorter than the %d bytes recorded in its header", seg.size))
+	if size < seg.size {
+		return s.damage(seg.path, size, fmt.Sprintf("the file is shorter than the %d bytes recorded in its header", seg.size))
 	}
-	seg.data = s.buf[:seg.size]
+	s.buf, seg.data = data, data
 	s.infos = append(s.infos, segmentInfo{seq: seg.seq, size: seg.size})
 	if err := s.show(Record{File: seg.path, Kind: RecordSegment, Metadata: seg.md, Durable: seg.openingEnd}); err != nil {
 		return err

@@ -53,17 +53,16 @@ func listSegments(fsys vfs.FS, dir string) (seqs []uint64, others []string, err 
 // readChunk is how much of a file is read at a time.
 const readChunk = 256 << 10
 
-// readFile reads up to limit bytes of a file into buf, or into a new buffer if buf is too small. All
-// bytes from offset written on are zero. Most of a new segment is preallocated zeros, which are
-// checked but not copied, so that those pages of a fresh buffer use no physical memory.
-func readFile(fsys vfs.FS, name string, buf []byte, limit int64) (data []byte, written int64, err error) {
+// readFile reads the first limit bytes of a file into buf, or into a new buffer if buf is too small, and
+// returns how many of them exist. Most of a new segment is preallocated zeros, so data may end before
+// size: the bytes that it lacks are zero.
+func readFile(fsys vfs.FS, name string, buf []byte, limit int64) (data []byte, size int64, err error) {
 	f, err := fsys.OpenReadOnly(name)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	size, err := f.Size()
-	if err != nil {
+	if size, err = f.Size(); err != nil {
 		return nil, 0, err
 	}
 	size = min(size, limit)
@@ -74,8 +73,9 @@ func readFile(fsys vfs.FS, name string, buf []byte, limit int64) (data []byte, w
 		return nil
 	}
 	chunk, zeros := make([]byte, min(size, readChunk)), make([]byte, min(size, readChunk))
-	for written = size; written > 0; {
-		part := chunk[:min(written, readChunk)]
+	written := size
+	for written > readChunk {
+		part := chunk[:min(written-readChunk, readChunk)]
 		if err := read(part, written-int64(len(part))); err != nil {
 			return nil, 0, err
 		}
@@ -84,13 +84,8 @@ func readFile(fsys vfs.FS, name string, buf []byte, limit int64) (data []byte, w
 		}
 		written -= int64(len(part))
 	}
-	if int64(cap(buf)) < size {
-		data = make([]byte, size)
-	} else {
-		data = buf[:size]
-		clear(data[written:])
-	}
-	return data, written, read(data[:written], 0)
+	data = slices.Grow(buf[:0], int(written))[:written]
+	return data, size, read(data, 0)
 }
 
 // flaw is the offset at which reading a segment stopped, and the reason.
@@ -103,25 +98,32 @@ type flaw struct {
 type segment struct {
 	path string
 	segmentHeader
-	data    []byte // the whole file
-	written int64  // all bytes from this offset on are zero
-	off     int64  // end of the groups read so far
-	chain   uint32
-	saved   int64 // by compression, in the groups read so far
+	data  []byte // the start of the file; all later bytes are zero
+	off   int64  // end of the groups read so far
+	chain uint32
+	saved int64 // by compression, in the groups read so far
+}
+
+// extend makes data reach the offset end, and reports whether the segment is that long.
+func (s *segment) extend(end int64) bool {
+	if missing := end - int64(len(s.data)); missing > 0 && end <= s.size {
+		s.data = append(s.data, make([]byte, missing)...)
+	}
+	return end <= s.size
 }
 
 // next validates the group at s.off and returns its header and records. It does not advance if it
 // finds a flaw.
 func (s *segment) next() (groupHeader, []byte, *flaw) {
 	var h groupHeader
-	if s.off+groupHeaderSize > int64(len(s.data)) {
+	if !s.extend(s.off + groupHeaderSize) {
 		return h, nil, &flaw{s.off, "unexpected end of file"}
 	}
 	if !h.decode(s.data[s.off:], &s.segmentHeader, s.off) {
 		return h, nil, &flaw{s.off, "no intact group header"}
 	}
 	start := s.off + groupHeaderSize
-	if h.chain != s.chain || h.kind != kindData && h.kind != kindSeal || start+h.length > int64(len(s.data)) {
+	if h.chain != s.chain || h.kind != kindData && h.kind != kindSeal || !s.extend(start+h.length) {
 		return h, nil, &flaw{s.off, "unexpected group header"}
 	}
 	records := s.data[start : start+h.length]
@@ -162,7 +164,8 @@ func recordExtent(b []byte) int {
 func (s *segment) claimed(from int64) int64 {
 	durable := int64(0)
 	var h groupHeader
-	for off := align(from); off < s.written && off+groupHeaderSize <= int64(len(s.data)); off += alignment {
+	written := int64(len(s.data))
+	for off := align(from); off < written && s.extend(off+groupHeaderSize); off += alignment {
 		if order.Uint32(s.data[off:]) == groupMagic && h.decode(s.data[off:], &s.segmentHeader, off) {
 			durable = max(durable, h.durable)
 		}

@@ -286,7 +286,7 @@ func (c *pageCheck) bytes(id, pages uint64) ([]byte, error) {
 		}
 		c.ahead = max(c.ahead, length)
 		if int64(cap(c.window)) < c.ahead {
-			c.window = make([]byte, max(c.ahead, windowBytes))
+			c.window = make([]byte, c.ahead)
 		}
 		c.window, c.at = c.window[:c.ahead], from
 		c.prefetch(from)
