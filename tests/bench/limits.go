@@ -34,7 +34,7 @@ func parseLimits(list string) (limits []int, _ error) {
 }
 
 // limitTimeout limits one attempt. A process that spends its time reclaiming memory has not survived.
-const limitTimeout = 4 * time.Minute
+const limitTimeout = 2 * time.Minute
 
 // memoryRows returns the rows that compare memory at equal work.
 func memoryRows() []row {
@@ -62,23 +62,23 @@ func memoryRows() []row {
 	}
 }
 
-// leastLimit measures a row under the lowest of -limits that it survives, which it finds by bisection.
-func leastLimit(ctx context.Context, s settings, r row, system string, run int, stderr io.Writer) (least result, err error) {
+// leastLimit measures a row under the lowest of -limits that it survives. previous is the limit that the last run found, or 0.
+func leastLimit(ctx context.Context, s settings, t trial, previous int, stderr io.Writer) (least result, err error) {
 	for ladder := s.limits; len(ladder) > 0; {
-		middle := len(ladder) / 2
-		s.limitMiB = ladder[middle]
+		at := nextAttempt(ladder, previous)
+		s.limitMiB = ladder[at]
 		attempt, cancel := context.WithTimeout(ctx, limitTimeout)
-		got, failed := measure(attempt, s, r, system, run, stderr)
+		got, failed := measure(attempt, s, t.row, t.system, t.run, stderr)
 		cancel()
 		switch {
 		case ctx.Err() != nil || errors.Is(failed, errCgroup):
 			return least, errors.Join(ctx.Err(), failed)
 		case failed != nil:
-			_, _ = fmt.Fprintf(stderr, "%-24s %-10s fails in %d MiB: %.200q\n", r.name, system, s.limitMiB, failed.Error())
-			ladder, err = ladder[middle+1:], failed
+			_, _ = fmt.Fprintf(stderr, "%-24s %-10s fails in %d MiB: %.200q\n", t.row.name, t.system, s.limitMiB, failed.Error())
+			ladder, err = ladder[at+1:], failed
 		default:
-			_, _ = fmt.Fprintf(stderr, "%-24s %-10s succeeds in %d MiB after %.0f s\n", r.name, system, s.limitMiB, got.Seconds)
-			least, ladder = got, ladder[:middle]
+			_, _ = fmt.Fprintf(stderr, "%-24s %-10s succeeds in %d MiB after %.0f s\n", t.row.name, t.system, s.limitMiB, got.Seconds)
+			least, ladder = got, ladder[:at]
 			least.LimitMiB = s.limitMiB
 		}
 	}
@@ -86,6 +86,16 @@ func leastLimit(ctx context.Context, s settings, r row, system string, run int, 
 		return least, fmt.Errorf("it fails under every limit: %w", err)
 	}
 	return least, nil
+}
+
+// nextAttempt returns the index of the limit to try among those that are still open. The first run bisects them. A later
+// one starts at the previous result, which two attempts can confirm.
+func nextAttempt(ladder []int, previous int) int {
+	if previous == 0 {
+		return len(ladder) / 2
+	}
+	at, _ := slices.BinarySearch(ladder, previous)
+	return min(at, len(ladder)-1)
 }
 
 // putting returns a load in which each client makes the given number of puts.

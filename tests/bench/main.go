@@ -205,13 +205,16 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 		}
 		possible = append(possible, r)
 	}
+	limits := map[[2]string]int{} // the latest result of each limit row and build
 	for _, t := range trials(possible, s.systems, s.runs) {
 		for _, b := range s.builds(t.system) {
-			take := measure
-			if t.row.limited {
-				take = leastLimit
+			var got result
+			if key := [2]string{t.row.name, b.label}; t.row.limited {
+				got, err = leastLimit(ctx, b.settings, t, limits[key], stderr)
+				limits[key] = got.LimitMiB
+			} else {
+				got, err = measure(ctx, b.settings, t.row, t.system, t.run, stderr)
 			}
-			got, err := take(ctx, b.settings, t.row, t.system, t.run, stderr)
 			if err != nil {
 				return fmt.Errorf("%s, %s, run %d: %w", t.row.name, b.label, t.run, err)
 			}
