@@ -2,18 +2,19 @@
 // does that before the node opens the data directory, by reading the directory itself and asking
 // the other members. It handles three cases:
 //
-//   - First start of a new cluster. The process asks the members of --initial-cluster, for at most
-//     2 s, whether its member has run before or was removed, because it must not start empty under
-//     such an ID. If none answers, the cluster counts as new. If one of them runs in another
-//     cluster, the process waits for that cluster to stop, or fails if either cluster has only one
-//     member.
+//   - First start of a new cluster. The process computes its member ID from the flags. It must not
+//     start empty under an ID that has run before or was removed, so it asks the members of
+//     --initial-cluster about that ID for at most 2 s. If none answers, the cluster counts as new.
+//     If one of them belongs to another cluster, the operator may be replacing that cluster one
+//     member at a time, so the process waits for it to stop. That cannot be the case if either
+//     cluster has only one member, and the start then fails.
 //   - Join, which is --initial-cluster-state existing while no log entry has been applied. The
 //     process asks the cluster for its member list, for at most 10 s. The list must match the
 //     flags.
 //   - Restart. The stored member list takes precedence over the flags. If another process already
-//     runs as this member, the data is a copy and the start fails. If the process has other peer
-//     URLs than the list has for its member, it may be a copy too, so it waits until the member is
-//     known to be gone from the listed URLs. docs/generations.md has the rules.
+//     runs as this member, the data is a copy and the start fails. A process that starts at a
+//     new peer URL may be a copy too, so it waits until it knows that the original no longer runs
+//     at the URLs in the member list. docs/generations.md has the rules.
 //
 // The two time limits are the defaults; they grow with the election timeout (see package timing).
 //

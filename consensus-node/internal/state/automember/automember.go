@@ -15,13 +15,14 @@
 // The main risk is a member that loses its disk and returns under its old ID, because it could then
 // vote twice in one term. To prevent that, a process writes a random number, the directory ID, into
 // its empty data directory. A process that joins uses the directory ID as its member ID, so a wiped
-// member always returns with a new ID. The initial members have etcd's IDs instead, and a process
-// may take one of those only if its directory ID existed when the cluster was bootstrapped.
+// member always returns with a new ID. The initial members instead have the IDs that etcd computes
+// from the flags, which a wiped member would compute again. So they record each other's directory
+// IDs at the bootstrap, and only a process with a recorded directory ID may take an initial ID.
 // DESIGN.md has the full safety argument.
 //
 // The package does no I/O and reads no clock. The caller queries the other processes with the
-// Inspect call, passes their answers in as [Reports], and carries out the one step that is
-// returned. It then repeats this with fresh answers; each repetition is a round.
+// peer API's Inspect call, passes their answers in as [Reports], and carries out the one step that
+// is returned. It then repeats this with fresh answers; each repetition is a round.
 package automember
 
 import (

@@ -1,8 +1,8 @@
 // Package delta compresses the database rows that hold the revisions of keys. It encodes each row
 // as its difference from one earlier row with a similar key, which is called the row's base.
 //
-// This package decides which base a row gets. Package compressed defines the format of the
-// resulting rows, and DESIGN.md gives the reasons for the design.
+// This package decides which base a row gets. The format of the resulting rows is defined in
+// services/schema/compressed. DESIGN.md gives the reasons for the design.
 package delta
 
 import (

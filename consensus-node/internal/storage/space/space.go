@@ -4,7 +4,7 @@
 //
 // A member is low on space when less than the reserve is free. The reserve is an eighth of the
 // volume, between 10 and 64 MiB; see [Reserve]. It leaves room for the writes that are already in
-// progress, and for the deletions, compactions and defragmentation that free space again. If the
+// progress, and for the deletions and compactions that free space again. If the
 // Raft log is on a separate volume, half of that volume's reserve must be free.
 package space
 

@@ -38,16 +38,16 @@
 //     at a time.
 //  2. Lock the data directory before Open creates a file in it. Open locks an existing file itself.
 //  3. Reject proposals while Pressure, the uncommitted changes as a share of their limit, is 1 or
-//     more. At that level Apply blocks until the committer catches up, except for a limited amount
-//     of small batches.
+//     more. At that level Apply blocks until the committer catches up. Small changes may still
+//     exceed the limit a little, so that one large write does not hold them up.
 //  4. Close Readers promptly. An open Reader keeps every page that is freed after it was opened,
 //     and the changes that were uncommitted then, so the file and the memory grow. A caller that
-//     shares one Reader among requests must replace it after each call of Options.OnDurable, which
-//     follows every commit, even if no entries arrive.
+//     shares one Reader among requests must therefore replace it whenever Options.OnDurable
+//     reports a commit. Replacing it only when an entry arrives is not enough.
 //  5. Exit the process after OnFailure.
 //  6. Set Options.MapBytes above the largest size that the file can reach while it is open; twice
-//     the space quota is a good value. Stop writing when the file reaches SizeMax, three quarters
-//     of the map.
+//     the space quota is a good value (see Memory map size). Stop writing when the file reaches
+//     SizeMax, which is three quarters of MapBytes.
 //  7. Pause compaction (Batch.Drop) while Defragmenting returns true, because each dropped revision
 //     is kept in memory until the defragmentation ends.
 //  8. Do not serve from a Store that reports Damage after Open.
@@ -72,16 +72,20 @@
 //   - If it is an older ID, another program has committed to the file since.
 //   - If it is 0, another program has copied the rows to a new file, as its defragmentation does.
 //
-// In the last two cases, Open compares only the data that the other program cannot have
-// changed, and then writes a new seal. If the content has changed although no entry was
-// applied, Open calls Options.OnEdited first.
+// In the last two cases the rows may differ from the seal without any damage. The checksum has
+// separate sums for the revisions and for the other buckets, so Open can compare the parts that
+// must still match, and then writes a new seal. For example, an earlier release adds revisions but
+// never changes a stored one. If the content has changed but the stored log index has not, a tool
+// has edited the file. Open then calls Options.OnEdited, so that the member can compare its data
+// with its peers' before it serves.
 //
 // # Compression
 //
 // With Options.Compress, the committer stores each value as its difference from an earlier row, its
 // base (see package delta). The rows that use a base are its dependents. The size of a dependent
-// shows how much it resembles its base, so type encoder pairs two rows only if the same users may
-// read both. Uncommitted changes are not compressed.
+// shows how much it resembles its base, which would let a user test guesses at a value that it may
+// not read. So two rows are paired only if the same users may read both. Uncommitted changes are
+// not compressed.
 //
 // Type revisionWriter counts the dependents of each base. If a compaction drops a base that still
 // has dependents, the base is kept until they are gone too. If such bases take more space than they
@@ -104,8 +108,8 @@
 // The freelist is bbolt's list of unused pages. Commits do not write it, because bbolt would write
 // all of it each time: a database that was compacted from 8 GiB to 1 GiB has about two million free
 // pages, which would add 14 MiB to each commit. Instead, Open derives the list from the pages that
-// are in use. In memory it has bbolt's map type, which finds a run of free pages by its length,
-// without the linear search of the array type.
+// are in use. bbolt keeps the list in a hash table (FreelistMapType), which finds a run of free
+// pages by its length without a linear search.
 //
 // A file can still contain a freelist, for example after a clean stop. Open checks that list
 // against the pages in use, or against the checksum of the list that the index file holds (see
