@@ -133,9 +133,11 @@ func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 			t.Logf("%s -config=%s -only=%s", timestamp(), c, strings.Join(names, ","))
 			defer logReplay(t, kind, seed)
 			x := startTrial(t, kind, c, seed)
-			for _, s := range scenarios {
-				x.play(t, s)
+			var least time.Duration
+			if all.simulated && timed() {
+				least = simulatedFaultsTime
 			}
+			x.playAll(t, scenarios, least)
 			x.checkHistory(t)
 		}
 		switch {

@@ -17,6 +17,8 @@ type scenario struct {
 	disaster   bool
 }
 
+func (s scenario) isFault() bool { return len(s.conditions) > 0 }
+
 // catalog is everything that can happen to one kind of system.
 type catalog struct {
 	links, processes []condition
@@ -118,6 +120,6 @@ func overlap(conditions ...condition) scenario {
 		for _, c := range conditions {
 			c.begin(t, x.outage, x.rng)
 		}
-		x.hold()
+		x.monitor.observe(max(faultTime, x.faultShare))
 	}}
 }

@@ -17,6 +17,10 @@ const (
 	lightLoad = 25
 	// faultTime is the least duration of a fault. It exceeds probeTTL and the services' failure detection.
 	faultTime = 5 * time.Second
+	// simulatedFaultsTime is the least total duration of a generated cluster's scenarios in simulated time.
+	simulatedFaultsTime = 2 * time.Minute
+	// usualDisasterTime is what playAll expects a disaster to add to that duration.
+	usualDisasterTime = 10 * time.Second
 )
 
 // trial is a configured cluster with a light workload and a monitor. A restore replaces the run and the
@@ -30,6 +34,9 @@ type trial struct {
 	monitor *monitor
 	backup  *backup
 	web     *http.Client
+
+	// faultShare is how long, in the monitor's time, the next fault must last for the scenarios to reach their total duration.
+	faultShare time.Duration
 
 	stopWriters, stopReaders func()
 	// ended is set while the clients are stopped, and their history has been checked.
@@ -129,8 +136,32 @@ func etcdDiffers(scenario, summary string) bool {
 // timestamp returns the time of day, for comparison with the processes' logs.
 func timestamp() string { return time.Now().Format("15:04:05.000") }
 
-// play runs a scenario, repairs the cluster and waits until it works again.
-func (x *trial) play(t *testing.T, s scenario) {
+// playAll plays the scenarios in order. It lengthens the faults, or adds one, so that all scenarios together last for at
+// least the given time, without the repairs between them.
+func (x *trial) playAll(t *testing.T, scenarios []scenario, least time.Duration) {
+	t.Helper()
+	var total time.Duration
+	for i, s := range scenarios {
+		faults, missing := time.Duration(1), least-total
+		for _, later := range scenarios[i+1:] {
+			if later.isFault() {
+				faults++
+			} else if later.disaster {
+				missing -= usualDisasterTime
+			}
+		}
+		x.faultShare = missing / faults / x.scale
+		total += x.play(t, s)
+	}
+	if total < least {
+		x.faultShare = (least - total) / x.scale
+		total += x.play(t, overlap(pick(x.rng, x.catalog.processes)))
+	}
+	t.Logf("the scenarios lasted %v", total.Round(time.Second))
+}
+
+// play runs a scenario, repairs the cluster and waits until it works again. It returns the scenario's duration.
+func (x *trial) play(t *testing.T, s scenario) (lasted time.Duration) {
 	t.Helper()
 	if x.ended && !s.disaster {
 		restore(t, x, []string{"new-token", "auth-on", "none"})
@@ -139,11 +170,13 @@ func (x *trial) play(t *testing.T, s scenario) {
 	x.reporting.Lock()
 	x.current, x.reported = s.name, map[string]bool{}
 	x.reporting.Unlock()
-	if s.play(t, x); x.ended {
-		return
+	began := time.Now()
+	s.play(t, x)
+	if lasted = time.Since(began); !x.ended {
+		x.repair(t)
+		x.progress(t, "after "+s.name)
 	}
-	x.repair(t)
-	x.progress(t, "after "+s.name)
+	return lasted
 }
 
 // hold keeps the current state until the monitor has judged it.
