@@ -47,7 +47,7 @@ func (s Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
 func (s *Server) wrap(handler grpc.MethodHandler) grpc.MethodHandler {
 	return func(impl any, ctx context.Context, decode func(any) error, next grpc.UnaryServerInterceptor) (any, error) {
 		stream, ok := grpc.ServerTransportStreamFromContext(ctx).(transportStream)
-		if !ok || stream.RecvCompress() != "" { // the size of a compressed request is unknown
+		if !ok {
 			return handler(impl, ctx, decode, next)
 		}
 		c := &call{server: s, stream: stream, release: func() {}}
@@ -75,17 +75,20 @@ func (c *call) decode(ctx context.Context, request any) (err error) {
 	case bytes > int64(c.server.RequestBytesMax):
 		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", bytes, c.server.RequestBytesMax)
 	case c.header[0] != 0:
-		return status.Error(codes.Internal, "grpc: compressed flag set with identity or empty encoding")
+		return c.decodeCompressed(ctx, int(bytes), request)
 	}
-	c.release, err = c.server.Intake.Admit(ctx, bytes, func() error { return c.receive(int(bytes), request) })
+	c.release, err = c.server.Intake.Admit(ctx, bytes, func() (int64, error) {
+		data, err := c.stream.Read(int(bytes))
+		if err != nil {
+			return 0, streamError(err)
+		}
+		return bytes, c.finish(data, request)
+	})
 	return err
 }
 
-func (c *call) receive(bytes int, request any) error {
-	data, err := c.stream.Read(bytes)
-	if err != nil {
-		return streamError(err)
-	}
+// finish decodes and frees the request's data, and checks that no other request follows.
+func (c *call) finish(data mem.BufferSlice, request any) error {
 	defer data.Free()
 	if err := c.server.Codec.Unmarshal(data, request); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)

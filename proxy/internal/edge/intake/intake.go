@@ -2,11 +2,12 @@
 //
 // A client may send the first part of a request, up to the flow-control window of its stream, at any time. It can send the
 // rest only when the server reads the request. So a call that waits here holds no more than that window.
+//
+// A request whose size is unknown, because it is compressed or sent in chunks, reserves the largest size that it may have.
 package intake
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -41,26 +42,29 @@ func New(memory *fair.Budget, clientOf func(context.Context) fair.Client) *Intak
 	}
 }
 
-// Admit waits until a request of the given size fits, and then calls receive. A request within the window has been sent
-// already, and does not wait. Admit returns the errors of
-// fair.Queue.Acquire, or that of receive. The caller must call release when the call ends, even after an error.
+// Admit waits until a request that needs at most bytesMax fits, and then calls receive, which returns what the request
+// really needs. The rest is returned at once. A request within the window has been sent already, and does not wait.
+// Admit returns the errors of fair.Queue.Acquire, or that of receive. The caller must call release when the call ends,
+// even after an error.
 //
 // A client that sends slowly, or has stopped, must not block the others. So a request that has not arrived after
 // lapseAfter does not count until it has.
-func (in *Intake) Admit(ctx context.Context, bytes int64, receive func() error) (release func(), err error) {
-	if bytes <= int64(in.WindowBytes) {
-		return func() {}, receive()
+func (in *Intake) Admit(ctx context.Context, bytesMax int64, receive func() (bytes int64, _ error)) (release func(), _ error) {
+	if bytesMax <= int64(in.WindowBytes) {
+		_, err := receive()
+		return func() {}, err
 	}
-	if !in.Queue.TryAcquire(bytes) {
-		if err := in.Queue.Acquire(ctx, fair.Claim{Client: in.clientOf(ctx), Cost: bytes, HeldBytes: int(in.WindowBytes)}); err != nil {
+	if !in.Queue.TryAcquire(bytesMax) {
+		if err := in.Queue.Acquire(ctx, fair.Claim{Client: in.clientOf(ctx), Cost: bytesMax, HeldBytes: int(in.WindowBytes)}); err != nil {
 			return func() {}, err
 		}
 	}
-	release = sync.OnceFunc(func() { in.Queue.Release(bytes) })
-	lapse := time.AfterFunc(lapseAfter, release)
-	if err = receive(); lapse.Stop() {
-		return release, err
+	lapse := time.AfterFunc(lapseAfter, func() { in.Queue.Release(bytesMax) })
+	bytes, err := receive()
+	if lapse.Stop() {
+		in.Queue.Release(bytesMax - bytes)
+	} else {
+		in.Queue.Take(bytes)
 	}
-	in.Queue.Take(bytes)
 	return func() { in.Queue.Release(bytes) }, err
 }

@@ -2,6 +2,7 @@ package intake_test
 
 import (
 	"context"
+	"crypto/rand"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -15,8 +16,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -98,17 +101,52 @@ func TestLargeRequestsWaitUnread(t *testing.T) {
 	})
 }
 
+func TestCompressedRequestsWaitAndThenHoldTheirSize(t *testing.T) {
+	const puts, valueBytes = 20, 500_000
+	random := make([]byte, valueBytes)
+	rand.Read(random)
+	for name, value := range map[string][]byte{"small on the wire": make([]byte, valueBytes), "large on the wire": random} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				in, kv := newIntake(), &store{proceed: make(chan struct{})}
+				var sent atomic.Int64
+				client, request := pb.NewKVClient(serve(t, in, kv, &sent)), &pb.PutRequest{Value: value}
+				var group errgroup.Group
+				for range puts {
+					group.Go(func() error {
+						response, err := client.Put(t.Context(), request, grpc.UseCompressor(gzip.Name))
+						if err == nil && response.GetHeader().GetRevision() != valueBytes {
+							t.Errorf("the server got %d bytes", response.GetHeader().GetRevision())
+						}
+						return err
+					})
+				}
+				time.Sleep(time.Minute)
+				sentEarly, used := sent.Load(), in.Queue.Used()
+				_, err := client.Txn(t.Context(), &pb.TxnRequest{}, grpc.UseCompressor(gzip.Name))
+				close(kv.proceed)
+				require.NoError(t, group.Wait())
+				require.EqualValues(t, 5*proto.Size(request), used, "the largest request would not fit beside five")
+				require.Less(t, sentEarly, in.Queue.Capacity()+puts*int64(in.WindowBytes))
+				require.Equal(t, codes.Unimplemented, status.Code(err), "a small request passes the large ones")
+				synctest.Wait()
+				require.Zero(t, in.Queue.Used())
+			})
+		})
+	}
+}
+
 func TestAStoppedSenderBlocksNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, arrived, done := newIntake(), make(chan struct{}), make(chan func())
 		whole := in.Queue.Capacity()
 		go func() {
-			release, _ := in.Admit(t.Context(), whole, func() error { <-arrived; return nil })
+			release, _ := in.Admit(t.Context(), whole, func() (int64, error) { <-arrived; return whole, nil })
 			done <- release
 		}()
 		synctest.Wait()
 		began := time.Now()
-		release, err := in.Admit(t.Context(), whole, func() error { return nil })
+		release, err := in.Admit(t.Context(), whole, func() (int64, error) { return whole, nil })
 		require.NoError(t, err)
 		require.Equal(t, time.Second, time.Since(began))
 		release()
@@ -126,21 +164,27 @@ func TestMalformedCallsGetTheErrorsOfGRPC(t *testing.T) {
 		"no request": nil, "two requests": {small, small},
 		"too large": {&pb.PutRequest{Value: make([]byte, requestBytesMax)}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			var errs []string
-			for _, in := range []*intake.Intake{nil, newIntake()} {
-				conn := serve(t, in, &store{}, new(atomic.Int64))
-				stream, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put")
-				require.NoError(t, err)
-				for _, request := range requests {
-					_ = stream.SendMsg(request) // RecvMsg returns the cause
-				}
-				require.NoError(t, stream.CloseSend())
-				err = stream.RecvMsg(&pb.PutResponse{})
-				require.Error(t, err)
-				errs = append(errs, err.Error())
-			}
-			require.Equal(t, errs[0], errs[1])
-		})
+		for _, compressor := range []string{encoding.Identity, gzip.Name} {
+			t.Run(name+", "+compressor, func(t *testing.T) { requireErrorOfGRPC(t, requests, grpc.UseCompressor(compressor)) })
+		}
 	}
+}
+
+// requireErrorOfGRPC checks that a Put with the requests fails in the same way with and without an Intake.
+func requireErrorOfGRPC(t *testing.T, requests []any, option grpc.CallOption) {
+	t.Helper()
+	var errs []string
+	for _, in := range []*intake.Intake{nil, newIntake()} {
+		conn := serve(t, in, &store{}, new(atomic.Int64))
+		stream, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true}, "/etcdserverpb.KV/Put", option)
+		require.NoError(t, err)
+		for _, request := range requests {
+			_ = stream.SendMsg(request) // RecvMsg returns the cause
+		}
+		require.NoError(t, stream.CloseSend())
+		err = stream.RecvMsg(&pb.PutResponse{})
+		require.Error(t, err)
+		errs = append(errs, err.Error())
+	}
+	require.Equal(t, errs[0], errs[1])
 }

@@ -29,7 +29,7 @@ const (
 // Memory charges the gateway's copies of large messages to the process's memory budget.
 type Memory struct {
 	// Admit is intake.Intake.Admit.
-	Admit func(ctx context.Context, bytes int64, receive func() error) (release func(), err error)
+	Admit func(ctx context.Context, bytesMax int64, receive func() (bytes int64, _ error)) (release func(), err error)
 	// Responses holds the copies of responses.
 	Responses *fair.Queue
 	// Fits reports whether the process can ever hold that many bytes.
@@ -116,17 +116,25 @@ func (x *exchange) Write(data []byte) (written int, _ error) {
 	return written, control.SetWriteDeadline(time.Time{})
 }
 
-// receive reads the body of a request that states its size, once there is memory to decode it. Decoding then reports a
-// body that is incomplete or too large. The caller must call release, even after an error.
+// receive reads the body of a large request once there is memory to decode it. A body without a stated size counts as
+// the largest possible, unless it ends within smallRequestBytes. Decoding then reports a body that is incomplete or too
+// large. The caller must call release, even after an error.
 func (m *Memory) receive(ctx context.Context, r *http.Request, bytesMax int) (release func(), _ error) {
 	size := min(r.ContentLength, int64(bytesMax))
+	if size < 0 && readAhead(r, smallRequestBytes+1) > smallRequestBytes {
+		size = int64(bytesMax)
+	}
 	if size <= smallRequestBytes {
 		return func() {}, nil
 	}
-	return m.Admit(ctx, copies*size, func() error {
-		data := make([]byte, size)
-		n, _ := io.ReadFull(r.Body, data)
-		r.Body = streamedBody{io.MultiReader(bytes.NewReader(data[:n]), r.Body), r.Body}
-		return nil
-	})
+	return m.Admit(ctx, copies*size, func() (int64, error) { return copies * readAhead(r, size), nil })
+}
+
+// readAhead reads up to bytesMax of the body into memory, and returns how much that is. The body still starts with
+// those bytes.
+func readAhead(r *http.Request, bytesMax int64) int64 {
+	data := bytes.NewBuffer(make([]byte, 0, min(r.ContentLength, bytesMax)+bytes.MinRead))
+	n, _ := data.ReadFrom(io.LimitReader(r.Body, bytesMax)) // the next read repeats the error
+	r.Body = streamedBody{io.MultiReader(data, r.Body), r.Body}
+	return n
 }
