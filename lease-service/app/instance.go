@@ -22,6 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -48,6 +49,8 @@ type Dependencies struct {
 	Dial func(address string) (Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
+	// Memory is the budget of the process. It may be nil.
+	Memory *fair.Budget
 	// Address returns the config.DialAddress at which proxies currently reach the instance; nil uses
 	// the configured one.
 	Address func() string
@@ -86,8 +89,10 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	i := &Instance{config: config}
 	i.nodes = nodeclient.New(cluster.Config{
 		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Dial: cluster.Dialer(deps.Dial), Network: deps.Network, Log: deps.Logger,
-		Health:  func() (uint64, error) { return i.service.Lag(), cmp.Or(i.check(), i.service.Unreachable()) },
-		Details: func(report *consensusv1.ServiceHealth) { report.Bus = bus.Link(deps.Bus) },
+		Health: func() (uint64, error) { return i.service.Lag(), cmp.Or(i.check(), i.service.Unreachable()) },
+		Details: func(report *consensusv1.ServiceHealth) {
+			report.Bus, report.Memory = bus.Link(deps.Bus), deps.Memory.Report()
+		},
 		Announcement: &consensusv1.Announcement{
 			Kind: consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE,
 			Name: config.Name, Run: deps.Incarnation, Address: config.address(), Zone: config.Zone,
@@ -99,7 +104,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Address:  deps.Address,
 		Nodes:    i.nodes, Dial: i.nodes.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: assignment.Drift(config.DriftPercent), Logger: deps.Logger,
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
-		Metrics: server.NewMetrics(deps.Metrics),
+		Metrics: server.NewMetrics(deps.Metrics), Memory: deps.Memory,
 	})
 	return i, nil
 }

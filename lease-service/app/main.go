@@ -29,7 +29,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 }
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
-	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Network: p.Network}
+	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Network: p.Network, Memory: p.Memory}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}

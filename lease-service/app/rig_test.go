@@ -21,6 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
@@ -40,7 +41,8 @@ type rig struct {
 	direct *direct.Conn
 	bus    *bus.Memory
 	starts uint64
-	served sync.Map // the newest start of each instance, by address
+	memory *fair.Budget // of the next instance; may be nil
+	served sync.Map     // the newest start of each instance, by address
 }
 
 // inBubble runs a test with a rig; withBus says whether there is a bus.
@@ -137,7 +139,7 @@ func (r *rig) launch(name string, cut bool) *instance {
 	require.NoError(r.t, config.AdvertisePeerURLs.Set("http://"+name+":1"))
 	config.ConsensusEndpoints = []string{"http://node:1"}
 	deps := app.Dependencies{
-		Logger: slog.New(slog.DiscardHandler), Clock: bubbleClock{start: time.Now()},
+		Logger: slog.New(slog.DiscardHandler), Clock: bubbleClock{start: time.Now()}, Memory: r.memory,
 		Dial: func(address string) (app.Conn, error) {
 			switch address {
 			case "node:1":

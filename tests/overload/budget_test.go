@@ -24,7 +24,7 @@ func refusesWhatCanNeverFit(t *testing.T, client *clientv3.Client) {
 	require.ErrorContains(t, err, "does not fit into the server's memory limit")
 }
 
-// statusShowsTheBudgets checks that each node reports the history that it keeps, and that proxies and hubs report a budget.
+// statusShowsTheBudgets checks that each node reports the history that it keeps, and that all services report a budget.
 func statusShowsTheBudgets(t *testing.T, endpoint string) {
 	out, err := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), "status", "-w", "json", "--endpoints", endpoint).Output()
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func statusShowsTheBudgets(t *testing.T, endpoint string) {
 	require.NoError(t, json.Unmarshal(out, &overview))
 	require.NotEmpty(t, overview.Processes)
 	for _, p := range overview.Processes {
-		if p.Role != "nats" && p.Role != "lease-service" {
+		if p.Role != "nats" {
 			require.EqualValues(t, memoryLimit/2, p.Memory.Budget, p.Name)
 		}
 		if p.Role == "leader" {

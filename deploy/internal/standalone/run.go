@@ -148,7 +148,7 @@ func (a *assembly) buildLease(ctx context.Context, peers grpc.ServiceRegistrar) 
 		return err
 	}
 	a.lease, err = lease.New(a.settings.lease, lease.Dependencies{
-		Logger: component(a.Logger, lease.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes,
+		Logger: component(a.Logger, lease.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Memory: a.Memory,
 		Dial: func(address string) (lease.Conn, error) { return a.dial(address) },
 		Own:  a.settings.proxy.Own,
 	})

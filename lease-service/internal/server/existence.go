@@ -33,7 +33,7 @@ func (s *Service) checkExistence(ctx context.Context) bool {
 	s.mu.Lock()
 	n := min(len(s.existenceChecks), readsMax)
 	questions := s.existenceChecks[:n:n]
-	s.existenceChecks = s.existenceChecks[n:]
+	s.existenceChecks, s.checking = s.existenceChecks[n:], n
 	s.mu.Unlock()
 	if n == 0 || ctx.Err() != nil {
 		return false
@@ -48,6 +48,7 @@ func (s *Service) checkExistence(ctx context.Context) bool {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.checking = 0
 	for i, q := range questions {
 		q.answer.Revision = s.revision
 		switch {
@@ -55,7 +56,7 @@ func (s *Service) checkExistence(ctx context.Context) bool {
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 		case response.GetTtlS()[i] == 0:
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_NOT_FOUND
-		case len(s.parked) >= parkedMax:
+		case len(s.parked) >= s.waitingMax:
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 		default:
 			// The lease exists, so the table is behind.

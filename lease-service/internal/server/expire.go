@@ -76,6 +76,7 @@ func (s *Service) tick(ctx context.Context) {
 	s.tidyLocked(ctx, now)
 	s.revisitLocked()
 	s.announceLocked(events)
+	s.measureLocked()
 	s.mu.Unlock()
 }
 

@@ -20,10 +20,6 @@ import (
 )
 
 const (
-	// parkedMax limits the keepalives that wait for a state change, and existenceChecksMax those that wait
-	// for a linearizable read.
-	parkedMax          = 1 << 14
-	existenceChecksMax = 1 << 14
 	// parkedFor is how long a keepalive waits before the proxy is asked to retry.
 	parkedFor = timing.T / 2
 	// answerBytes is the size charged for one response in a batch.
@@ -88,6 +84,7 @@ func (s *Service) serve(grpc batches, via path) error {
 		fail:      cancel,
 	}
 	defer st.sendQueue.Close()
+	defer s.measureStream(st)()
 	// Recv returns once the handler has returned, so there is no need to wait for this goroutine.
 	go s.receive(grpc, via, st)
 	for {
@@ -188,14 +185,14 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 	case decider.NotOwner:
 		answer.Outcome, answer.View = leasev1.Outcome_OUTCOME_NOT_OWNER, s.core.View()
 	case decider.Unknown:
-		if len(s.existenceChecks) >= existenceChecksMax {
+		if len(s.existenceChecks) >= s.waitingMax {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 			return
 		}
 		s.existenceChecks = append(s.existenceChecks, q.copy())
 		signal(s.readNow)
 	case decider.Wait:
-		if s.left.Load() || len(s.parked) >= parkedMax || now >= q.until {
+		if s.left.Load() || len(s.parked) >= s.waitingMax || now >= q.until {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
 			return
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -41,6 +42,8 @@ type Config struct {
 	Logger  *slog.Logger
 	Tracer  trace.Tracer
 	Metrics *Metrics
+	// Memory is the budget of the process. It may be nil.
+	Memory *fair.Budget
 }
 
 // Service implements the Keeper and Handover gRPC services. Create one with New.
@@ -61,8 +64,13 @@ type Service struct {
 	// revision is the highest head revision seen on the feed.
 	revision int64
 	// parked holds requests that wait for a state change, and existenceChecks those that wait for a
-	// linearizable read.
+	// linearizable read. Each holds up to waitingMax.
 	parked, existenceChecks []*question
+	waitingMax              int
+	// checking is the number of requests whose read is in flight.
+	checking int
+	// streams holds the open KeepAlives streams.
+	streams map[*stream]struct{}
 	// revisited is the epoch in which the parked requests were last reconsidered.
 	revisited uint64
 	// These mark calls in flight: ExpireLeases, the read that ends renewal blocks, and the
@@ -79,6 +87,7 @@ type Service struct {
 	consensus consensusClient
 	relays    relayPool
 	inbound   inbound
+	usage     usage
 	// loaded is closed once the lease table has been read.
 	loaded  chan struct{}
 	work    sync.WaitGroup
@@ -96,9 +105,11 @@ func New(cfg Config) *Service {
 		consensus: consensusClient{nodes: cfg.Nodes, instance: cfg.Instance, address: cfg.Address, clock: cfg.Clock},
 		relays:    relayPool{dial: cfg.Dial, open: map[string]*relay{}},
 		loaded:    make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
+		waitingMax: cfg.Memory.Scale(waitingMax), streams: map[*stream]struct{}{},
 	}
 	s.source.service = s
 	s.inbound.log, s.inbound.address = cfg.Logger, s.consensus.advertised
+	s.usage.track(cfg.Memory)
 	cfg.Metrics.observe(s)
 	return s
 }
