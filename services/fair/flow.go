@@ -6,6 +6,7 @@ import "container/list"
 type waiter struct {
 	Claim
 	element *list.Element // in its flow
+	arrival *list.Element // in Queue.arrivals, if the queue has them
 	granted chan struct{}
 }
 

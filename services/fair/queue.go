@@ -10,6 +10,7 @@ package fair
 
 import (
 	"container/heap"
+	"container/list"
 	"context"
 	"time"
 
@@ -61,6 +62,9 @@ type Queue struct {
 	// flows has the clients with waiting claims, and connections their number for each identity.
 	flows       map[Client]*flow
 	connections map[uint64]int64
+	// arrivals has the waiters, oldest first, if the queue alternates. newestNext is true if the last one is served next.
+	arrivals   *list.List
+	newestNext bool
 }
 
 // New returns a Queue with the given capacity. The name is its label in metrics.
@@ -72,6 +76,14 @@ func newQueue(b *Budget, name string, capacity int64) *Queue {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.queues = append(b.queues, q)
+	return q
+}
+
+// Alternate makes the queue grant every second claim to the waiter that arrived last, and the others in the fair order.
+// It suits claims that may hold the queue for long: a client then does not wait for all of an earlier burst, and the
+// burst still advances. It must be called before the first claim, and returns q.
+func (q *Queue) Alternate() *Queue {
+	q.arrivals = list.New()
 	return q
 }
 
@@ -146,6 +158,9 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	}
 	w := &waiter{Claim: claim, granted: make(chan struct{})}
 	w.element = f.waiters.PushBack(w)
+	if q.arrivals != nil {
+		w.arrival = q.arrivals.PushBack(w)
+	}
 	q.schedule(f)
 	q.waiting++
 	q.budget.waiting++
@@ -196,13 +211,22 @@ func (q *Queue) Used() int64 {
 	return q.used
 }
 
-// grant grants claims in the order of their tags, until one does not fit.
+// grant grants claims in the order of their tags, or as Alternate describes, until one does not fit.
 func (q *Queue) grant() {
-	for len(q.due) > 0 && q.budget.admits(q, q.due[0].oldest().Cost) {
+	for len(q.due) > 0 {
 		f := q.due[0]
 		w := f.oldest()
-		q.used, q.clock = q.used+w.Cost, max(q.clock, f.tag)
-		f.start = q.clock
+		if q.newestNext {
+			w = q.arrivals.Back().Value.(*waiter)
+		}
+		if !q.budget.admits(q, w.Cost) {
+			return
+		}
+		if !q.newestNext {
+			q.clock = max(q.clock, f.tag)
+			f.start = q.clock
+		}
+		q.used, q.newestNext = q.used+w.Cost, q.arrivals != nil && !q.newestNext
 		q.remove(w)
 		close(w.granted)
 	}
@@ -218,6 +242,9 @@ func (q *Queue) schedule(f *flow) {
 func (q *Queue) remove(w *waiter) {
 	f := q.flows[w.Client]
 	f.waiters.Remove(w.element)
+	if q.arrivals != nil {
+		q.arrivals.Remove(w.arrival)
+	}
 	q.budget.waiting--
 	q.waiting, q.heldBytes = q.waiting-1, q.heldBytes-w.HeldBytes-waiterBytes
 	if f.waiters.Len() > 0 {

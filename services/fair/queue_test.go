@@ -144,3 +144,25 @@ func TestCapacityHoldsAndNothingLeaks(t *testing.T) {
 		require.Empty(t, q.connections)
 	})
 }
+
+func TestAnAlternatingQueueServesTheNewestClaimInEverySecondTurn(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		q, granted := New("test", 10).Alternate(), make(chan int64)
+		q.Take(10)
+		for cost := int64(6); cost <= 10; cost++ { // cheaper claims are due earlier
+			go func() {
+				if q.Acquire(t.Context(), Claim{Client: Client{uint64(cost), uint64(cost)}, Cost: cost}) == nil {
+					granted <- cost
+				}
+			}()
+			synctest.Wait()
+		}
+		var order []int64
+		for range 5 {
+			q.Release(q.Used())
+			order = append(order, <-granted)
+		}
+		require.Equal(t, []int64{6, 10, 7, 9, 8}, order)
+		require.Zero(t, q.Waiting())
+	})
+}
