@@ -152,6 +152,9 @@ func (c *Core) Stats() Stats {
 	for _, st := range c.streams {
 		s.Registrations += st.count()
 		s.QueuedBytes += st.queue.Bytes() + st.heldBytes + st.pastBytes + st.excess
+		if st.whole != nil {
+			s.QueuedBytes += st.whole.size() - st.whole.held
+		}
 	}
 	return s
 }

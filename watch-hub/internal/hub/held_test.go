@@ -96,3 +96,25 @@ func change(core *hub.Core, revision int64, events ...*feedv1.Event) *feedv1.Rev
 	})
 	return r
 }
+
+// A revision is exempt from the limit for previous values, but its memory is reported.
+func TestARevisionThatExceedsTheLimitIsReported(t *testing.T) {
+	const keys, valueBytes = 10, 1 << 20
+	limits := hub.DefaultLimits()
+	limits.HeldBytes = valueBytes
+	core := hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1 << 20, Limits: limits, Follower: window.DefaultLimits()})
+	core.Receive(&feedv1.Message{Version: 1, ClusterId: clusterID, HeadRevision: 9, PreviousRevision: 9, LastRevision: 9})
+	core.Open(1, egress.New(egress.DefaultLimits()))
+	core.Register(1, &watchv1.Registration{Id: 1, Key: []byte("k"), RangeEnd: []byte("l"), NextRevision: 10, PreviousKv: true})
+	events := make([]*feedv1.Event, keys)
+	for i := range events {
+		events[i] = &feedv1.Event{Key: fmt.Append(nil, "k", i), Deleted: true, PreviousModRevision: 3}
+	}
+	change(core, 10, events...)
+	lookUp, ok := core.Take()[0].(hub.LookUp)
+	require.True(t, ok)
+	for i := range keys {
+		core.Values(lookUp.Keys[i:i+1], [][]byte{make([]byte, valueBytes)})
+		require.InEpsilon(t, (i+1)*valueBytes, core.Stats().QueuedBytes, 0.01)
+	}
+}
