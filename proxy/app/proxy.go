@@ -224,8 +224,9 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
 	writes, responses := deps.Memory.Queue("writes", edge.WriteCapacity), budget.New(deps.Memory, deps.Buffers)
-	events := p.watchMemory(deps.Memory, responses)
-	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.CatchUp)...)
+	events := fanout.NewMemory(deps.Memory, responses.Overdue(),
+		func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) })
+	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
 	p.edge = edge.New(edge.Config{
 		Writes: writes, Reads: read.New(read.Config{Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads}),
 		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
@@ -251,16 +252,6 @@ func (p *Proxy) chargeMessages(deps Dependencies, responses *budget.Budget) {
 		Fits: responses.Fits, ClientOf: p.edge.ClientOf,
 	}
 	deps.Metrics.MustRegister(p.intake.Queue, p.json.Responses)
-}
-
-// watchMemory returns the memory for events. Live watches and those that catch up may each use a quarter of the budget.
-func (p *Proxy) watchMemory(memory *fair.Budget, responses *budget.Budget) *fanout.Memory {
-	const share = 4
-	return &fanout.Memory{
-		Live: memory.Queue("watch_events", memory.Size()/share), CatchUp: memory.Queue("watch_catch_up", memory.Size()/share),
-		Overdue: responses.Overdue(),
-		Origin:  func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) },
-	}
 }
 
 // status returns the lag and the problem that the proxy announces.

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 )
 
 // The history is 10 MB, and twice as much with the previous values.
@@ -47,14 +48,20 @@ type resumed struct {
 	next   int64
 }
 
+// dialSmallWindow returns a connection with a fixed window, so that the server holds what the client has not read.
+func dialSmallWindow(t *testing.T, endpoint string) *grpc.ClientConn {
+	t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+framework.HostPort(t, endpoint), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		dial.Option(), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(memoryLimit)), grpc.WithInitialWindowSize(64<<10))
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
 // resume creates a watch of the history. Watches with different numbers have different ranges, so they share no events.
 func resume(ctx context.Context, t *testing.T, endpoint string, number int, from int64) *resumed {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+framework.HostPort(t, endpoint), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithInitialWindowSize(64<<10)) // a fixed window, so that the server holds what the client has not read
-	require.NoError(t, err)
-	t.Cleanup(func() { conn.Close() })
-	stream, err := pb.NewWatchClient(conn).Watch(ctx)
+	stream, err := pb.NewWatchClient(dialSmallWindow(t, endpoint)).Watch(ctx)
 	require.NoError(t, err)
 	require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
 		Key: []byte("history/"), RangeEnd: fmt.Appendf(nil, "history0%d", number), StartRevision: from, PrevKv: true,
@@ -113,7 +120,7 @@ func TestResumingWatches(t *testing.T) {
 			}
 			require.NoError(t, group.Wait(), "no client has lost its connection or an event")
 			cancel()
-			for _, queue := range []string{"watch_events", "watch_catch_up", "overdue_responses"} {
+			for _, queue := range []string{"watch_events", "watch_first_turns", "watch_catch_up", "overdue_responses"} {
 				require.Eventually(t, func() bool { return metric(t, endpoint, usedRatio(queue)) == 0 }, timeout, 10*time.Millisecond, queue)
 			}
 		})

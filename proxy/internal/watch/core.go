@@ -116,7 +116,7 @@ type Core struct {
 	owed  *Watch
 	spare *run // kept for reuse, since a watch's queue usually holds one element
 	// fragments holds the unsent fragments for the watch at the front of ready, and fragmented their events.
-	fragments  [][]byte
+	fragments  []wire.Parts
 	fragmented *wire.Events
 	// parts and held are scratch space for one response.
 	parts [][]byte

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"slices"
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -158,7 +159,11 @@ func (c *Core) again(w *Watch) {
 func (c *Core) suspend(w *Watch) {
 	c.unregister(w)
 	w.catchesUp = true
-	c.suspended.all = append(c.suspended.all, w)
+	if c.owed == w { // it has not had its delivery yet, so it stays first
+		c.suspended.all = slices.Insert(c.suspended.all, 0, w)
+	} else {
+		c.suspended.all = append(c.suspended.all, w)
+	}
 	c.endTurn(w)
 }
 

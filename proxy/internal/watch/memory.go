@@ -21,7 +21,8 @@ type Memory interface {
 type Need struct {
 	// Live is true if the watch has caught up with its hub.
 	Live bool
-	// Owed is true for the first delivery of a turn, which must be admitted.
+	// Owed is true for the first delivery to the first watch of a turn. It must be admitted unless it is larger than the
+	// whole turn. The watch is then the first of the next turn too, which must be large enough.
 	Owed bool
 	// BufferedBytes is the size of the events that the stream has already.
 	BufferedBytes int
@@ -85,7 +86,7 @@ func (c *Core) drop(w *Watch) {
 // dropFragments forgets the unsent fragments, if any.
 func (c *Core) dropFragments() {
 	for _, fragment := range c.fragments {
-		c.unbuffer(len(fragment))
+		c.unbuffer(fragment.Size())
 	}
 	if c.fragmented != nil {
 		c.fragmented.Release()

@@ -10,7 +10,7 @@ const spansMax = 128
 type Response struct {
 	Head  wire.WatchHead
 	Parts [][]byte
-	// Held has the source of each part, and is valid as long as Parts. The caller must release each when the
+	// Held has the sources of the parts, and is valid as long as Parts. The caller must release each when the
 	// response has been sent.
 	Held []*wire.Events
 	// All is the source of the events if the response consists of exactly one complete Events
@@ -145,13 +145,13 @@ func (c *Core) events(w *Watch) Response {
 				return c.split(w, r)
 			}
 		}
-		response.Parts = append(response.Parts, r.events.Bytes(r.from, to))
+		response.Parts = r.events.AppendParts(response.Parts, r.from, to)
 		r.events.Spans(r.from, to, func(span []byte) {
 			if len(response.Spans) < spansMax {
 				response.Spans = append(response.Spans, span)
 			}
 		})
-		if response.All = nil; len(response.Parts) == 1 && r.from == 0 && to == r.events.Len() {
+		if response.All = nil; len(response.Held) == 0 && r.from == 0 && to == r.events.Len() {
 			response.All = r.events
 		}
 		response.Events += r.events.Count(r.from, to)
@@ -210,15 +210,15 @@ func (c *Core) split(w *Watch, r *run) Response {
 }
 
 func (c *Core) nextFragment(w *Watch) Response {
-	part, events := c.fragments[0], c.fragmented
+	parts, events := c.fragments[0], c.fragmented
 	events.Hold()
 	if c.fragments = c.fragments[1:]; len(c.fragments) == 0 {
 		c.dropFragments() // do not retain the revision while the stream is idle
 	}
-	c.sent(w, w.sentRevision, len(part))
+	c.sent(w, w.sentRevision, parts.Size())
 	head := c.head(w)
 	head.Fragment = len(c.fragments) > 0
-	return Response{Head: head, Parts: [][]byte{part}, Held: []*wire.Events{events}}
+	return Response{Head: head, Parts: parts, Held: []*wire.Events{events}}
 }
 
 // sent updates the state for an outgoing response and resumes suspended watches if possible.

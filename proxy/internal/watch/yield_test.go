@@ -22,10 +22,10 @@ type scarce struct {
 	turn   bool
 }
 
-func (s *scarce) Admit(_ *wire.Events, need Need) bool { return need.Owed || s.random.IntN(3) > 0 }
-func (s *scarce) EndTurn()                             { s.turn = false }
-func (s *scarce) Hold()                                { s.holds++ }
-func (s *scarce) Release()                             { s.holds-- }
+func (s *scarce) Admit(*wire.Events, Need) bool { return s.random.IntN(3) > 0 }
+func (s *scarce) EndTurn()                      { s.turn = false }
+func (s *scarce) Hold()                         { s.holds++ }
+func (s *scarce) Release()                      { s.holds-- }
 
 func (s *scarce) Turn(int) bool {
 	s.turn = s.turn || s.random.IntN(3) == 0
@@ -126,4 +126,25 @@ func TestScarceMemoryLosesNothing(t *testing.T) {
 		require.Zero(t, s.memory.holds)
 		require.False(t, s.memory.turn)
 	}
+}
+
+// exhausted is a Memory that grants turns and refuses every delivery.
+type exhausted struct{ unlimited }
+
+func (exhausted) Admit(*wire.Events, Need) bool { return false }
+
+// The next turn has the size of the refused delivery, so no other watch may take it.
+func TestAWatchStaysFirstIfItsTurnWasTooSmall(t *testing.T) {
+	s := newScarceStream(nil, 2)
+	s.Share(exhausted{})
+	refuse := func(r Registration) { s.Deliver(r.Watch, r.ID, 0, 1, events(t, "1 a:10\n")) }
+	for _, r := range s.Take().Register {
+		refuse(r)
+	}
+	require.True(t, s.Resume())
+	turn := s.Take().Register
+	refuse(turn[1])
+	refuse(turn[0])
+	require.True(t, s.Resume())
+	require.Same(t, turn[0].Watch, s.Take().Register[0].Watch)
 }

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bytes"
+	"math"
 	"sort"
 	"sync/atomic"
 
@@ -26,10 +27,12 @@ type Events struct {
 	// Charge, if not nil, accounts for the memory. It must be set before the events are shared.
 	Charge Charge
 
-	data []byte
-	// revisions holds each revision and its end offset in data, in increasing order.
+	// data is the encoding, except for the values in borrowed. Offsets refer to the complete encoding.
+	data     []byte
+	borrowed []borrowed
+	// revisions holds each revision and its end offset, in increasing order.
 	revisions []revisionEnd
-	// eventEnds holds the end offset of each event in data, for splitting into fragments.
+	// eventEnds holds the end offset of each event, for splitting into fragments.
 	eventEnds []int
 	// spans holds the span contexts of sampled writes. Most batches have none.
 	spans []revisionSpan
@@ -58,11 +61,20 @@ type revisionSpan struct {
 // EncodeEvents encodes the events of revisions, which must be in increasing order. It includes
 // previous values only if previous is true.
 func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
+	return BorrowEvents(revisions, previous, math.MaxInt)
+}
+
+// BorrowEvents is like EncodeEvents, but refers to the previous values of more than copiedMax bytes instead of copying
+// them. The result keeps the messages that contain them alive, and these must not be modified.
+func BorrowEvents(revisions []*feedv1.Revision, previous bool, copiedMax int) *Events {
 	size, count := 0, 0
 	for _, revision := range revisions {
 		for _, event := range revision.GetEvents() {
 			body := eventSize(event, previous)
 			size += protowire.SizeTag(responseEvents) + protowire.SizeBytes(body)
+			if value := event.GetPreviousKv(); previous && len(value) > copiedMax {
+				size -= len(value)
+			}
 			count++
 		}
 	}
@@ -76,15 +88,18 @@ func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
 			continue
 		}
 		for _, event := range revision.GetEvents() {
-			e.data = appendEvent(e.data, event, previous)
-			e.eventEnds = append(e.eventEnds, len(e.data))
+			e.data = appendEventStart(e.data, event, previous)
+			if previous {
+				e.appendValue(event.GetPreviousKv(), copiedMax)
+			}
+			e.eventEnds = append(e.eventEnds, e.end())
 		}
 		if previous {
 			if found, certain := incomplete(revision); found {
 				e.incomplete = append(e.incomplete, Incomplete{len(e.revisions), certain})
 			}
 		}
-		e.revisions = append(e.revisions, revisionEnd{revision.GetRevision(), len(e.data)})
+		e.revisions = append(e.revisions, revisionEnd{revision.GetRevision(), e.end()})
 		if span := revision.GetSpanContext(); len(span) > 0 {
 			e.spans = append(e.spans, revisionSpan{revision.GetRevision(), bytes.Clone(span)}) // do not retain the large source message
 		}
@@ -103,7 +118,8 @@ func eventSize(event *feedv1.Event, previous bool) int {
 	return n
 }
 
-func appendEvent(b []byte, event *feedv1.Event, previous bool) []byte {
+// appendEventStart appends an event up to the content of its previous value.
+func appendEventStart(b []byte, event *feedv1.Event, previous bool) []byte {
 	b = protowire.AppendTag(b, responseEvents, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(eventSize(event, previous)))
 	if event.GetDeleted() {
@@ -114,7 +130,7 @@ func appendEvent(b []byte, event *feedv1.Event, previous bool) []byte {
 	b = protowire.AppendBytes(b, event.GetKv())
 	if previous && len(event.GetPreviousKv()) > 0 {
 		b = protowire.AppendTag(b, eventPrevKv, protowire.BytesType)
-		b = protowire.AppendBytes(b, event.GetPreviousKv())
+		b = protowire.AppendVarint(b, uint64(len(event.GetPreviousKv())))
 	}
 	return b
 }
@@ -141,15 +157,15 @@ func (e *Events) Response(head *WatchHead) []byte {
 }
 
 func (e *Events) response(head *WatchHead) []byte {
-	return append(head.Append(make([]byte, 0, HeadBytesMax+len(e.data))), e.data...)
+	return append(head.Append(make([]byte, 0, HeadBytesMax+e.end())), e.Bytes(0, e.Len())...)
 }
 
 // WithoutPrevious returns a copy of the i-th revision without previous values. It shares the Charge of e.
 func (e *Events) WithoutPrevious(i int) *Events {
 	start, end := e.start(i), e.revisions[i].end
-	bare := &Events{Charge: e.Charge, data: make([]byte, 0, end-start)}
+	bare := &Events{Charge: e.Charge, data: make([]byte, 0, min(end-start, len(e.data)))}
 	for k := sort.SearchInts(e.eventEnds, start+1); k < len(e.eventEnds) && e.eventEnds[k] <= end; k++ {
-		bare.data = appendWithout(bare.data, e.data[start:e.eventEnds[k]], eventPrevKv)
+		bare.data = appendWithout(bare.data, e.joined(start, e.eventEnds[k]), eventPrevKv)
 		bare.eventEnds = append(bare.eventEnds, len(bare.data))
 		start = e.eventEnds[k]
 	}
@@ -189,12 +205,17 @@ func (e *Events) After(r int64) int {
 	return sort.Search(len(e.revisions), func(i int) bool { return e.revisions[i].revision > r })
 }
 
-// Bytes returns the encoded revisions at indexes [from, to).
+// Bytes returns the encoded revisions at indexes [from, to). It copies them if they have borrowed values.
 func (e *Events) Bytes(from, to int) []byte {
 	if from >= to {
 		return nil
 	}
-	return e.data[e.start(from):e.revisions[to-1].end]
+	return e.joined(e.start(from), e.revisions[to-1].end)
+}
+
+// AppendParts appends the slices that make up Bytes(from, to), which must not be empty, without copying their content.
+func (e *Events) AppendParts(parts Parts, from, to int) Parts {
+	return e.appendRange(parts, e.start(from), e.revisions[to-1].end)
 }
 
 // Count returns the number of events in the revisions at indexes [from, to).
@@ -213,21 +234,21 @@ func (e *Events) Size(from, to int) int {
 	return e.revisions[to-1].end - e.start(from)
 }
 
-// Split divides the i-th revision at event boundaries into parts of at most bytesMax bytes. A
-// larger event gets a part of its own.
-func (e *Events) Split(i, bytesMax int) [][]byte {
+// Split divides the i-th revision at event boundaries into fragments of at most bytesMax bytes. A
+// larger event gets a fragment of its own.
+func (e *Events) Split(i, bytesMax int) []Parts {
 	start, end := e.start(i), e.revisions[i].end
 	first := sort.SearchInts(e.eventEnds, start+1)
-	var parts [][]byte
+	var fragments []Parts
 	last := start
 	for k := first; k < len(e.eventEnds) && e.eventEnds[k] <= end; k++ {
 		if e.eventEnds[k]-start > bytesMax && last > start {
-			parts = append(parts, e.data[start:last])
+			fragments = append(fragments, e.appendRange(nil, start, last))
 			start = last
 		}
 		last = e.eventEnds[k]
 	}
-	return append(parts, e.data[start:last])
+	return append(fragments, e.appendRange(nil, start, last))
 }
 
 // Spans calls yield with the span context of each sampled write in the revisions at indexes [from,

@@ -2,6 +2,7 @@ package wire_test
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -179,7 +180,7 @@ func TestEventsCut(t *testing.T) {
 	require.Equal(t, len(events.Bytes(1, 2)), events.Size(1, 2))
 	require.Len(t, events.Split(0, 1), 2, "an event alone may exceed the bound")
 	require.Len(t, events.Split(0, 1<<20), 1)
-	require.Equal(t, events.Bytes(0, 1), append(append([]byte{}, events.Split(0, 1)[0]...), events.Split(0, 1)[1]...))
+	require.Equal(t, events.Bytes(0, 1), slices.Concat(slices.Concat(events.Split(0, 1)...)...))
 	var spans []string
 	events.Spans(0, 2, func(b []byte) { spans = append(spans, string(b)) })
 	events.Spans(1, 2, func(b []byte) { spans = append(spans, string(b)) })

@@ -354,6 +354,10 @@ func (l *link) judge(r *watchv1.HubResponse) {
 // stream can then take part of a delivery, and a slow client keeps no more in memory than it has yet to read.
 const pieceBytes = 60 << 10
 
+// A revision of more than borrowedLeast is sent from the hub's message instead of from a copy. A reference to a value
+// costs each stream about referenceBytes, so values are still copied if that takes less memory.
+const borrowedLeast, referenceBytes = 4 << 20, 256
+
 // deliver passes a delivery to its streams piece by piece, for as long as any of them takes it.
 func (l *link) deliver(d *watchv1.Delivery) {
 	regs := make([]placement, 0, len(d.GetRegistrations()))
@@ -361,13 +365,17 @@ func (l *link) deliver(d *watchv1.Delivery) {
 		if regs = l.appendCurrent(regs[:0], d.GetRegistrations()); len(regs) == 0 {
 			return
 		}
-		n := firstPiece(rest)
+		n, bytes := firstPiece(rest)
+		copiedMax := math.MaxInt
+		if bytes > borrowedLeast && 2*bytes > d.SizeVT() { // borrowing keeps the whole delivery in memory
+			copiedMax = referenceBytes * len(regs)
+		}
 		if n == len(rest) {
-			deliverPiece(regs, from, d.GetTo(), rest)
+			deliverPiece(regs, from, d.GetTo(), rest, copiedMax)
 			return
 		}
 		to := rest[n-1].GetRevision()
-		deliverPiece(regs, from, to, rest[:n])
+		deliverPiece(regs, from, to, rest[:n], copiedMax)
 		from, rest = max(from, to), rest[n:]
 	}
 }
@@ -384,24 +392,28 @@ func (l *link) appendCurrent(regs []placement, ids []uint64) []placement {
 	return regs
 }
 
-// firstPiece returns the number of revisions that fit into a piece, which is at least one if there are any.
-func firstPiece(revisions []*feedv1.Revision) int {
+// firstPiece returns the number of revisions that fit into a piece, which is at least one if there are any, and
+// their approximate size.
+func firstPiece(revisions []*feedv1.Revision) (n, bytes int) {
 	const eventBytes = 16 // tags and lengths
-	bytes := 0
 	for i, revision := range revisions {
+		size := 0
 		for _, event := range revision.GetEvents() {
-			bytes += eventBytes + len(event.GetKv()) + len(event.GetPreviousKv())
+			size += eventBytes + len(event.GetKv()) + len(event.GetPreviousKv())
 		}
-		if bytes > pieceBytes {
-			return max(i, 1)
+		if i > 0 && bytes+size > pieceBytes {
+			return i, bytes
+		}
+		if bytes += size; bytes > pieceBytes {
+			return 1, bytes
 		}
 	}
-	return len(revisions)
+	return len(revisions), bytes
 }
 
-func deliverPiece(regs []placement, from, to int64, revisions []*feedv1.Revision) {
+func deliverPiece(regs []placement, from, to int64, revisions []*feedv1.Revision, copiedMax int) {
 	// All registrations of a delivery have the same options, so they share one encoding.
-	events := wire.EncodeEvents(revisions, regs[0].watch.PreviousKV)
+	events := wire.BorrowEvents(revisions, regs[0].watch.PreviousKV, copiedMax)
 	events.Charge = &charge{bytes: int64(events.Size(0, events.Len()))}
 	events.Hold()
 	defer events.Release()

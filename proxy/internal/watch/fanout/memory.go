@@ -19,12 +19,31 @@ const reclaimInterval = 250 * time.Millisecond
 // Memory is the part of the process's budget that holds the events of all client streams.
 type Memory struct {
 	// Live holds the events of watches that have caught up. No stream waits here, so that these events never queue
-	// behind a catch-up. CatchUp holds all other events, and streams wait in it for their turns.
-	Live, CatchUp *fair.Queue
+	// behind a catch-up.
+	Live *fair.Queue
+	// Streams wait for their turns in the next three. FirstTurns serves a stream until its client has shown that it reads,
+	// and CatchUp from then on, so that clients that have never read delay none that does. Large holds the revisions that
+	// exceed Live's capacity, one at a time.
+	FirstTurns, CatchUp, Large *fair.Queue
 	// Overdue takes over the responses that gRPC has accepted and a client is slow to read.
 	Overdue *overdue.Queue
 	// Origin returns the client of a stream and its connection, which may be nil.
 	Origin func(context.Context) (fair.Client, Connection)
+}
+
+// NewMemory adds the queues for events to the budget of a process. overdue and origin are the fields of those names.
+func NewMemory(budget *fair.Budget, overdue *overdue.Queue, origin func(context.Context) (fair.Client, Connection)) *Memory {
+	quarter := budget.Size() / 4
+	return &Memory{
+		Live: budget.Queue("watch_events", quarter), FirstTurns: budget.Queue("watch_first_turns", quarter/2).Alternate(),
+		CatchUp: budget.Queue("watch_catch_up", quarter), Large: budget.Queue("large_revisions", quarter),
+		Overdue: overdue, Origin: origin,
+	}
+}
+
+// awaited reports whether any stream waits for a turn.
+func (m *Memory) awaited() bool {
+	return m.FirstTurns.Waiting() > 0 || m.CatchUp.Waiting() > 0 || m.Large.Waiting() > 0
 }
 
 // Connection is the client connection of a stream. package budget describes its methods.

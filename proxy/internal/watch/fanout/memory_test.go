@@ -3,7 +3,9 @@ package fanout
 import (
 	"context"
 	"fmt"
+	"maps"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 	"weak"
@@ -12,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -113,3 +116,31 @@ func (unobserved) StreamOpened()                                          {}
 func (unobserved) StreamClosed()                                          {}
 func (unobserved) Watches(int, int)                                       {}
 func (unobserved) Sent(context.Context, int, int, [][]byte) (done func()) { return nil }
+
+func TestALargeRevisionIsNotCopied(t *testing.T) {
+	const keys, valueBytes = 2000, 10_000
+	c := newChoices(t.Context())
+	c.ctx = t.Context()
+	server := NewServer(Config{Hubs: c.Hubs, Observer: unobserved{}})
+	cs := &clientStream{server: server, guard: &fakeGuard{}, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
+	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
+	request := createRequest(t, "key")
+	request.GetCreateRequest().PrevKv = true
+	cs.with(true, func(core *watch.Core) {
+		core.Request(request)
+		core.BarrierDone(1, watch.Barrier{Header: wire.Header{ClusterID: 1, Revision: 9}})
+	})
+	c.reconcile(&routing.Table{Hubs: []routing.Hub{c.a}})
+	l, revision := c.links[c.a], &feedv1.Revision{Revision: 10}
+	for range keys {
+		revision.Events = append(revision.Events, &feedv1.Event{Deleted: true, PreviousKv: make([]byte, valueBytes)})
+	}
+	before := liveBytes()
+	l.deliver(&watchv1.Delivery{From: 9, To: 10, Registrations: slices.Collect(maps.Keys(l.regs)), Revisions: []*feedv1.Revision{revision}})
+	require.Less(t, liveBytes()-before, keys*valueBytes/10)
+	runtime.KeepAlive(revision)
+	cs.core.Next() // the created response
+	response, _ := cs.core.Next()
+	require.Equal(t, keys, response.Events)
+	require.Greater(t, wire.Parts(response.Parts).Size(), keys*valueBytes)
+}

@@ -356,12 +356,13 @@ func (cs *clientStream) next() (s step, err error) {
 		return s, nil
 	}
 	resumed := cs.core.Resume()
+	cs.turns.sending = true // a client that leaves this response unread must not have queued for another turn
 	s.response, s.found = cs.core.Next()
+	cs.turns.sending = s.found
 	if s.found || resumed {
 		cs.settle(false)
 	}
 	if s.found {
-		cs.turns.sending = true
 		s.last = cs.core.Idle() && len(cs.inbox) == 0 && cs.core.Suspended() == 0
 		return s, nil
 	}

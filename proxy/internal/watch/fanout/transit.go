@@ -21,6 +21,9 @@ const (
 	// bounds. It may be busy with that response.
 	pauseLeast, pauseMost = 5 * time.Second, 30 * time.Second
 	slowestBytesPerS      = 256 << 10
+	// provenBytes is how much gRPC must have written before a client counts as one that reads. It is well above the
+	// usual flow-control window, which a client takes without reading.
+	provenBytes = 256 << 10
 	// stepBytes is the size of the steps in which gRPC reports its progress.
 	stepBytes = 64 << 10
 	// trailerBytes is the least capacity of a buffer that gRPC returns to its pool.
@@ -33,8 +36,9 @@ type transit struct {
 	mu      sync.Mutex
 	parcels []*parcel // oldest first
 	bytes   int
-	// lastBytes is the size of the last response that was written.
-	lastBytes int
+	// lastBytes is the size of the last response that was written, and writtenBytes that of all.
+	lastBytes    int
+	writtenBytes int64
 	// blocked is the task to wake when a response has been written, if any.
 	blocked *task
 	// drained is the connection's highest count so far. quietSince is when stopped first saw no progress, or zero.
@@ -70,6 +74,7 @@ func (t *transit) wrap(frame *wire.Frame, events []*wire.Events) {
 	p := &parcel{steps: steps{transit: t}, events: slices.Clone(events), bytes: frame.Size()}
 	out := append(make(mem.BufferSlice, 0, len(frame.Shared)+2), mem.SliceBuffer(frame.Data))
 	trailer := make([]byte, 0, trailerBytes)
+	unreported := 0
 	for i, part := range frame.Shared {
 		if last := len(part) - 1; i == len(frame.Shared)-1 {
 			part, trailer = part[:last], append(trailer, part[last])
@@ -77,7 +82,11 @@ func (t *transit) wrap(frame *wire.Frame, events []*wire.Events) {
 		for ; len(part) > stepBytes; part = part[stepBytes:] {
 			out = append(out, mem.NewBuffer(new(part[:stepBytes]), &p.steps))
 		}
-		out = append(out, mem.SliceBuffer(part))
+		if unreported += len(part); unreported > stepBytes && cap(part) >= trailerBytes {
+			out, unreported = append(out, mem.NewBuffer(new(part), &p.steps)), 0
+		} else {
+			out = append(out, mem.SliceBuffer(part))
+		}
 	}
 	*frame = wire.Frame{Pooled: append(out, mem.NewBuffer(&trailer, p))}
 	t.mu.Lock()
@@ -97,6 +106,7 @@ func (p *parcel) Put(*[]byte) {
 	release(p.events)
 	t.parcels, t.bytes = slices.Delete(t.parcels, at, at+1), t.bytes-p.bytes
 	t.lastBytes, t.quietSince = p.bytes, time.Time{}
+	t.writtenBytes += int64(p.bytes)
 	if t.blocked != nil {
 		t.blocked.wake()
 		t.blocked = nil
@@ -112,6 +122,13 @@ func (t *transit) full(waiter *task) bool {
 	}
 	t.blocked = waiter
 	return true
+}
+
+// proven reports whether the client has shown that it reads.
+func (t *transit) proven() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.writtenBytes >= provenBytes
 }
 
 // abandon stops waiting for gRPC, which may drop the responses of a stream that has ended without freeing them.
@@ -131,7 +148,7 @@ func (t *transit) yield(ctx context.Context, memory *Memory, now time.Time) (clo
 	if overdueBytes == 0 {
 		return false
 	}
-	blocks := stuckBytes > 0 && memory.CatchUp.Waiting() > 0
+	blocks := stuckBytes > 0 && memory.awaited()
 	if blocks {
 		memory.Overdue.Block(stuckBytes, now)
 	}

@@ -41,6 +41,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
 				process, conn := fair.NewBudget(0), &socket{}
 				memory := &Memory{
+					FirstTurns: process.Queue("first", bytes), Large: process.Queue("large", bytes),
 					CatchUp: process.Queue("catch-up", bytes), Overdue: overdue.New(process.Queue("overdue", tc.overdueBytes)),
 					Origin: func(context.Context) (fair.Client, Connection) { return fair.Client{}, conn },
 				}
@@ -83,6 +84,7 @@ func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
 				process, stopped, slow := fair.NewBudget(0), &socket{}, &socket{}
 				type socketKey struct{}
 				memory := &Memory{
+					FirstTurns: process.Queue("first", bytes), Large: process.Queue("large", bytes),
 					CatchUp: process.Queue("catch-up", bytes), Overdue: overdue.New(process.Queue("overdue", bytes)),
 					Origin: func(ctx context.Context) (fair.Client, Connection) {
 						return fair.Client{}, ctx.Value(socketKey{}).(*socket) //nolint:forcetypeassert // send stores it

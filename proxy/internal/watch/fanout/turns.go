@@ -11,8 +11,8 @@ import (
 const (
 	// freeBytes is how much a stream may buffer even if no memory is free, so that small events are never delayed.
 	freeBytes = 16 << 10
-	// The size of a turn follows the client's speed: it doubles when the stream has used one up, and drops to a quarter
-	// when the stream has had to yield. Slow clients therefore hold little, and fast ones rarely register again.
+	// The size of a turn follows the client's speed: it doubles when a client that reads has used one up, and drops to a
+	// quarter when the stream has had to yield. Slow clients therefore hold little, and fast ones rarely register again.
 	turnBytesFirst, turnBytesLeast, turnBytesMost = 512 << 10, pieceBytes, 4 << 20
 	// turnsLeast is the number of the largest turns that fit into the memory for catching up.
 	turnsLeast = 8
@@ -21,8 +21,9 @@ const (
 // turns is one stream's use of the Server's Memory. It implements watch.Memory. The stream's lock guards it.
 type turns struct {
 	stream *clientStream
-	// credit is the unused part of the current turn.
-	credit int64
+	// queue has granted the current or last turn, whose size is granted. credit is its unused part.
+	queue           *fair.Queue
+	granted, credit int64
 	// bytes is the size of the next turn, or 0 before the first. The turn is at least as large as largest, the largest
 	// delivery since the last one began.
 	bytes, largest int64
@@ -57,22 +58,41 @@ func (t *turns) pay(bytes int64, need watch.Need) *fair.Queue {
 	case int64(need.BufferedBytes)+bytes <= freeBytes:
 		memory.Live.Take(bytes)
 		return memory.Live
-	case need.Live && memory.Live.TryAcquire(bytes):
+	case need.Live && bytes <= memory.Live.Capacity() && memory.Live.TryAcquire(bytes):
 		return memory.Live
+	case t.queue == memory.Large: // such a turn is for one revision of one watch
+		if need.Owed && bytes <= t.credit {
+			t.credit -= bytes
+			t.EndTurn()
+			return memory.Large
+		}
 	case bytes <= t.credit:
 		t.credit -= bytes
-		return memory.CatchUp
-	case need.Owed:
-		memory.CatchUp.Take(bytes - t.credit)
+		return t.queue
+	case need.Owed && bytes <= t.granted: // other watches of the stream have used its part of the turn
+		t.queue.Take(bytes - t.credit)
 		t.credit = 0
-		return memory.CatchUp
-	case memory.CatchUp.TryAcquire(bytes):
-		return memory.CatchUp
+		return t.queue
 	}
-	if t.bytes > 0 {
+	if queue := t.queueFor(bytes); queue.TryAcquire(bytes) {
+		return queue
+	}
+	if t.bytes > 0 && t.stream.transit.proven() {
 		t.bytes = min(2*t.bytes, turnBytesMost)
 	}
 	return nil
+}
+
+// queueFor returns the queue in which the stream takes a turn of the given size.
+func (t *turns) queueFor(bytes int64) *fair.Queue {
+	switch memory := t.stream.server.config.Memory; {
+	case bytes > memory.Live.Capacity():
+		return memory.Large
+	case t.stream.transit.proven():
+		return memory.CatchUp
+	default:
+		return memory.FirstTurns
+	}
 }
 
 // Turn begins a turn if memory is free, and otherwise queues for one. A stream queues only when its client has read
@@ -84,38 +104,38 @@ func (t *turns) Turn(bufferedBytes int) bool {
 	case t.waiting || t.sending:
 		return false
 	}
-	queue := t.stream.server.config.Memory.CatchUp
 	if t.bytes == 0 {
 		t.bytes = turnBytesFirst
 	}
-	t.bytes = max(min(t.bytes, queue.Capacity()/turnsLeast), turnBytesLeast)
+	t.bytes = max(min(t.bytes, t.stream.server.config.Memory.CatchUp.Capacity()/turnsLeast), turnBytesLeast)
 	cost := max(t.bytes, t.largest)
+	queue := t.queueFor(cost)
 	if queue.TryAcquire(cost) {
-		t.credit, t.largest = cost, 0
+		t.begin(queue, cost)
 		return true
 	}
 	if int64(bufferedBytes) <= t.bytes/2 {
 		t.waiting = true
-		go t.await(t.stream.grpc.Context(), cost)
+		go t.await(t.stream.grpc.Context(), queue, cost)
 	}
 	return false
 }
 
 // await waits for a turn and resumes the stream's watches in it.
-func (t *turns) await(ctx context.Context, cost int64) {
+func (t *turns) await(ctx context.Context, queue *fair.Queue, cost int64) {
 	cs := t.stream
-	memory := cs.server.config.Memory
-	client, _ := memory.Origin(ctx)
+	client, _ := cs.server.config.Memory.Origin(ctx)
 	cs.server.awaiting.Add(1)
 	defer cs.server.awaiting.Add(-1)
 	cs.server.reclaimSoon()
-	for memory.CatchUp.Acquire(ctx, fair.Claim{Client: client, Cost: cost}) != nil {
+	for queue.Acquire(ctx, fair.Claim{Client: client, Cost: cost}) != nil {
 		if pauseBeforeRetry(ctx) != nil { // otherwise too many claims wait, and a watch must not fail for that
 			return
 		}
 	}
 	cs.mu.Lock()
-	t.waiting, t.credit, t.largest = false, cost, 0
+	t.waiting = false
+	t.begin(queue, cost)
 	if cs.closed || !cs.core.Resume() {
 		t.EndTurn()
 	} else {
@@ -124,10 +144,15 @@ func (t *turns) await(ctx context.Context, cost int64) {
 	cs.mu.Unlock()
 }
 
+// begin starts a turn that queue has granted.
+func (t *turns) begin(queue *fair.Queue, bytes int64) {
+	t.queue, t.granted, t.credit, t.largest = queue, bytes, bytes, 0
+}
+
 // EndTurn returns the credit.
 func (t *turns) EndTurn() {
 	if t.credit > 0 {
-		t.stream.server.config.Memory.CatchUp.Release(t.credit)
+		t.queue.Release(t.credit)
 		t.credit = 0
 	}
 }
