@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
@@ -79,6 +82,78 @@ func TestABurstOfLargeWritesWaitsItsTurn(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 60, stored.Count)
 		require.Zero(t, metric(t, endpoint, usedRatio("large_requests")))
+	})
+}
+
+// Neither kind of request states the size that it has in memory.
+func TestABurstOfWritesOfUnknownSizeWaitsItsTurn(t *testing.T) {
+	for name, put := range map[string]func(context.Context, *clientv3.Client, *pb.PutRequest) error{
+		"compressed": func(ctx context.Context, client *clientv3.Client, request *pb.PutRequest) error {
+			_, err := pb.NewKVClient(client.ActiveConnection()).Put(ctx, request, grpc.UseCompressor(gzip.Name))
+			return err
+		},
+		"chunked": func(ctx context.Context, client *clientv3.Client, request *pb.PutRequest) error {
+			body := io.MultiReader(strings.NewReader(protojson.Format(request))) // hides the length
+			r, err := http.NewRequestWithContext(ctx, http.MethodPost, client.Endpoints()[0]+"/v3/kv/put", body)
+			if err != nil {
+				return err
+			}
+			response, err := http.DefaultClient.Do(r)
+			if err != nil {
+				return err
+			}
+			return response.Body.Close()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Parallel(t, func(t *testing.T) {
+				c := framework.Standalone(t, framework.Options{})
+				endpoint := c.Endpoints()[0]
+				client := c.ClientAt(t, endpoint)
+				world.Current().Machine("s1").SetSyncTime(20 * time.Millisecond)
+				const puts = 20
+				burst := func(valueBytes int) {
+					var group errgroup.Group
+					for i := range puts {
+						request := &pb.PutRequest{Key: fmt.Append(nil, "burst/", i), Value: make([]byte, valueBytes)}
+						group.Go(func() error { return put(t.Context(), client, request) })
+					}
+					require.NoError(t, group.Wait())
+					stored, err := client.Get(t.Context(), "burst/", clientv3.WithPrefix())
+					require.NoError(t, err)
+					require.Len(t, stored.Kvs, puts)
+					for _, kv := range stored.Kvs {
+						require.Equal(t, valueBytes, len(kv.Value))
+					}
+				}
+				burst(1000)
+				require.Zero(t, waits(t, endpoint, "large_requests"), "small requests do not wait")
+				burst(1_000_000)
+				require.Positive(t, waits(t, endpoint, "large_requests"))
+				require.Zero(t, metric(t, endpoint, usedRatio("large_requests")))
+			})
+		})
+	}
+}
+
+func TestAnUnreadResponseToAWriteIsHeld(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const keys, valueBytes = 5, 1_000_000
+		c := framework.Standalone(t, framework.Options{})
+		endpoint := c.Endpoints()[0]
+		client := c.ClientAt(t, endpoint)
+		for key := range keys {
+			_, err := client.Put(t.Context(), fmt.Sprint("k", key), string(make([]byte, valueBytes)))
+			require.NoError(t, err)
+		}
+		stream, err := dialSmallWindow(t, endpoint).NewStream(t.Context(), &grpc.StreamDesc{}, pb.KV_DeleteRange_FullMethodName)
+		require.NoError(t, err)
+		require.NoError(t, stream.SendMsg(&pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}))
+		require.Eventually(t, func() bool { return held(t, endpoint, "overdue_responses") > keys*valueBytes }, timeout, 10*time.Millisecond)
+		var response pb.DeleteRangeResponse
+		require.NoError(t, stream.RecvMsg(&response))
+		require.Len(t, response.GetPrevKvs(), keys)
+		require.Eventually(t, func() bool { return held(t, endpoint, "overdue_responses") == 0 }, timeout, 10*time.Millisecond)
 	})
 }
 

@@ -131,6 +131,9 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		if err != nil {
 			return nil, err
 		}
+		if len(x.Data) > read.AnswerBytesMax && !x.call.Work.ReadsKeys() {
+			e.chargeResponse(ctx, x)
+		}
 		return &x.Frame, nil
 	}
 	return func(_ any, ctx context.Context, decode func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {

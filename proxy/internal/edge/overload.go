@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"hash/fnv"
 	"time"
@@ -8,6 +9,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -47,6 +49,13 @@ func (e *Edge) WatchOrigin(ctx context.Context) (fair.Client, fanout.Connection)
 		return e.ClientOf(ctx), conn
 	}
 	return e.ClientOf(ctx), nil
+}
+
+// chargeResponse keeps a large response in the memory budget until its client has read it.
+func (e *Edge) chargeResponse(ctx context.Context, x *Request) {
+	response := e.config.Reads.Adopt(x.Data)
+	defer response.Release()
+	x.Frame = wire.Frame{Pooled: response.Send(cmp.Or(connectionOf(ctx), &connection{}))}
 }
 
 // write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.

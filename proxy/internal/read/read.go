@@ -1,4 +1,4 @@
-// Package read serves clients' reads of keys. A response of more than answerBytesMax waits for memory (budget)
+// Package read serves clients' reads of keys. A response of more than AnswerBytesMax waits for memory (budget)
 // and is then fetched in parts. Concurrent equal reads can use one fetch (share).
 package read
 
@@ -16,9 +16,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
-// answerBytesMax is the largest response to a read of several keys that needs no reservation. A read of one key can
+// AnswerBytesMax is the largest response to a read of several keys that needs no reservation. A read of one key can
 // be as large.
-const answerBytesMax = 1 << 20
+const AnswerBytesMax = 1 << 20
 
 // Config holds the dependencies of a Reader.
 type Config struct {
@@ -60,7 +60,7 @@ func (r Reply) Release() {
 
 // Limit makes a large response to the read wait for the client's share of the memory.
 func Limit(call *calls.Call, client fair.Client) {
-	call.Client, call.ResponseBytesMax = client, answerBytesMax
+	call.Client, call.ResponseBytesMax = client, AnswerBytesMax
 }
 
 // Alone makes a read with a fetch of its own.
@@ -74,6 +74,9 @@ func (r *Reader) Alone(ctx context.Context, call *calls.Call) (Reply, error) {
 	}
 	return r.Reply(answer), nil
 }
+
+// Adopt charges a response of more than AnswerBytesMax to a call that could not wait for memory, such as a write.
+func (r *Reader) Adopt(response []byte) *budget.Response { return r.config.Responses.Adopt(response) }
 
 // Reply returns the response in a node's answer to any call. Its term is never below one that the proxy has seen.
 func (r *Reader) Reply(answer *consensusv1.Answer) Reply {

@@ -28,6 +28,9 @@ const (
 	// Each queue may hold 1/share of the process's budget.
 	pageShare, largeShare, overdueShare = 16, 4, 2
 
+	// An adopted response is sent in parts of this size, which show that the client reads.
+	adoptedPartBytes = 256 << 10
+
 	overdueAfter  = 2 * time.Second
 	checkInterval = overdue.CheckInterval
 
@@ -82,11 +85,25 @@ func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, erro
 	return r, nil
 }
 
+// Adopt charges a response that exists already and cannot be fetched again, such as that of a write. It does not wait,
+// and so it counts as overdue at once and takes no place in a queue from a read. The caller must call Release.
+func (b *Budget) Adopt(data []byte) *Response {
+	bytes := int64(len(data))
+	b.overdue.Take(bytes)
+	r := &Response{budget: b, queue: b.overdue.Queue, reserved: bytes, held: bytes, adopted: true}
+	for ; len(data) > 0; data = data[min(len(data), adoptedPartBytes):] {
+		r.parts = append(r.parts, &part{data: data[:min(len(data), adoptedPartBytes)], users: 1, untracked: true})
+	}
+	return r
+}
+
 // Response is one response and its reservation. Resize and Append build it, and Send may then be called
 // concurrently, once for each call that it answers.
 type Response struct {
 	budget *Budget
 	client fair.Client
+	// adopted is set if the parts are slices of one buffer, which is free only after the last of them.
+	adopted bool
 
 	// Once the response is built, mu guards the fields below and the parts.
 	mu       sync.Mutex
@@ -133,6 +150,13 @@ func (r *Response) shrink(to int64) {
 	}
 }
 
+// shrinkToHeld returns the memory of the parts that have no users.
+func (r *Response) shrinkToHeld() {
+	if !r.adopted || r.held == 0 {
+		r.shrink(r.held)
+	}
+}
+
 // Append adds a part and takes ownership of it.
 func (r *Response) Append(data []byte) {
 	r.parts = append(r.parts, &part{data: data, users: 1})
@@ -147,7 +171,7 @@ func (r *Response) Release() {
 		r.drop(p)
 	}
 	r.parts = nil
-	r.shrink(r.held)
+	r.shrinkToHeld()
 }
 
 // drop removes one user of a part.
@@ -159,5 +183,5 @@ func (r *Response) drop(p *part) {
 		r.budget.buffers.Put(new(p.data))
 	}
 	r.held, p.data = r.held-int64(len(p.data)), nil
-	r.shrink(r.held)
+	r.shrinkToHeld()
 }

@@ -200,3 +200,31 @@ func TestASharedResponseIsReservedOnce(t *testing.T) {
 		require.Zero(t, b.large.Used())
 	})
 }
+
+func TestAdoptedResponses(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, stopped, reading := newBudget(), &connection{id: 1}, &connection{id: 2}
+		send := func(c *connection) mem.BufferSlice {
+			r := b.Adopt(make([]byte, 30*mib))
+			defer r.Release()
+			return r.Send(c)
+		}
+		unread := send(stopped)
+		defer unread.Free()
+		time.Sleep(time.Minute)
+		require.False(t, stopped.evicted.Load(), "there is room for its response")
+
+		parts := send(reading)
+		require.Equal(t, 30*mib, parts.Len())
+		require.EqualValues(t, 60*mib, b.overdue.Used())
+		for _, part := range parts[:len(parts)-1] {
+			time.Sleep(time.Second)
+			part.Free()
+		}
+		require.True(t, stopped.evicted.Load())
+		require.False(t, reading.evicted.Load())
+		require.EqualValues(t, 30*mib, b.overdue.Used(), "the last part keeps the whole buffer")
+		parts[len(parts)-1].Free()
+		require.Zero(t, b.overdue.Used())
+	})
+}

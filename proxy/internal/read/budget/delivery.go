@@ -92,6 +92,8 @@ func (d *delivery) check(elapsed time.Duration) (evict bool) {
 	switch {
 	case len(d.unsent) == 0:
 		return false
+	case r.adopted && b.overdue.Used() > b.overdue.Capacity():
+		b.overdue.Block(0, now) // so that responses that never wait do not pile up
 	case r.queue == b.overdue.Queue, elapsed < overdueAfter:
 	case b.overdue.Admit(r.reserved):
 		r.queue.Release(r.reserved)
