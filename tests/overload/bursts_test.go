@@ -123,7 +123,7 @@ func TestABurstOfWritesOfUnknownSizeWaitsItsTurn(t *testing.T) {
 					require.NoError(t, err)
 					require.Len(t, stored.Kvs, puts)
 					for _, kv := range stored.Kvs {
-						require.Equal(t, valueBytes, len(kv.Value))
+						require.Len(t, kv.Value, valueBytes)
 					}
 				}
 				burst(1000)
