@@ -10,7 +10,7 @@ metadata:
   labels: {app: consensus, app.kubernetes.io/part-of: holdfast}
 spec:
   clusterIP: None
-  # The pods must find each other before any of them is ready.
+  # Its users must also find the pods that are not ready.
   publishNotReadyAddresses: true
   selector: {app: consensus}
   ports:

@@ -20,7 +20,7 @@ metadata:
   labels: {app: nats, app.kubernetes.io/part-of: holdfast}
 spec:
   clusterIP: None
-  # The pods must find each other before any of them is ready.
+  # Its users must also find the pods that are not ready.
   publishNotReadyAddresses: true
   selector: {app: nats}
   ports:

@@ -38,7 +38,7 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      # The preStop sleep, plus --drain-timeout, plus a margin.
+      # The preStop sleep, plus --drain-delay and --drain-timeout, plus a margin.
       terminationGracePeriodSeconds: 45
       topologySpreadConstraints:
         - maxSkew: 1

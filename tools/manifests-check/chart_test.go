@@ -64,7 +64,9 @@ const optional = `readReplicas: {replicas: 2}, auth: {rootSecret: root}, console
 func variants() map[string]string {
 	all := map[string]string{
 		"default": "", "customized": customized, "plain names": "prefixNames: false",
-		"minimal": "{nats: {enabled: false}, networkPolicy: {enabled: false}, members: {replicas: 1}, tls: {mode: cert-manager}}",
+		"balancer":            "{balancer: {enabled: true}, backup: {enabled: true}, serviceMonitor: {enabled: true}, " + optional + "}",
+		"balancer on standby": "{balancer: {enabled: true, standby: true}, prefixNames: false, tls: {mode: none}}",
+		"minimal":             "{nats: {enabled: false}, networkPolicy: {enabled: false}, members: {replicas: 1}, tls: {mode: cert-manager}}",
 	}
 	for _, shape := range []string{"split", "standalone"} {
 		for _, mode := range []string{"secrets", "cert-manager", "none"} {
@@ -152,7 +154,7 @@ func checkReferences(t *testing.T, list []runtime.Object) {
 func checkVariables(t *testing.T, w workload) {
 	t.Helper()
 	c := w.template.Spec.Containers[0]
-	if c.Name == "nats" {
+	if c.Name == "nats" || c.Name == "haproxy" {
 		return
 	}
 	program, _, _ := strings.Cut(path.Base(c.Image), ":")
@@ -234,6 +236,9 @@ func TestChartShapes(t *testing.T) {
 		"shape: split":           "db-consensus db-lease-service db-nats db-proxy db-watch-hub",
 		"nats: {enabled: false}": "db-consensus db-lease-service db-proxy db-watch-hub",
 		"shape: standalone":      "db-member",
+
+		"balancer: {enabled: true}":                      "db-balancer db-consensus db-lease-service db-nats db-proxy db-watch-hub",
+		"{balancer: {enabled: true}, shape: standalone}": "db-member",
 	} {
 		if got := strings.Join(slices.Sorted(maps.Keys(workloads(install(t, values)))), " "); got != want {
 			t.Errorf("%s gives the workloads %s, want %s", values, got, want)
@@ -341,6 +346,12 @@ func TestChartNetworkPolicies(t *testing.T) {
 		{"", pod("db", "resize"), "db-consensus/peer"},
 		{"console: {enabled: true}", client, "db-proxy/clients"},
 		{"readReplicas: {replicas: 1}", pod("db", "replica"), "db-consensus/peer db-nats/client db-replica/peer"},
+		{balanced, client, "db-balancer/clients db-proxy/clients"},
+		{balanced, pod("db", "balancer"), "db-proxy/clients db-proxy/metrics"},
+		{balanced, pod("other", "balancer"), ""},
+		{balanced + "backup: {enabled: true}", pod("db", "backup"), "db-balancer/clients db-proxy/clients"},
+		{balanced, prometheus, "db-balancer/metrics db-consensus/metrics db-lease-service/metrics db-proxy/metrics db-watch-hub/metrics"},
+		{balanced + closed, client, ""},
 		{closed, client, ""},
 		{closed, prometheus, ""},
 		{"shape: standalone", pod("db", "member"), "db-member/peer"},

@@ -154,13 +154,15 @@ func byName[T metav1.Object](list []runtime.Object) map[string]T {
 	return found
 }
 
-// TestGeneratedFiles checks the copies of the NATS configuration that tests/bus verifies, and the plain
-// manifests, which are the chart with its default values and without the release's name, hooks or rolling updates.
+// TestGeneratedFiles checks the copies of the NATS and HAProxy configurations that tests/bus and
+// tests/compose verify, and the plain manifests, which are the chart with its default values and without
+// the release's name, hooks or rolling updates.
 func TestGeneratedFiles(t *testing.T) {
 	for target, source := range map[string]string{
-		chartDir + "/files/nats.conf": "nats.conf", chartDir + "/files/secure.conf": "secure.conf", folder + "/nats.conf": "secure.conf",
+		chartDir + "/files/nats.conf": "nats/nats.conf", chartDir + "/files/secure.conf": "nats/secure.conf",
+		folder + "/nats.conf": "nats/secure.conf", chartDir + "/files/passthrough.cfg": "haproxy/passthrough.cfg",
 	} {
-		text, err := os.ReadFile("../../deploy/nats/" + source)
+		text, err := os.ReadFile("../../deploy/" + source)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,6 @@
 # split: consensus nodes, proxies, watch-hubs, lease-services and NATS as separate workloads.
-# standalone: one StatefulSet of `holdfast` processes. The sections proxy, watchHub, leaseService and
-# nats are then unused.
+# standalone: one StatefulSet of `holdfast` processes. The sections balancer, proxy, watchHub,
+# leaseService and nats are then unused.
 shape: split
 
 # Prefix every name with the release name and add the release to every selector, so that a namespace
@@ -115,6 +115,25 @@ members:
 # antiAffinity, resources, disruptionBudget and the keys that every workload accepts.
 readReplicas:
   replicas: 0
+
+# HAProxy between the Service for clients and the proxies. It closes the connections to a frozen or
+# disconnected proxy in time for a lease of 10 s. The proxies then see its address instead of the client's.
+balancer:
+  enabled: false
+  # Run the balancers, but send clients directly to the proxies. To turn the balancer on or off in a
+  # running release, first upgrade with standby: true.
+  standby: false
+  image: haproxy:2.6 # or later
+  replicas: 2
+  # The balancers find the proxies through the cluster's DNS.
+  clusterDomain: cluster.local
+  # The longest time for which that DNS caches an answer. Each step of the proxies' rolling update waits so long.
+  dnsCacheSeconds: 30
+  livenessFailures: 2 # as for a proxy
+  resources:
+    requests: {cpu: 250m, memory: 128Mi}
+    limits: {memory: 512Mi}
+  disruptionBudget: {enabled: true, maxUnavailable: 1}
 
 proxy:
   replicas: 2 # without autoscaling

@@ -7,11 +7,12 @@ this table. Only the Service for metrics, which never uses TLS, is not in it.
 {{- define "holdfast.services" }}
 {{- $split := eq .Values.shape "split" }}
 {{- $edge := ternary "proxy" "member" $split }}
-clients: {app: {{ $edge }}, name: {{ include "holdfast.service" . | quote }}, ports: [[clients, 2379]]}
+clients: {app: {{ ternary $edge "balancer" (empty (include "holdfast.balancer.serves" .)) }}, name: {{ include "holdfast.service" . | quote }}, ports: [[clients, 2379]]}
 console: {app: {{ $edge }}, ports: [[console, 2400]]}
 {{- range list (include "holdfast.members.app" .) "replica" }}
 {{ . }}: {app: {{ . }}, headless: true, ports: [[peer, 2380], {{ ternary "[admin, 2381]" "[clients, 2379]" $split }}, [metrics, 9100]]}
 {{- end }}
+proxies: {app: proxy, headless: true, ports: [[metrics, 9100]]}
 nats: {app: nats, ports: [[client, 4222]]}
 nats-servers: {app: nats, headless: true, ports: [[cluster, 6222]]}
 {{- end }}
@@ -42,7 +43,7 @@ spec:
   {{- end }}
   {{- if $service.headless }}
   clusterIP: None
-  # The pods must find each other before any of them is ready.
+  # Its users must also find the pods that are not ready.
   publishNotReadyAddresses: true
   {{- end }}
   selector: {{ include "holdfast.selector" (list $ $service.app) }}

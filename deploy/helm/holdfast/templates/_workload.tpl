@@ -209,7 +209,7 @@ spec:
       restartPolicy: Never
 {{- end }}
 
-{{/* The start of a Deployment, up to its pod template. */}}
+{{/* The start of a Deployment, up to its pod template. The workload may have `maxSurge` and `minReadySeconds`. */}}
 {{- define "holdfast.deployment" -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -220,7 +220,10 @@ spec:
   {{- end }}
   selector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
   strategy:
-    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+    rollingUpdate: {maxUnavailable: 0, maxSurge: {{ .maxSurge | default 1 }}}
+  {{- with .minReadySeconds }}
+  minReadySeconds: {{ . }}
+  {{- end }}
 {{- end }}
 
 {{/* A workload's autoscaler and disruption budget, as further documents. */}}

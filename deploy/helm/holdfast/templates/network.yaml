@@ -5,8 +5,9 @@
 {{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "backup")) }}
 {{- end }}
 {{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "enable-auth" "helm-test")) }}
+{{- $console := "" }}
 {{- if (.Values.console).enabled }}
-{{- $clients = print $clients (include "holdfast.network.peers" (list 2400 $admins)) }}
+{{- $console = include "holdfast.network.peers" (list 2400 $admins) }}
 {{- end }}
 {{- $members := list (include "holdfast.members.app" .) }}
 {{- if (.Values.readReplicas).replicas }}{{ $members = append $members "replica" }}{{ end }}
@@ -38,13 +39,24 @@ spec:
 {{- include "holdfast.network.policy" (list $ .) }}
 {{- include "holdfast.network.own" $peers }}
 {{- $clients }}
+{{- $console }}
 {{- $metrics }}
 {{- end }}
 {{- else }}
 
+{{- /* Clients may reach the proxies also with a balancer, so that their connections survive its start. */}}
 {{- include "holdfast.network.policy" (list $ "proxy") }}
 {{- $clients }}
+{{- $console }}
 {{- $metrics }}
+{{- if include "holdfast.hasBalancer" . }}
+{{- include "holdfast.network.own" (list $ 2379 "balancer") }}
+{{- include "holdfast.network.own" (list $ 9100 "balancer") }}
+
+{{- include "holdfast.network.policy" (list $ "balancer") }}
+{{- $clients }}
+{{- include "holdfast.network.peers" (list 8404 .Values.networkPolicy.monitoring) }}
+{{- end }}
 
 {{- range $members }}
 {{- include "holdfast.network.policy" (list $ .) }}

@@ -15,13 +15,19 @@
   "HOLDFAST_MAX_CONNECTION_AGE" "5m"
   "HOLDFAST_CONSENSUS_ENDPOINTS" (include "holdfast.peerURLs" (list $ false))
 }}
+{{- if include "holdfast.balancer.serves" . }}
+{{- /* A proxy fails the balancers' checks before it stops. The age must be below their preStop sleep. */}}
+{{- $env = merge (dict "HOLDFAST_DRAIN_DELAY" "3s" "HOLDFAST_MAX_CONNECTION_AGE" "1m") $env }}
+{{- /* A rolling update stops old proxies only once the balancers know the new ones, so it takes larger steps. */}}
+{{- $w = merge $w (dict "minReadySeconds" (include "holdfast.balancer.dnsLag" .) "maxSurge" "25%") }}
+{{- end }}
 ---
 # A Service balances connections, not requests, so each client is asked to reconnect periodically.
 # Pods added by the autoscaler then get their share of the load.
 {{ include "holdfast.deployment" $w }}
   template:
     {{- include "holdfast.pod" $w | nindent 4 }}
-      # The preStop sleep, plus --drain-timeout, plus a margin.
+      # The preStop sleep, plus --drain-delay and --drain-timeout, plus a margin.
       terminationGracePeriodSeconds: 45
       {{- include "holdfast.spread" $w | nindent 6 }}
       containers:

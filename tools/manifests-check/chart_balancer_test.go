@@ -1,0 +1,121 @@
+package manifests
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
+)
+
+const (
+	balanced = "balancer: {enabled: true}\n"
+	standby  = "balancer: {enabled: true, standby: true}\n"
+)
+
+func TestServiceLeadsToTheBalancer(t *testing.T) {
+	for values, want := range map[string]string{
+		"": "db-proxy", standby: "db-proxy", balanced: "db-balancer", balanced + "shape: standalone": "db-member",
+	} {
+		if got, _ := resolve(install(t, values), endpoint{"db", "2379"}); got.name != want {
+			t.Errorf("with %q, the Service leads to %q, want %s", values, got.name, want)
+		}
+	}
+}
+
+// TestBalancerFindsTheProxies checks the variables that the chart passes to passthrough.cfg.
+func TestBalancerFindsTheProxies(t *testing.T) {
+	list := install(t, `{balancer: {enabled: true, clusterDomain: example.org, dnsCacheSeconds: 0, disruptionBudget: {enabled: false}},
+  proxy: {autoscaling: {maxReplicas: 50}}}`)
+	env := environment(workloads(list)["db-balancer"])
+	want := map[string]string{"PROXY_HOST": "db-proxies.prod.svc.example.org", "PROXY_SLOTS": "150", "DNS_LAG": "5s"}
+	if !maps.Equal(env, want) {
+		t.Errorf("the balancer gets %v, want %v", env, want)
+	}
+	read := map[string]bool{}
+	for _, match := range regexp.MustCompile(`\$\{(\w+)`).FindAllStringSubmatch(byName[*corev1.ConfigMap](list)["db-balancer"].Data["haproxy.cfg"], -1) {
+		read[match[1]] = true
+	}
+	if got := slices.Sorted(maps.Keys(read)); !slices.Equal(got, slices.Sorted(maps.Keys(env))) {
+		t.Errorf("the configuration reads %v", got)
+	}
+	service := byName[*corev1.Service](list)["db-proxies"].Spec
+	if service.ClusterIP != corev1.ClusterIPNone || !service.PublishNotReadyAddresses || service.Selector["app"] != "proxy" {
+		t.Errorf("DNS does not list every proxy, including those that drain: %+v", service)
+	}
+	if byName[*policyv1.PodDisruptionBudget](list)["db-balancer"] != nil {
+		t.Error("a default has replaced the value false")
+	}
+}
+
+// TestRestartsBehindTheBalancer checks that each wait outlasts what it waits for.
+func TestRestartsBehindTheBalancer(t *testing.T) {
+	list := install(t, balanced)
+	proxy, balancer := workloads(list)["db-proxy"], workloads(list)["db-balancer"]
+	parse := func(text any, unit string) time.Duration {
+		d, err := time.ParseDuration(fmt.Sprint(text, unit))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d
+	}
+	variable := func(name string) time.Duration { return parse(environment(proxy)[name], "") }
+	setting := func(name string) time.Duration {
+		config := byName[*corev1.ConfigMap](list)["db-balancer"].Data["haproxy.cfg"]
+		return parse(regexp.MustCompile(` ` + name + ` (\S+)`).FindStringSubmatch(config)[1], "")
+	}
+	sleep := func(w workload) time.Duration {
+		return parse(w.template.Spec.Containers[0].Lifecycle.PreStop.Sleep.Seconds, "s")
+	}
+	grace := func(w workload) time.Duration { return parse(*w.template.Spec.TerminationGracePeriodSeconds, "s") }
+	for what, c := range map[string]struct{ wait, need time.Duration }{
+		"a new proxy's time in DNS": {parse(byName[*appsv1.Deployment](list)["db-proxy"].Spec.MinReadySeconds, "s"), 30*time.Second + setting("timeout resolve")},
+		"a proxy's drain delay":     {variable("HOLDFAST_DRAIN_DELAY"), setting("inter")},
+		"a proxy's grace period":    {grace(proxy), sleep(proxy) + variable("HOLDFAST_DRAIN_DELAY") + variable("HOLDFAST_DRAIN_TIMEOUT")},
+		"a balancer's sleep":        {sleep(balancer), variable("HOLDFAST_MAX_CONNECTION_AGE") * 11 / 10}, // with jitter
+		"a balancer's grace period": {grace(balancer), sleep(balancer) + setting("hard-stop-after")},
+	} {
+		if c.wait <= c.need {
+			t.Errorf("%s is %v, want more than %v", what, c.wait, c.need)
+		}
+	}
+}
+
+func TestClientsMoveOnlyToReadyBalancers(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		ready    int32
+		rejected bool
+	}{
+		{"", balanced, 0, true},
+		{"", standby, 0, false},
+		{standby, balanced, 0, true},
+		{standby, balanced, 1, false},
+		{balanced, balanced, 0, false}, // an upgrade may be the repair
+		{balanced, "", 0, false},
+	} {
+		list := install(t, c.from)
+		if balancers := byName[*appsv1.Deployment](list)["db-balancer"]; balancers != nil {
+			balancers.Status.ReadyReplicas = c.ready
+		}
+		_, err := running(list, 0).render(t, "db", "prod", c.to)
+		if (err != nil) != c.rejected || err != nil && !strings.Contains(err.Error(), "balancer.standby=true") {
+			t.Errorf("%+v: got the error %v", c, err)
+		}
+	}
+}
+
+// TestStandbyChangesNoWorkload checks that balancers which fail to start do no harm.
+func TestStandbyChangesNoWorkload(t *testing.T) {
+	got := workloads(install(t, standby))
+	if delete(got, "db-balancer"); !reflect.DeepEqual(got, workloads(install(t, ""))) {
+		t.Error("balancers on standby restart another workload")
+	}
+}
