@@ -426,9 +426,9 @@ test-dockerfile:
 ## test-chart: Install and operate the Helm chart on a stand-in Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
 test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-manager bin/golangci-lint bin/released-8cfe286f
-	@$(THIRD_PARTY_IMAGES) nats
+	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tools/kubernetes && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
-	go test -count=1 -v -vet=off -parallel 3 -timeout 30m ./chart -run 'TestChart/$(STEPS)'
+	go test -count=1 -v -vet=off -parallel 3 -timeout 45m ./chart -run 'TestChart/$(STEPS)'
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; installs both from Debian if they are missing
 .PHONY: test-patroni

@@ -3,6 +3,8 @@ package chart
 import (
 	"slices"
 	"testing"
+
+	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/node"
 )
 
 // step is an operation on a release. It must work on a release that has only been installed.
@@ -56,6 +58,19 @@ var shapes = []shape{
 			{name: "upgrade-with-member-down", run: afterChartUpgrade(upgradeWithMemberDown)},
 			{name: "rollback", run: afterChartUpgrade(rollBackShrink), interrupts: true},
 			{name: "shrink-without-hooks", run: afterChartUpgrade(shrinkWithoutHooks), interrupts: true},
+		},
+	},
+	{
+		name: "balanced", chart: releasedChartDir, members: "consensus",
+		flags: []string{"--set=nats.enabled=false,proxy.autoscaling.enabled=false"},
+		steps: []step{
+			{name: "freeze-proxy", run: behindBalancer(silenceProxy((*node.Node).Freeze))},
+			{name: "disconnect-proxy", run: behindBalancer(silenceProxy((*node.Node).Disconnect))},
+			{name: "dns-outage", run: behindBalancer(withoutFailures(dnsOutage))},
+			{name: "restart-proxies", run: behindBalancer(withoutFailures(restartProxies))},
+			{name: "scale-proxies", run: behindBalancer(withoutFailures(scaleProxies))},
+			{name: "restart-balancers", run: behindBalancer(withoutFailures(restartBalancers))},
+			{name: "remove-balancer", run: behindBalancer(withoutFailures(removeBalancer))},
 		},
 	},
 }

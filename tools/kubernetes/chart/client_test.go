@@ -22,11 +22,17 @@ import (
 func (r *release) connect(t *testing.T) *clientv3.Client {
 	t.Helper()
 	const retryInterval = 250 * time.Millisecond
+	return r.connectWith(t, grpc.WithContextDialer(r.dial), grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff: backoff.Config{BaseDelay: retryInterval, Multiplier: 1, MaxDelay: retryInterval}, MinConnectTimeout: 3 * time.Second,
+	}))
+}
+
+// connectWith is like connect, but the options replace its dialer and its quick reconnection.
+func (r *release) connectWith(t *testing.T, options ...grpc.DialOption) *clientv3.Client {
+	t.Helper()
 	config := clientv3.Config{
 		Endpoints: []string{"db." + r.name + ".svc:2379"}, Context: r.ctx, DialTimeout: time.Minute, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithContextDialer(r.dial), grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{BaseDelay: retryInterval, Multiplier: 1, MaxDelay: retryInterval}, MinConnectTimeout: 3 * time.Second,
-		})},
+		DialOptions: options,
 	}
 	if r.plaintext {
 		config.Username, config.Password = "root", rootPassword

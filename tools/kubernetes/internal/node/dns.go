@@ -71,7 +71,10 @@ func (n *Node) answer(query []byte) ([]byte, error) {
 		Header:    dnsmessage.Header{ID: header.ID, Response: true, Authoritative: true},
 		Questions: []dnsmessage.Question{question},
 	}
-	addresses := n.Lookup(strings.TrimSuffix(question.Name.String(), "."+clusterDomain+"."))
+	addresses, err := n.resolve(strings.TrimSuffix(question.Name.String(), "."+clusterDomain+"."))
+	if err != nil {
+		return nil, err
+	}
 	if len(addresses) == 0 {
 		response.RCode = dnsmessage.RCodeNameError
 	} else if question.Type == dnsmessage.TypeA {

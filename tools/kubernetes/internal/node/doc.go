@@ -12,6 +12,8 @@
 // policies are not enforced, and no image is pulled. A pod with a volume, variable or hook of another
 // kind than the chart uses, or with several containers, stays pending, with the reason in its status.
 //
+// A test can freeze or disconnect a pod, and replace the DNS answers for a name.
+//
 // The node needs Linux, a local Docker engine and root, to listen on port 53 of its own network and to
 // set the group of volumes.
 package node

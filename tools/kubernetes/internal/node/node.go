@@ -34,7 +34,8 @@ type Config struct {
 // Node runs the pods of one cluster.
 type Node struct {
 	Config
-	network *network
+	network   *network
+	overrides sync.Map // the Resolver of each host name that has one
 
 	pods       corelisters.PodLister
 	claims     corelisters.PersistentVolumeClaimLister

@@ -1,0 +1,167 @@
+package chart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/node"
+)
+
+// dnsCache is the default of balancer.dnsCacheSeconds.
+const dnsCache = 30 * time.Second
+
+// behindBalancer returns a step that first moves a release to the current chart, and adds the balancer
+// unless it has one.
+func behindBalancer(run func(*testing.T, *release)) func(*testing.T, *release) {
+	return afterChartUpgrade(func(t *testing.T, r *release) {
+		if len(r.pods(t, "balancer")) == 0 {
+			t.Run("add-balancer", func(t *testing.T) { withoutFailures(addBalancer)(t, r) })
+		}
+		run(t, r)
+	})
+}
+
+// withoutFailures returns a step during which no write may fail, no lease may expire and no watch may end.
+func withoutFailures(run func(*testing.T, *release)) func(*testing.T, *release) {
+	return func(t *testing.T, r *release) {
+		h := r.startHolders(t)
+		defer h.write(t)()
+		run(t, r)
+		r.awaitRollout(t)
+		h.awaitEvent(t, r.load.client)
+		h.awaitRenewals(t)
+	}
+}
+
+// addBalancer follows the manual. It also keeps the node from killing a silent proxy, so that only a
+// balancer can end its connections.
+func addBalancer(t *testing.T, r *release) {
+	const values = "balancer.enabled=true,balancer.image=holdfast/haproxy:" + imageTag
+	if _, err := r.tryHelm(upgrade(values)...); err == nil || !strings.Contains(err.Error(), "balancer.standby=true") {
+		t.Fatalf("without the standby step, got the error %v", err)
+	}
+	r.helm(t, upgrade(values+",balancer.standby=true", "--wait")...)
+	r.replacePods(t, "proxy", "balancer.standby=false,proxy.livenessFailures=600")
+}
+
+// removeBalancer follows the manual.
+func removeBalancer(t *testing.T, r *release) {
+	r.replacePods(t, "proxy", "balancer.standby=true")
+	r.helm(t, upgrade("balancer.enabled=false", "--wait")...)
+}
+
+// replacePods changes values, and checks that this replaces all pods of a workload.
+func (r *release) replacePods(t *testing.T, app, values string) {
+	t.Helper()
+	before := r.pods(t, app)
+	r.helm(t, upgrade(values, "--wait")...)
+	r.awaitRollout(t)
+	if old := survivors(before, r.pods(t, app)); len(old) > 0 {
+		t.Errorf("%s has not replaced %v", values, old)
+	}
+}
+
+// silenceProxy returns a step in which the leases and watches of a proxy's clients must survive its fault.
+func silenceProxy(fault func(*node.Node, context.Context, *corev1.Pod) (func() error, error)) func(*testing.T, *release) {
+	return func(t *testing.T, r *release) {
+		r.awaitBalancedProxies(t)
+		proxies, h := r.pods(t, "proxy"), r.startHolders(t)
+		writer := r.connectWith(t, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", proxies[1].Status.PodIP+":2379")
+		}))
+		defer writer.Close()
+		h.awaitEvent(t, writer)
+
+		began := time.Now()
+		heal, err := fault(r.node, r.ctx, &proxies[0])
+		must(t, err)
+		defer func() { must(t, heal()) }()
+		h.awaitEvent(t, writer)
+		delay := time.Since(began)
+		t.Log("all watches had the event after", delay.Round(10*time.Millisecond))
+		if delay < time.Second {
+			t.Error("the fault has affected no watch")
+		}
+		h.awaitRenewals(t)
+	}
+}
+
+// awaitBalancedProxies waits until each balancer uses as many proxies as there are.
+func (r *release) awaitBalancedProxies(t *testing.T) {
+	t.Helper()
+	r.await(t, func(context.Context) error {
+		want := fmt.Sprint(len(r.pods(t, "proxy")))
+		for _, pod := range r.pods(t, "balancer") {
+			metrics := fetch(t, &http.Transport{DisableKeepAlives: true}, "http://"+pod.Status.PodIP+":8404/metrics")
+			if !strings.Contains(metrics, `haproxy_backend_active_servers{proxy="proxies"} `+want+"\n") {
+				return fmt.Errorf("%s does not use %s proxies", pod.Name, want)
+			}
+		}
+		return nil
+	})
+}
+
+func (r *release) proxiesHost() string { return "db-proxies." + r.name + ".svc" }
+
+// dnsOutage gives the balancers one kind of bad answer after another. By default, HAProxy would forget
+// a proxy after 30 s without a valid answer, or as soon as one lacks it.
+func dnsOutage(t *testing.T, r *release) {
+	r.awaitBalancedProxies(t)
+	for _, outage := range []struct {
+		addresses []netip.Addr
+		err       error
+		duration  time.Duration
+	}{
+		{addresses: r.node.Lookup(r.proxiesHost())[:1], duration: 10 * time.Second}, // from an outdated cache
+		{err: errors.New("no answer"), duration: 40 * time.Second},
+		{duration: 10 * time.Second}, // no such name
+	} {
+		restore := r.node.OverrideDNS(r.proxiesHost(), func() ([]netip.Addr, error) { return outage.addresses, outage.err })
+		time.Sleep(outage.duration)
+		r.awaitBalancedProxies(t)
+		restore()
+	}
+}
+
+// restartProxies replaces the proxies while each DNS answer is as old as a cache may keep it.
+func restartProxies(t *testing.T, r *release) {
+	type answer struct {
+		addresses []netip.Addr
+		at        time.Time
+	}
+	var history []answer
+	defer r.node.OverrideDNS(r.proxiesHost(), func() ([]netip.Addr, error) {
+		history = append(history, answer{r.node.Lookup(r.proxiesHost()), time.Now()})
+		for time.Since(history[0].at) > dnsCache {
+			history = history[1:]
+		}
+		return history[0].addresses, nil
+	})()
+	r.replacePods(t, "proxy", "proxy.podAnnotations.step=restart")
+}
+
+func scaleProxies(t *testing.T, r *release) {
+	balancers := r.pods(t, "balancer")
+	for _, replicas := range []string{"4", "2"} {
+		r.helm(t, upgrade("proxy.replicas="+replicas)...)
+		r.awaitRollout(t)
+		r.awaitBalancedProxies(t)
+	}
+	if len(survivors(balancers, r.pods(t, "balancer"))) != len(balancers) {
+		t.Error("scaling the proxies has restarted a balancer")
+	}
+}
+
+func restartBalancers(t *testing.T, r *release) {
+	r.replacePods(t, "balancer", "balancer.podAnnotations.step=restart")
+}
