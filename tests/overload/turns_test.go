@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
@@ -82,5 +83,42 @@ func TestWatchersOfALargeRevisionTakeTurns(t *testing.T) {
 		}
 		require.NoError(t, group.Wait())
 		require.Eventually(t, func() bool { return held(t, endpoint, "large_revisions") == 0 }, timeout, 10*time.Millisecond)
+	})
+}
+
+// The unsent fragments of the large revision fill the reader's buffer, so it needs another turn for the small event that
+// follows. The frozen clients have queued for the large revision by then, and each holds it until it is disconnected.
+func TestAReaderPassesFrozenWatchersAfterALargeRevision(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const frozen, keys, deletion = 3, 27, 29
+		c := framework.Standalone(t, framework.Options{})
+		endpoint := c.Endpoints()[0]
+		client := c.ClientAt(t, endpoint)
+		for key := range keys {
+			_, err := client.Put(t.Context(), fmt.Sprint("history/", key), string(make([]byte, 1<<20)))
+			require.NoError(t, err)
+		}
+		_, err := client.Delete(t.Context(), "history/", clientv3.WithPrefix())
+		require.NoError(t, err)
+		_, err = client.Put(t.Context(), "history/small", "value")
+		require.NoError(t, err)
+		reader := resumeWith(t.Context(), t, endpoint, 0, &pb.WatchCreateRequest{StartRevision: deletion, Fragment: true})
+		require.Eventually(t, func() bool { return held(t, endpoint, "large_revisions") > 0 }, timeout, 10*time.Millisecond)
+		for i := range frozen {
+			resume(t.Context(), t, endpoint, 1+i, deletion)
+		}
+		require.Eventually(t, func() bool {
+			return metric(t, endpoint, `holdfast_queue_waiting{queue="large_revisions"}`) == frozen
+		}, timeout, 10*time.Millisecond)
+
+		began := time.Now()
+		for events := 0; events < keys; {
+			response, err := reader.stream.Recv()
+			require.NoError(t, err)
+			events += len(response.GetEvents())
+		}
+		reader.next++
+		require.NoError(t, reader.readUpTo(deletion+1))
+		require.Less(t, time.Since(began), time.Second)
 	})
 }

@@ -61,15 +61,20 @@ func dialSmallWindow(t *testing.T, endpoint string) *grpc.ClientConn {
 // resume creates a watch of the history. Watches with different numbers have different ranges, so they share no events.
 func resume(ctx context.Context, t *testing.T, endpoint string, number int, from int64) *resumed {
 	t.Helper()
+	return resumeWith(ctx, t, endpoint, number, &pb.WatchCreateRequest{StartRevision: from})
+}
+
+// resumeWith is resume for a request with further options. It sets the request's range and PrevKv.
+func resumeWith(ctx context.Context, t *testing.T, endpoint string, number int, request *pb.WatchCreateRequest) *resumed {
+	t.Helper()
 	stream, err := pb.NewWatchClient(dialSmallWindow(t, endpoint)).Watch(ctx)
 	require.NoError(t, err)
-	require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
-		Key: []byte("history/"), RangeEnd: fmt.Appendf(nil, "history0%d", number), StartRevision: from, PrevKv: true,
-	}}}))
+	request.Key, request.RangeEnd, request.PrevKv = []byte("history/"), fmt.Appendf(nil, "history0%d", number), true
+	require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}}))
 	created, err := stream.Recv()
 	require.NoError(t, err)
 	require.True(t, created.GetCreated())
-	return &resumed{stream, from}
+	return &resumed{stream, request.GetStartRevision()}
 }
 
 // readUpTo checks that the watch receives each revision once, in order and with its previous value.

@@ -63,6 +63,13 @@ type charge struct {
 	queue *fair.Queue // nil before admission and after the last Release
 }
 
+// admit records that queue has been paid for the events.
+func (c *charge) admit(queue *fair.Queue) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queue, c.admitted = queue, true
+}
+
 // Hold adds a user.
 func (c *charge) Hold() { c.users.Add(1) }
 

@@ -25,7 +25,7 @@ type turns struct {
 	queue           *fair.Queue
 	granted, credit int64
 	// bytes is the size of the next turn, or 0 before the first. The turn is at least as large as largest, the largest
-	// delivery since the last one began.
+	// delivery since the last one began. A revision that needs Memory.Large counts only if it was refused.
 	bytes, largest int64
 	// waiting is true while the stream is in the queue for a turn, and sending while its task may be blocked on the client.
 	waiting, sending bool
@@ -37,18 +37,18 @@ func (t *turns) Admit(events *wire.Events, need watch.Need) bool {
 	if !ok {
 		return true
 	}
-	if t.largest = max(t.largest, c.bytes); c.admitted {
-		return true
+	if !c.admitted {
+		if queue := t.pay(c.bytes, need); queue != nil {
+			c.admit(queue)
+		} else {
+			t.stream.server.reclaimSoon()
+		}
 	}
-	queue := t.pay(c.bytes, need)
-	if queue == nil {
-		t.stream.server.reclaimSoon()
-		return false
+	// A stream that has got its large revision must not wait for that of others again.
+	if memory := t.stream.server.config.Memory; !c.admitted || c.bytes <= memory.Live.Capacity() {
+		t.largest = max(t.largest, c.bytes)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.queue, c.admitted = queue, true
-	return true
+	return c.admitted
 }
 
 // pay takes memory for a delivery and returns its queue, or nil if there is none.
