@@ -7,7 +7,9 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -133,21 +135,46 @@ func dnsOutage(t *testing.T, r *release) {
 	}
 }
 
-// restartProxies replaces the proxies while each DNS answer is as old as a cache may keep it.
+// restartProxies replaces the proxies while each DNS answer is as old as a cache may keep it. Even that
+// answer must always list as many ready proxies as there were.
 func restartProxies(t *testing.T, r *release) {
-	type answer struct {
+	before, cached := r.pods(t, "proxy"), delayed(dnsCache, func() []netip.Addr { return r.node.Lookup(r.proxiesHost()) })
+	defer r.node.OverrideDNS(r.proxiesHost(), func() ([]netip.Addr, error) { return cached(), nil })()
+	r.helm(t, upgrade("proxy.podAnnotations.step=after-"+before[0].Name)...)
+	r.await(t, func(context.Context) error {
+		pods := r.pods(t, "proxy")
+		old, listed := survivors(before, pods), cached()
+		usable := slices.DeleteFunc(pods, func(pod corev1.Pod) bool {
+			return !isReady(&pod) || !slices.Contains(listed, netip.MustParseAddr(pod.Status.PodIP))
+		})
+		if len(usable) < len(before) {
+			t.Fatalf("DNS lists only %d ready proxies in %v", len(usable), listed)
+		}
+		if len(old) > 0 {
+			return fmt.Errorf("%v still run", old)
+		}
+		return nil
+	})
+}
+
+// delayed returns a function that returns the oldest result of lookup that is younger than age. It is
+// safe for concurrent use.
+func delayed(age time.Duration, lookup func() []netip.Addr) func() []netip.Addr {
+	type result struct {
 		addresses []netip.Addr
 		at        time.Time
 	}
-	var history []answer
-	defer r.node.OverrideDNS(r.proxiesHost(), func() ([]netip.Addr, error) {
-		history = append(history, answer{r.node.Lookup(r.proxiesHost()), time.Now()})
-		for time.Since(history[0].at) > dnsCache {
+	var mu sync.Mutex
+	var history []result
+	return func() []netip.Addr {
+		mu.Lock()
+		defer mu.Unlock()
+		history = append(history, result{lookup(), time.Now()})
+		for time.Since(history[0].at) > age {
 			history = history[1:]
 		}
-		return history[0].addresses, nil
-	})()
-	r.replacePods(t, "proxy", "proxy.podAnnotations.step=restart")
+		return history[0].addresses
+	}
 }
 
 func scaleProxies(t *testing.T, r *release) {
