@@ -28,14 +28,26 @@ func TestAReaderPassesFrozenWatchersOfLargeValues(t *testing.T) {
 		for i := range frozen {
 			resume(t.Context(), t, endpoint, i, first+1+int64(i%(revisions-1)))
 		}
+		// A watch queues only when its hub has delivered, and a reader in the middle of the crowd would wait longer.
+		var queued float64
+		require.Eventually(t, func() bool {
+			before := queued
+			queued = waiting(t, endpoint, "watch_first_turns")
+			return queued > frozen/2 && queued == before
+		}, timeout, 100*time.Millisecond)
 		began := time.Now()
-		reader := resume(t.Context(), t, endpoint, frozen, first)
-		require.NoError(t, reader.readUpTo(first))
-		require.Less(t, time.Since(began), 8*time.Second, "its first turn comes when the first frozen clients are disconnected")
+		reader := resume(t.Context(), t, endpoint, frozen, first+1) // with a previous value, so that its turn is as large as theirs
+		require.NoError(t, reader.readUpTo(first+1))
+		require.Less(t, time.Since(began), 8*time.Second, "its first turn comes when the first frozen clients make room")
 		began = time.Now()
 		require.NoError(t, reader.readUpTo(first+revisions-1))
 		require.Less(t, time.Since(began), 2*time.Second, "it no longer waits for them once it has shown that it reads")
 	})
+}
+
+func waiting(t *testing.T, endpoint, queue string) float64 {
+	t.Helper()
+	return metric(t, endpoint, `holdfast_queue_waiting{queue="`+queue+`"}`)
 }
 
 func held(t *testing.T, endpoint, holder string) float64 {
@@ -61,7 +73,7 @@ func TestWatchersOfALargeRevisionTakeTurns(t *testing.T) {
 		_, err := client.Delete(t.Context(), "history/", clientv3.WithPrefix())
 		require.NoError(t, err)
 		require.Eventually(t, func() bool {
-			return metric(t, endpoint, `holdfast_queue_waiting{queue="large_revisions"}`) == float64(len(watches)-1)
+			return waiting(t, endpoint, "large_revisions") == float64(len(watches)-1)
 		}, 4*time.Second, 10*time.Millisecond)
 		require.InEpsilon(t, keys*valueBytes, held(t, endpoint, "large_revisions"), 0.01)
 		require.Zero(t, held(t, endpoint, "watch_events")+held(t, endpoint, "watch_first_turns")+held(t, endpoint, "watch_catch_up"))
@@ -107,9 +119,7 @@ func TestAReaderPassesFrozenWatchersAfterALargeRevision(t *testing.T) {
 		for i := range frozen {
 			resume(t.Context(), t, endpoint, 1+i, deletion)
 		}
-		require.Eventually(t, func() bool {
-			return metric(t, endpoint, `holdfast_queue_waiting{queue="large_revisions"}`) == frozen
-		}, timeout, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return waiting(t, endpoint, "large_revisions") == frozen }, timeout, 10*time.Millisecond)
 
 		began := time.Now()
 		for events := 0; events < keys; {
