@@ -76,11 +76,12 @@ func TestRestartsBehindTheBalancer(t *testing.T) {
 	}
 	grace := func(w workload) time.Duration { return parse(*w.template.Spec.TerminationGracePeriodSeconds, "s") }
 	for what, c := range map[string]struct{ wait, need time.Duration }{
-		"a new proxy's time in DNS": {parse(byName[*appsv1.Deployment](list)["db-proxy"].Spec.MinReadySeconds, "s"), 30*time.Second + setting("timeout resolve")},
-		"a proxy's drain delay":     {variable("HOLDFAST_DRAIN_DELAY"), setting("inter")},
-		"a proxy's grace period":    {grace(proxy), sleep(proxy) + variable("HOLDFAST_DRAIN_DELAY") + variable("HOLDFAST_DRAIN_TIMEOUT")},
-		"a balancer's sleep":        {sleep(balancer), variable("HOLDFAST_MAX_CONNECTION_AGE") * 11 / 10}, // with jitter
-		"a balancer's grace period": {grace(balancer), sleep(balancer) + setting("hard-stop-after")},
+		// Disruption budgets count ready pods and ignore minReadySeconds.
+		"a new proxy's time until ready": {parse(proxy.template.Spec.Containers[0].ReadinessProbe.InitialDelaySeconds, "s"), 30*time.Second + setting("timeout resolve")},
+		"a proxy's drain delay":          {variable("HOLDFAST_DRAIN_DELAY"), setting("inter")},
+		"a proxy's grace period":         {grace(proxy), sleep(proxy) + variable("HOLDFAST_DRAIN_DELAY") + variable("HOLDFAST_DRAIN_TIMEOUT")},
+		"a balancer's sleep":             {sleep(balancer), variable("HOLDFAST_MAX_CONNECTION_AGE") * 11 / 10}, // with jitter
+		"a balancer's grace period":      {grace(balancer), sleep(balancer) + setting("hard-stop-after")},
 	} {
 		if c.wait <= c.need {
 			t.Errorf("%s is %v, want more than %v", what, c.wait, c.need)

@@ -127,7 +127,7 @@ balancer:
   replicas: 2
   # The balancers find the proxies through the cluster's DNS.
   clusterDomain: cluster.local
-  # The longest time for which that DNS caches an answer. Each step of the proxies' rolling update waits so long.
+  # The longest time for which that DNS caches an answer. A new proxy becomes ready only after that.
   dnsCacheSeconds: 30
   livenessFailures: 2 # as for a proxy
   resources:

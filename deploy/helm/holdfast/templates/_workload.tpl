@@ -209,7 +209,7 @@ spec:
       restartPolicy: Never
 {{- end }}
 
-{{/* The start of a Deployment, up to its pod template. The workload may have `maxSurge` and `minReadySeconds`. */}}
+{{/* The start of a Deployment, up to its pod template. The workload may have `maxSurge`. */}}
 {{- define "holdfast.deployment" -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -221,9 +221,6 @@ spec:
   selector: {matchLabels: {{ include "holdfast.selector" (list .root .app) }}}
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: {{ .maxSurge | default 1 }}}
-  {{- with .minReadySeconds }}
-  minReadySeconds: {{ . }}
-  {{- end }}
 {{- end }}
 
 {{/* A workload's autoscaler and disruption budget, as further documents. */}}

@@ -18,8 +18,8 @@
 {{- if include "holdfast.balancer.serves" . }}
 {{- /* A proxy fails the balancers' checks before it stops. The age must be below their preStop sleep. */}}
 {{- $env = merge (dict "HOLDFAST_DRAIN_DELAY" "3s" "HOLDFAST_MAX_CONNECTION_AGE" "1m") $env }}
-{{- /* A rolling update stops old proxies only once the balancers know the new ones, so it takes larger steps. */}}
-{{- $w = merge $w (dict "minReadySeconds" (include "holdfast.balancer.dnsLag" .) "maxSurge" "25%") }}
+{{- /* Each step of a rolling update waits for the readiness delay below, so the steps are larger. */}}
+{{- $w = merge $w (dict "maxSurge" "25%") }}
 {{- end }}
 ---
 # A Service balances connections, not requests, so each client is asked to reconnect periodically.
@@ -52,6 +52,11 @@
             # Use a serializable check. Otherwise no proxy would be ready without a quorum, and
             # serializable reads would fail too.
             httpGet: {path: "/health?serializable=true&exclude=NOSPACE&exclude=CORRUPT", port: metrics}
+            {{- if include "holdfast.balancer.serves" . }}
+            # Rolling updates and evictions stop another proxy once this one is ready, so the balancers
+            # must know it by then. They do not wait for readiness themselves.
+            initialDelaySeconds: {{ include "holdfast.balancer.dnsLag" . }}
+            {{- end }}
             periodSeconds: 3
             timeoutSeconds: 5
           livenessProbe:
