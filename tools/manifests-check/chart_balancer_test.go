@@ -120,3 +120,16 @@ func TestStandbyChangesNoWorkload(t *testing.T) {
 		t.Error("balancers on standby restart another workload")
 	}
 }
+
+func TestNullRemovesTheBalancersResources(t *testing.T) {
+	for resources, want := range map[string]string{
+		"null":                    "requests [], limits []",
+		"{limits: null}":          "requests [cpu memory], limits []",
+		"{requests: {cpu: null}}": "requests [memory], limits [memory]",
+	} {
+		r := workloads(install(t, "balancer: {enabled: true, resources: "+resources+"}"))["db-balancer"].template.Spec.Containers[0].Resources
+		if got := fmt.Sprintf("requests %v, limits %v", slices.Sorted(maps.Keys(r.Requests)), slices.Sorted(maps.Keys(r.Limits))); got != want {
+			t.Errorf("with the resources %s, the balancer has %s, want %s", resources, got, want)
+		}
+	}
+}

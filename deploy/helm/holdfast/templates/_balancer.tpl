@@ -21,6 +21,10 @@ livenessFailures: 2
 resources: {requests: {cpu: 250m, memory: 128Mi}, limits: {memory: 512Mi}}
 disruptionBudget: {enabled: true, maxUnavailable: 1}
 ` }}
+{{- /* If all other keys are set, Helm has applied values.yaml, and the user has removed any missing resources. */}}
+{{- $applied := true }}
+{{- range keys (omit $defaults "resources") }}{{ $applied = and $applied (hasKey $.Values.balancer .) }}{{ end }}
+{{- if $applied }}{{ $defaults = omit $defaults "resources" }}{{ end }}
 {{- mergeOverwrite $defaults .Values.balancer | toJson }}
 {{- end }}
 
