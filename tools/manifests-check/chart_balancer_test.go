@@ -35,7 +35,7 @@ func TestBalancerFindsTheProxies(t *testing.T) {
 	list := install(t, `{balancer: {enabled: true, clusterDomain: example.org, dnsCacheSeconds: 0, disruptionBudget: {enabled: false}},
   proxy: {autoscaling: {maxReplicas: 50}}}`)
 	env := environment(workloads(list)["db-balancer"])
-	want := map[string]string{"PROXY_HOST": "db-proxies.prod.svc.example.org", "PROXY_SLOTS": "150", "DNS_LAG": "5s"}
+	want := map[string]string{"PROXY_HOST": "db-proxies.prod.svc.example.org", "PROXY_SLOTS": "150", "DNS_LAG": "5s", "POD_IP": ""}
 	if !maps.Equal(env, want) {
 		t.Errorf("the balancer gets %v, want %v", env, want)
 	}
@@ -130,6 +130,23 @@ func TestNullRemovesTheBalancersResources(t *testing.T) {
 		r := workloads(install(t, "balancer: {enabled: true, resources: "+resources+"}"))["db-balancer"].template.Spec.Containers[0].Resources
 		if got := fmt.Sprintf("requests %v, limits %v", slices.Sorted(maps.Keys(r.Requests)), slices.Sorted(maps.Keys(r.Limits))); got != want {
 			t.Errorf("with the resources %s, the balancer has %s, want %s", resources, got, want)
+		}
+	}
+}
+
+// TestBalancerListensOnThePodsAddress covers clusters with IPv6, because HAProxy's wildcard address is IPv4 only.
+func TestBalancerListensOnThePodsAddress(t *testing.T) {
+	list := install(t, balanced)
+	container := workloads(list)["db-balancer"].template.Spec.Containers[0]
+	if !slices.ContainsFunc(container.Env, func(e corev1.EnvVar) bool {
+		return e.Name == "POD_IP" && e.ValueFrom.FieldRef.FieldPath == "status.podIP"
+	}) {
+		t.Error("the balancer does not get its pod's address")
+	}
+	config := byName[*corev1.ConfigMap](list)["db-balancer"].Data["haproxy.cfg"]
+	for _, port := range container.Ports {
+		if bind := fmt.Sprintf(`bind "${POD_IP}:%d"`, port.ContainerPort); !strings.Contains(config, bind) {
+			t.Errorf("the configuration lacks %s", bind)
 		}
 	}
 }

@@ -34,6 +34,8 @@ data:
           command: [haproxy]
           args: [-W, -db, -f, /etc/haproxy/haproxy.cfg]
           env:
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
             {{- include "holdfast.variables" (mergeOverwrite $env ($values.env | default dict)) | trim | nindent 12 }}
           ports:
             - {name: clients, containerPort: 2379}
