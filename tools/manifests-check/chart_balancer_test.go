@@ -3,6 +3,7 @@ package manifests
 import (
 	"fmt"
 	"maps"
+	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -147,6 +148,26 @@ func TestBalancerListensOnThePodsAddress(t *testing.T) {
 	for _, port := range container.Ports {
 		if bind := fmt.Sprintf(`bind "${POD_IP}:%d"`, port.ContainerPort); !strings.Contains(config, bind) {
 			t.Errorf("the configuration lacks %s", bind)
+		}
+	}
+}
+
+// TestHealthChecksExcludeAlarms checks that an alarm cannot take every proxy out of a load balancer.
+// cached=true is not enough, because the proxies of earlier releases ignore it.
+func TestHealthChecksExcludeAlarms(t *testing.T) {
+	for _, name := range []string{"haproxy.cfg", "passthrough.cfg"} {
+		config, err := os.ReadFile("../../deploy/haproxy/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		checks := regexp.MustCompile(`http-check send .*`).FindAllString(string(config), -1)
+		if len(checks) == 0 {
+			t.Errorf("%s has no health check", name)
+		}
+		for _, check := range checks {
+			if !strings.Contains(check, "&exclude=NOSPACE&exclude=CORRUPT") {
+				t.Errorf("%s: an alarm fails %q", name, check)
+			}
 		}
 	}
 }
