@@ -130,15 +130,14 @@ func isFork(ctx context.Context, to target, self member.Member, own, theirs *pee
 func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings) {
 	led := map[uint64]bool{} // the members of forks that have a leader
 	for _, url := range slices.Sorted(maps.Keys(table)) {
-		switch o := table[url]; {
-		case o.relation == fork:
+		if o := table[url]; o.relation == fork {
 			if f.Conflict == "" {
 				f.Conflict = DescribeConflict(url, o.theirs, k.Describe())
 			}
 			if o.theirs.GetLeader() != 0 {
 				led[o.theirs.GetMemberId()] = true
 			}
-		case o.relation == unrelated:
+		} else if o.relation == unrelated {
 			f.Stranger = cmp.Or(f.Stranger, o.warning())
 		}
 	}

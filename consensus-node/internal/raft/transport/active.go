@@ -88,6 +88,6 @@ func (p *peer) observeRoundTrip(trip time.Duration) {
 	p.counts.roundTrip.Observe(trip.Seconds())
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	trips := p.link.trips // copies of the link share the elements, so none is overwritten
-	p.link.trips = append(trips[max(0, len(trips)+1-tripsMax):], trip)
+	// Copies of the link share the elements, so none is overwritten.
+	p.link.trips = append(p.link.trips[max(0, len(p.link.trips)+1-tripsMax):], trip)
 }
