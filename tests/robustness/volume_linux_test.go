@@ -28,17 +28,31 @@ func TestSmallVolume(t *testing.T) {
 	})
 	// A proxy has at most 4 MiB of writes in flight. The admin port stands for many proxies, whose burst is
 	// larger than the reserve of 16 MiB.
+	// The scheduler decides how many writes are in flight when the volume fills, so bursts repeat on new volumes
+	// until one has reached the reserve. Each must pass all other checks.
 	t.Run("in a burst larger than the reserve", func(t *testing.T) {
-		node := framework.Split(t, framework.Options{
-			Data: smallVolume(t), Without: []string{"n2", "n3", "hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2"},
-			Before: func(_ testing.TB, _ string, flags []string) {
-				if at := slices.Index(flags, "--initial-cluster"); at >= 0 {
-					flags[at+1], _, _ = strings.Cut(flags[at+1], ",")
-				}
-			},
-		})
-		require.Positive(t, fillAndEmpty(t, node.ClientAt(t, node.AdminURL("n1"))), "the burst did not reach the reserve")
+		const burstsMax = 8
+		for range burstsMax {
+			if fillAndEmpty(t, adminOfOnlyNode(t)) > 0 {
+				return
+			}
+		}
+		require.Fail(t, "no burst has reached the reserve")
 	})
+}
+
+// adminOfOnlyNode starts a consensus node alone on a small volume, and returns a client of its admin port.
+func adminOfOnlyNode(t *testing.T) *clientv3.Client {
+	t.Helper()
+	node := framework.Split(t, framework.Options{
+		Data: smallVolume(t), Without: []string{"n2", "n3", "hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2"},
+		Before: func(_ testing.TB, _ string, flags []string) {
+			if at := slices.Index(flags, "--initial-cluster"); at >= 0 {
+				flags[at+1], _, _ = strings.Cut(flags[at+1], ",")
+			}
+		},
+	})
+	return node.ClientAt(t, node.AdminURL("n1"))
 }
 
 func smallVolume(t *testing.T) (dir string) {
