@@ -68,13 +68,13 @@ var ErrFull = errors.New("the write exceeds the quota")
 var ErrCompacting = errors.New("the write exceeds the quota until a compaction has finished")
 
 // CheckSpace rejects a write whose cost in bytes does not fit on the disk or in the quota. As in etcd,
-// it comes before the request is validated. Only the leader returns ErrFull or ErrCompacting, since a
+// it comes before the request is validated. Only the leader checks its own disk and quota, since a
 // follower redirects the write anyway. Low disk space raises no alarm, because it clears automatically.
 func (g *Guard) CheckSpace(cost int64) error {
 	if cost > 0 && g.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
 	}
-	if admits := g.DiskAdmits; cost > 0 && admits != nil && !admits(cost) {
+	if admits := g.DiskAdmits; cost > 0 && admits != nil && !admits(cost) && g.isLeader() {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	if g.Usage().Fits(g.QuotaBytes, cost) || !g.isLeader() {

@@ -2,7 +2,6 @@ package space
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 
@@ -23,16 +22,30 @@ type copies struct {
 // ClaimCopy reserves space for a copy of the database until release is called, or returns an error if the
 // copy would leave the member low on space. A copy that is smaller than the database frees space in the end,
 // so it may use half of the space that is otherwise kept free (Reserve). A member that is low already may use
-// all of it: nothing else shrinks a database that has filled its volume.
+// all of it, and needs at most twice the copy's size: nothing else shrinks a database that has filled its
+// volume, and the quorum may depend on the member catching up.
 func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
-	return m.claim(bytes, math.MaxInt64)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	needed := bytes
+	if volume, err := m.cfg.Volume(); err == nil { // otherwise let the copy try
+		var available int64
+		if needed, available = m.room(volume, bytes); available < needed {
+			return nil, fmt.Errorf("the disk has %d bytes available and a copy of the database needs %d", max(available, 0), needed)
+		}
+	}
+	m.copies.claimed += needed
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.copies.claimed, m.copies.written = m.copies.claimed-needed, 0
+		m.makeDue()
+	}, nil
 }
 
-// ClaimSnapshot is ClaimCopy for a received snapshot, whose size is exact. A member that is low on space
-// needs at most twice that size, because the quorum may depend on it catching up. State reports a refusal until
-// the snapshot would fit.
+// ClaimSnapshot is ClaimCopy for a received snapshot. State reports a refusal until the snapshot would fit.
 func (m *Monitor) ClaimSnapshot(bytes int64) (release func(), err error) {
-	if release, err = m.claim(bytes, 2*bytes); err != nil {
+	if release, err = m.ClaimCopy(bytes); err != nil {
 		m.refusedBytes.Store(bytes)
 		m.makeDue()
 		return nil, err
@@ -50,7 +63,7 @@ func (m *Monitor) shortage(volume vfs.Usage) Shortage {
 	if bytes == 0 {
 		return Shortage{}
 	}
-	needed, available := m.room(volume, bytes, 2*bytes)
+	needed, available := m.room(volume, bytes)
 	if available >= needed {
 		m.refusedBytes.CompareAndSwap(bytes, 0)
 		return Shortage{}
@@ -58,39 +71,18 @@ func (m *Monitor) shortage(volume vfs.Usage) Shortage {
 	return Shortage{SnapshotBytes: bytes, FreeBytes: volume.FreeBytes, NeededBytes: volume.FreeBytes + needed - available}
 }
 
-// room returns the space that a copy needs with its margin, at most lowBytesMax if space is low, and the space
-// that it may use. The caller holds mu.
-func (m *Monitor) room(volume vfs.Usage, bytes, lowBytesMax int64) (needed, available int64) {
+// room returns the space that a copy needs with its margin, and the space that it may use. The caller holds mu.
+func (m *Monitor) room(volume vfs.Usage, bytes int64) (needed, available int64) {
 	reserve := Reserve(volume)
 	available = volume.FreeBytes - (m.copies.claimed - m.copies.writtenBytes(m.cfg.Database.Path()))
 	needed = bytes + reserve/copyMarginShare
 	switch {
 	case m.state.Low:
-		return min(needed, lowBytesMax), available
+		return min(needed, 2*bytes), available
 	case needed < m.cfg.Database.Size():
 		return needed, available - reserve/2
 	}
 	return needed, available - reserve
-}
-
-// claim reserves the space that room asks for.
-func (m *Monitor) claim(bytes, lowBytesMax int64) (release func(), err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	needed := bytes
-	if volume, err := m.cfg.Volume(); err == nil { // otherwise let the copy try
-		var available int64
-		if needed, available = m.room(volume, bytes, lowBytesMax); available < needed {
-			return nil, fmt.Errorf("the disk has %d bytes available and a copy of the database needs %d", max(available, 0), needed)
-		}
-	}
-	m.copies.claimed += needed
-	return func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.copies.claimed, m.copies.written = m.copies.claimed-needed, 0
-		m.makeDue()
-	}, nil
 }
 
 // writtenBytes returns how much of the reserved space the other files in the database's directory already

@@ -24,9 +24,10 @@ var ErrLow = errors.New(health.LowDiskSpace)
 const (
 	reserveShare    = 8
 	reserveBytesMax = 64 << 20
-	// reserveBytesMin allows for one commit, which rewrites whole pages that can each hold several of the
-	// largest values.
-	reserveBytesMin = 10 << 20
+	// commitBytes is the space that commits may need beyond their new data, even for a deletion. A commit
+	// rewrites whole pages, which can each hold four of the largest values, and cannot reuse the pages that
+	// the commit before it has freed. It is the least reserve.
+	commitBytes = 10 << 20
 	// A member that is low on space recovers only when the reserve plus 1/recoveryShare of it is free, so
 	// that it does not flap.
 	recoveryShare = 4
@@ -38,15 +39,17 @@ const (
 	// With ampleBytes of free space even the largest backlog of writes fits, so Admits need not measure the
 	// volume.
 	ampleBytes = 512 << 20
-	// Admits keeps 1/floorShare of the reserve free for deletions.
+	// Admits keeps at least 1/floorShare of the reserve free for deletions.
 	floorShare = 4
+	// Admits does not treat pending changes of less than burstBytesMin as a burst.
+	burstBytesMin = 1 << 20
 	// logSpareBytes of the log are kept for votes and snapshot records.
 	logSpareBytes = 16 << 10
 )
 
 // Reserve returns the free space below which a member on the volume is low on space.
 func Reserve(volume vfs.Usage) int64 {
-	return min(max(volume.TotalBytes/reserveShare, reserveBytesMin), volume.TotalBytes/2, reserveBytesMax)
+	return min(max(volume.TotalBytes/reserveShare, commitBytes), volume.TotalBytes/2, reserveBytesMax)
 }
 
 // Database is the part of the store that a Monitor reads; see package store.
@@ -113,6 +116,8 @@ type Monitor struct {
 	// untilDue is how many more bytes may be written before a check is due.
 	untilDue atomic.Int64
 	scarce   atomic.Bool // less than ampleBytes were free at the last check
+	// floorBytes is the free space that Admits keeps on the database's volume.
+	floorBytes atomic.Int64
 	// refusedBytes is the size of the last received snapshot if it did not fit.
 	refusedBytes atomic.Int64
 
@@ -165,26 +170,35 @@ func (m *Monitor) Check() (State, error) {
 
 // Admits reports whether the volume can take a write of cost bytes on top of the backlog, which is
 // the writes that were admitted and are not applied yet. Without this a burst could fill a small
-// volume between two checks. A write with no backlog before it is always admitted.
+// volume between two checks. A write is always admitted if there is no backlog and little to commit.
 func (m *Monitor) Admits(cost int64, backlogBytes func() int) bool {
 	if !m.scarce.Load() {
 		return true
 	}
-	backlog := int64(backlogBytes())
-	if backlog == 0 {
+	backlog, unwritten := int64(backlogBytes()), m.unwrittenBytes()
+	if backlog == 0 && unwritten < burstBytesMin {
 		return true
 	}
 	if log, ok := m.logVolume(); ok && backlog+cost > log.FreeBytes-Reserve(log)/floorShare {
 		return false
 	}
 	volume, err := m.cfg.Volume()
-	return err != nil || 2*(backlog+cost) <= volume.FreeBytes-m.cfg.Database.Pending()-Reserve(volume)/floorShare
+	return err != nil || 2*(backlog+cost) <= volume.FreeBytes-unwritten-m.floorBytes.Load()
+}
+
+// unwrittenBytes returns the size of the pending changes, less what a running commit has already added to the
+// file. Call it before measuring the volume, so that a commit that ends in between is not missed.
+func (m *Monitor) unwrittenBytes() int64 {
+	db := m.cfg.Database
+	pending := db.Pending()
+	return max(pending-max(vfs.AllocatedBytes(db.Path())-db.Size(), 0), 0)
 }
 
 // measure updates the state. It also returns the free space less what pending commits will take.
 func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	unwritten := m.unwrittenBytes()
 	volume, err := m.cfg.Volume()
 	if err != nil {
 		m.untilDue.Store(reserveBytesMax / checkShare)
@@ -197,9 +211,10 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	// Commits fill the database's free pages before they grow the file, so those pages lower the free disk
 	// space that the member needs. They lower it by at most half of the reserve, because the Raft log cannot
 	// use them. Some are not counted, because they may be too scattered for large values.
-	reusable := db.Size() - db.SizeInUse() - db.Pending()
+	reusable := max(db.Size()-db.SizeInUse()-db.Size()/scatteredShare, 0) - unwritten
 	unclaimed = volume.FreeBytes + min(reusable, 0)
-	credit := min(max(reusable-db.Size()/scatteredShare, 0), reserve/2)
+	credit := min(max(reusable, 0), reserve/2)
+	m.floorBytes.Store(max(min(reserve, commitBytes)-credit, reserve/floorShare))
 	// Space that a running copy of the database has written counts as free, because it comes back when the
 	// copy replaces the database.
 	if volume.FreeBytes >= reserve/2 {

@@ -1,6 +1,7 @@
 package space
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -56,6 +57,7 @@ func TestWhenSpaceIsLow(t *testing.T) {
 		"a small volume":                 {fake{volume: usage(16*mib, 128*mib)}, false},
 		"a small volume, nearly full":    {fake{volume: usage(15*mib, 128*mib)}, true},
 		"pending commits":                {fake{volume: usage(20*mib, 128*mib), pending: 5 * mib}, true},
+		"beside scattered free pages":    {fake{volume: usage(20*mib, 128*mib), size: 40 * mib, inUse: 30 * mib, pending: 5 * mib}, true},
 		"free pages count":               {fake{volume: usage(9*mib, 128*mib), size: 100 * mib}, false},
 		"unless they are few":            {fake{volume: usage(15*mib, 128*mib), size: 100 * mib, inUse: 90 * mib}, true},
 		"but not for the whole reserve":  {fake{volume: usage(7*mib, 128*mib), size: 100 * mib}, true},
@@ -124,9 +126,36 @@ func TestABurstIsAdmittedOnlyAsFarAsItFits(t *testing.T) {
 	m := disk.monitor()
 	check(t, m)
 	backlog := func(bytes int) func() int { return func() int { return bytes } }
-	require.True(t, m.Admits(mib, backlog(9*mib)))
-	require.False(t, m.Admits(mib+1, backlog(9*mib)))
+	require.True(t, m.Admits(mib, backlog(6*mib)))
+	require.False(t, m.Admits(mib+1, backlog(6*mib)), "the commits would lack space for the pages that they rewrite")
+	require.False(t, m.Admits(20*mib, backlog(0)), "a burst may wait for its commit instead of for apply")
+	disk.pending = mib / 2
 	require.True(t, m.Admits(20*mib, backlog(0)))
+
+	*disk = fake{volume: usage(9*mib, 128*mib), size: 100 * mib}
+	require.False(t, check(t, m).Low)
+	require.True(t, m.Admits(mib, backlog(mib)), "commits can use the database's free pages")
+}
+
+// The volume's free space already lacks what a running commit has written.
+func TestARunningCommitCountsOnce(t *testing.T) {
+	disk := &fake{volume: usage(20*mib, 128*mib), pending: 6 * mib, path: filepath.Join(t.TempDir(), "db")}
+	require.NoError(t, os.WriteFile(disk.path, nil, 0o600))
+	require.NoError(t, os.Truncate(disk.path, 16*mib)) // bbolt grows its file in advance, which takes no space
+	require.True(t, check(t, disk.monitor()).Low)
+
+	pages := make([]byte, 4*mib)
+	_, _ = rand.Read(pages) // a file system cannot compress them
+	require.NoError(t, os.WriteFile(disk.path, pages, 0o600))
+	require.False(t, check(t, disk.monitor()).Low)
+}
+
+func TestALowMemberDefragmentsAnEmptiedDatabase(t *testing.T) {
+	disk := &fake{volume: usage(mib, 128*mib), size: 60 * mib, inUse: 32 << 10, path: filepath.Join(t.TempDir(), "db")}
+	m := disk.monitor()
+	require.True(t, check(t, m).Low)
+	_, err := m.ClaimCopy(disk.inUse)
+	require.NoError(t, err)
 }
 
 // The member may be needed for the quorum, and it is below its reserve either way.

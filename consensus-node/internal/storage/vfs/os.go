@@ -176,3 +176,14 @@ func (l *fileLock) Close() error {
 	err := retryInterrupted(func() error { return unix.Flock(int(l.f.Fd()), unix.LOCK_UN) })
 	return errors.Join(err, l.f.Close())
 }
+
+// AllocatedBytes returns the disk space that a file takes, which is less than its size if it is sparse. It
+// returns 0 if the file cannot be examined.
+func AllocatedBytes(name string) int64 {
+	const blockBytes = 512 // the unit of Blocks on every file system
+	var st unix.Stat_t
+	if retryInterrupted(func() error { return unix.Stat(name, &st) }) != nil {
+		return 0
+	}
+	return st.Blocks * blockBytes
+}
