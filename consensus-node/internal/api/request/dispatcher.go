@@ -215,8 +215,10 @@ func (a *arrival) execute(call *consensusv1.Call, w work, id authorize.Identity)
 	case w.read != nil:
 		go d.runAlone(a.long.begin(call.GetId(), read{arrival: a, call: call, run: w.read, allowed: true}), waitRevision, nil)
 	case w.write != nil:
-		id.Sign(w.write)
-		d.submit(a, call, w)
+		if !a.withholdWrite(call, w) {
+			id.Sign(w.write)
+			d.submit(a, call, w)
+		}
 	case change != nil:
 		go func() { a.answer(call, d.membership.ChangeMembers(a.ctx, call, change)) }()
 	case serve != nil:

@@ -149,6 +149,8 @@ type work struct {
 	write     *journalv1.Command
 	exclusive bool
 	full      error // why the write exceeds the quota; see overQuota
+	// returns, if set, has the same key-values in its response as the write; see withholdWrite.
+	returns *pb.TxnRequest
 	// after, if set, runs after apply with the write's error, and returns the error for the client.
 	after func(ctx context.Context, outcome error) error
 

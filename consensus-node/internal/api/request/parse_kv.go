@@ -60,7 +60,11 @@ func (p *parser) put(call *consensusv1.Call) (work, error) {
 	if err := mvcc.CheckPut(request); err != nil {
 		return work{}, err
 	}
-	return p.write(call, &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}, false, cost)
+	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}, false, cost)
+	if request.GetPrevKv() {
+		w.returns = returning(request.GetKey(), nil)
+	}
+	return w, err
 }
 
 func (p *parser) deleteRange(call *consensusv1.Call, request *pb.DeleteRangeRequest) (work, error) {
@@ -69,7 +73,11 @@ func (p *parser) deleteRange(call *consensusv1.Call, request *pb.DeleteRangeRequ
 	}
 	// A range can cover any number of keys, so it gets its own entry.
 	exclusive := len(request.GetRangeEnd()) > 0
-	return p.write(call, &journalv1.Command{Command: &journalv1.Command_DeleteRange{DeleteRange: call.GetRequest()}}, exclusive, 0)
+	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_DeleteRange{DeleteRange: call.GetRequest()}}, exclusive, 0)
+	if request.GetPrevKv() {
+		w.returns = returning(request.GetKey(), request.GetRangeEnd())
+	}
+	return w, err
 }
 
 func (p *parser) compact(call *consensusv1.Call, request *pb.CompactionRequest) (work, error) {
@@ -98,7 +106,11 @@ func (p *parser) txn(call *consensusv1.Call) (work, error) {
 		return work{keys: keyRead{txn: request}, linear: !mvcc.IsTxnSerializable(request)}, nil
 	}
 	exclusive := countOps(request) > opsPackedMax
-	return p.write(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
+	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
+	if mvcc.ReturnsKeys(request) {
+		w.returns = request
+	}
+	return w, err
 }
 
 // opsPackedMax is the most operations in a transaction that shares its entry with other writes.

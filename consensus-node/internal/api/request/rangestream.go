@@ -34,6 +34,13 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	if err := d.catchUp(ctx, call, work{keys: keyRead{one: request}, linear: !request.GetSerializable()}); err != nil {
 		return err
 	}
+	if bytesMax := call.GetResponseBytesMax(); bytesMax > 0 {
+		if bytes, err := d.streamBytes(request); err != nil {
+			return err
+		} else if bytes > bytesMax { // the caller repeats the call once it has the memory
+			return send(&consensusv1.StreamPart{TotalBytes: bytes}, 0)
+		}
+	}
 	if request.GetSortTarget() != pb.RangeRequest_KEY {
 		return d.sendSorted(ctx, call, request, send)
 	}

@@ -17,7 +17,7 @@ func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", d.backend.ClusterID, want)
 	}
 	return d.ServeStream(stream.Context(), request.GetCall(), func(message proto.Message, revision int64) error {
-		if part, ok := message.(*consensusv1.StreamPart); ok { // from sendParts
+		if part, ok := message.(*consensusv1.StreamPart); ok { // encoded already
 			return stream.Send(part)
 		}
 		data, err := d.backend.Marshal(message)

@@ -277,20 +277,10 @@ func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Rows) error {
 	if e.BytesMax == 0 || req.Limit > 0 && req.Limit < sampledKeysMin {
 		return nil
 	}
-	rev, err := v.readRevision(req.Revision)
-	keys := v.Collects(req)
-	if err != nil || keys < sampledKeysMin {
-		return nil //nolint:nilerr // findByKey returns it
+	if v.Collects(req) < sampledKeysMin {
+		return nil
 	}
-	first, bytes := int64(v.rank(req.Key)), int64(0)
-	for i := range int64(sampleValues) { // spread evenly, because deleted keys are often adjacent
-		sampled, _ := v.tree.GetAt(int(first + (2*i+1)*keys/(2*sampleValues)))
-		if r, ok := sampled.slot.Load().at(rev); ok {
-			data, _ := vals.Row(r.rev)
-			bytes += int64(fieldSize(compressed.Size(data)))
-		}
-	}
-	if estimate := keys * bytes / sampleValues; estimate > 2*int64(e.BytesMax) {
+	if estimate := v.EstimateRange(req, vals); estimate > 2*int64(e.BytesMax) {
 		return &TooLargeError{Bytes: estimate}
 	}
 	return nil

@@ -527,7 +527,8 @@ type Call struct {
 	// Highest auth version (see Answer.auth_version) that the caller has seen. A member below it catches up
 	// before it answers.
 	MinAuthVersion uint64 `protobuf:"varint,11,opt,name=min_auth_version,json=minAuthVersion,proto3" json:"min_auth_version,omitempty"`
-	// With a read of keys: if not 0, a larger response is withheld (see Answer.withheld_bytes). Older nodes ignore it.
+	// With a read or a write of keys: if not 0, a larger response is withheld (see Answer.withheld_bytes and
+	// StreamPart.total_bytes). Older nodes ignore it.
 	ResponseBytesMax int64 `protobuf:"varint,12,opt,name=response_bytes_max,json=responseBytesMax,proto3" json:"response_bytes_max,omitempty"`
 	// With a read of keys: hashes of the client's identity and connection, by which the node shares its capacity.
 	Identity   uint64 `protobuf:"fixed64,13,opt,name=identity,proto3" json:"identity,omitempty"`
@@ -1032,7 +1033,7 @@ type Answer struct {
 	// revision, plus 1 while auth is enabled. It never decreases.
 	AuthVersion uint64 `protobuf:"varint,9,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	// If not 0, the estimated size of a response that exceeds Call.response_bytes_max and is not included. Stream
-	// returns such a response in parts.
+	// returns such a response to a read in parts. Such a write has not been proposed.
 	WithheldBytes int64 `protobuf:"varint,10,opt,name=withheld_bytes,json=withheldBytes,proto3" json:"withheld_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1201,6 +1202,8 @@ type StreamPart struct {
 	// Revision that this message reveals to the client, with or without a header; 0 if none.
 	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// With METHOD_RANGE and METHOD_TXN: the size of the whole message, in each part that has bytes.
+	// With METHOD_RANGE_STREAM: if not 0, the memory that the stream needs exceeds Call.response_bytes_max. This is
+	// then its estimate, and the only part.
 	TotalBytes    int64 `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
