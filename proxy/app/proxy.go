@@ -228,7 +228,10 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) })
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
 	p.edge = edge.New(edge.Config{
-		Writes: writes, Reads: read.New(read.Config{Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads}),
+		Writes: writes, Reads: read.New(read.Config{
+			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
+			ClientOf: func(ctx context.Context) fair.Client { return p.edge.ClientOf(ctx) },
+		}),
 		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", cmp.Or(p.config.SlowRequest, slowRequestDefault)),
 		Watches: fanout.NewServer(fanout.Config{
@@ -249,7 +252,7 @@ func (p *Proxy) chargeMessages(deps Dependencies, responses *budget.Budget) {
 	p.intake = intake.New(deps.Memory, p.edge.ClientOf)
 	p.json = &gateway.Memory{
 		Admit: p.intake.Admit, Responses: deps.Memory.Queue("json_responses", deps.Memory.Size()/jsonShare),
-		Fits: responses.Fits, ClientOf: p.edge.ClientOf,
+		Fits: responses.Fits, ClientOf: p.edge.ClientOf, Excuse: edge.Excuse, Evicted: responses.Overdue().Evicted,
 	}
 	deps.Metrics.MustRegister(p.intake.Queue, p.json.Responses)
 }

@@ -22,7 +22,7 @@ import (
 func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, serve serving) error {
 	entry := audit.Call{Method: m, Request: x.Data, User: e.userBefore(ctx, m)}
 	if entry.Err = serve(ctx, x, e.identify(ctx, &x.call)); entry.Err == nil {
-		entry.Response, entry.Revision = x.Data, x.revision
+		entry.Response, entry.Revision = x.reply.Data, x.reply.Revision
 	}
 	e.audit(ctx, &entry)
 	return entry.Err

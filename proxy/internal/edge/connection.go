@@ -30,13 +30,28 @@ type connection struct {
 	socket net.Conn
 	closed atomic.Bool
 	sent   atomic.Int64
+	// excuses counts the calls of Excuse that have not ended.
+	excuses, excusedChecks atomic.Int64
 }
 
 // Sent implements budget.Connection.
 func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
 
 // Drained implements budget.Connection.
-func (c *connection) Drained() int64 { return drained(c.socket) }
+func (c *connection) Drained() int64 {
+	if c.excuses.Load() > 0 {
+		return c.excusedChecks.Add(1)
+	}
+	return drained(c.socket)
+}
+
+// Excuse makes the connection of a call count as reading until end is called. It is for the JSON gateway, which applies
+// its own rule to slow readers, and whose clients cannot read while they wait for its memory.
+func Excuse(ctx context.Context) (end func()) {
+	conn := cmp.Or(connectionOf(ctx), &connection{})
+	conn.excuses.Add(1)
+	return func() { conn.excuses.Add(-1) }
+}
 
 // Closed implements budget.Connection.
 func (c *connection) Closed() bool { return c.closed.Load() }
@@ -44,6 +59,7 @@ func (c *connection) Closed() bool { return c.closed.Load() }
 // Evict implements budget.Connection.
 func (c *connection) Evict() {
 	if c.socket != nil {
+		c.closed.Store(true)
 		_ = c.socket.Close() // gRPC's next read fails either way
 	}
 }

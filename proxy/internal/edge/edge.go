@@ -102,8 +102,9 @@ func (e *Edge) Register(chain *Chain) {
 // so that a call takes one allocation.
 type Request struct {
 	wire.Frame
-	call     calls.Call
-	revision int64 // of the response
+	call calls.Call
+	// reply is the response. Its data is valid until the frame is sent.
+	reply read.Reply
 }
 
 // unary returns the handler of one method.
@@ -111,6 +112,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	if r.serve == nil {
 		r.serve = e.answer(e.config.Calls.Do)
 	}
+	r.serve = reservingCopies(r.serve)
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
 		x := request.(*Request)
@@ -131,8 +133,8 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		if err != nil {
 			return nil, err
 		}
-		if len(x.Data) > read.AnswerBytesMax && !x.call.Work.ReadsKeys() {
-			e.chargeResponse(ctx, x)
+		if x.reply.Charged != nil {
+			sendUncompressed(ctx)
 		}
 		return &x.Frame, nil
 	}
@@ -204,6 +206,7 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 // watch serves a Watch stream. The revisions that it sends count as seen by this connection.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
 	ctx := stream.Context()
+	sendUncompressed(ctx)
 	return e.config.Watches.Serve(stream, lost, raiseOf(ctx), func(changed func()) fanout.Guard {
 		return e.config.Rights.Open(credentialsOf(ctx, connectionOf(ctx)), changed)
 	})

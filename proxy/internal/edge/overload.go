@@ -1,13 +1,14 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 	"hash/fnv"
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -51,11 +52,34 @@ func (e *Edge) WatchOrigin(ctx context.Context) (fair.Client, fanout.Connection)
 	return e.ClientOf(ctx), nil
 }
 
-// chargeResponse keeps a large response in the memory budget until its client has read it.
-func (e *Edge) chargeResponse(ctx context.Context, x *Request) {
-	response := e.config.Reads.Adopt(x.Data)
-	defer response.Release()
-	x.Frame = wire.Frame{Pooled: response.Send(cmp.Or(connectionOf(ctx), &connection{}))}
+// reservingCopies makes a caller that copies a charged response wait for the memory of its copies; see read.Copies. A
+// read drops its response meanwhile, and is then repeated.
+func reservingCopies(serve serving) serving {
+	return func(ctx context.Context, x *Request, conn *connection) error {
+		if err := serve(ctx, x, conn); err != nil || x.reply.Charged == nil {
+			return err
+		}
+		copies, dropped := read.CopiesOf(ctx), false
+		if copies == nil {
+			return nil
+		}
+		drop := func() {
+			x.Pooled.Free()
+			x.Frame, x.reply, dropped = wire.Frame{}, read.Reply{}, true
+		}
+		beforeWait := drop
+		if x.call.Class == routing.Write {
+			beforeWait = x.reply.Charged.Vacate
+		}
+		switch err := copies.Reserve(ctx, x.Size(), beforeWait); {
+		case err != nil:
+			drop()
+			return err
+		case dropped:
+			return serve(ctx, x, conn)
+		}
+		return nil
+	}
 }
 
 // write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.

@@ -20,7 +20,7 @@ import (
 func (e *Edge) read(ctx context.Context, x *Request, conn *connection) error {
 	call := &x.call
 	if call.Large || call.Method == consensusv1.Method_METHOD_TXN {
-		read.Limit(call, e.clientOf(ctx, call.Credentials))
+		call.Client = e.clientOf(ctx, call.Credentials) // a node queues a long read by its client
 	}
 	if call.Method == consensusv1.Method_METHOD_RANGE {
 		hash, duplicate := e.config.Reads.Begin(call.Request)
@@ -61,8 +61,8 @@ func (x *Request) respond(reply read.Reply, conn *connection, pool *buffers.Pool
 	if conn != nil {
 		conn.saw(reply.Revision)
 	}
-	x.revision, x.Frame = reply.Revision, wire.Frame{Data: reply.Data, Buffers: pool}
-	if reply.Large != nil {
-		x.Pooled = reply.Large.Send(cmp.Or(conn, &connection{}))
+	x.reply, x.Frame = reply, wire.Frame{Data: reply.Data, Buffers: pool}
+	if reply.Charged != nil {
+		x.Frame = wire.Frame{Pooled: reply.Charged.Send(cmp.Or(conn, &connection{}))}
 	}
 }

@@ -98,9 +98,10 @@ func (e *Edge) streams() map[string]grpc.StreamHandler {
 // answer returns a handler that responds with the answer of serve.
 func (e *Edge) answer(serve answering) serving {
 	return func(ctx context.Context, x *Request, conn *connection) error {
-		answer, err := serve(ctx, &x.call)
+		reply, err := e.config.Reads.Do(ctx, &x.call, serve)
 		if err == nil {
-			x.respond(e.config.Reads.Reply(answer), conn, e.config.Buffers)
+			x.respond(reply, conn, e.config.Buffers)
+			reply.Release()
 		}
 		return err
 	}

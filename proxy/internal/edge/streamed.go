@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -81,14 +82,25 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	}
 	conn := e.identify(ctx, call)
 	call.Client = e.clientOf(ctx, call.Credentials)
+	if r.method == consensusv1.Method_METHOD_RANGE_STREAM {
+		sendUncompressed(ctx)
+		send := func(frame *wire.Frame, revision int64) error { return e.sendFrame(stream, conn, frame, revision) }
+		return e.config.Reads.Pages(ctx, call, cmp.Or(conn, &connection{}), send)
+	}
 	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, part) })
 }
 
-// sendPart sends one message. It records the revision as seen first, because the client may send
-// its next request before SendMsg returns.
+// sendPart sends a part that is not charged to the memory budget.
 func (e *Edge) sendPart(stream grpc.ServerStream, conn *connection, part *consensusv1.StreamPart) error {
+	return e.sendFrame(stream, conn, &wire.Frame{Data: part.GetResponse()}, part.GetRevision())
+}
+
+// sendFrame sends one message. It records the revision as seen first, because the client may send
+// its next request before SendMsg returns.
+func (e *Edge) sendFrame(stream grpc.ServerStream, conn *connection, frame *wire.Frame, revision int64) error {
 	if conn != nil {
-		conn.saw(part.GetRevision())
+		conn.saw(revision)
 	}
-	return stream.SendMsg(&wire.Frame{Data: part.GetResponse(), Buffers: e.config.Buffers})
+	frame.Buffers = e.config.Buffers
+	return stream.SendMsg(frame)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/fair"
 )
 
 // restartsMax limits how often a large read starts again after its node has failed.
@@ -20,25 +19,24 @@ const restartsMax = 3
 // errUnderestimated ends a fetch whose response turned out to need more memory than is free.
 var errUnderestimated = errors.New("the response is larger than its reservation")
 
-// readLarge repeats a read whose response has about the given size, too large for an answer. Nodes hold nothing for the read
+// readLarge repeats a read of keys whose response has about the given size. Nodes hold nothing for the read
 // while it waits for memory.
 func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (Reply, error) {
 	for restarts := 0; ; {
-		response, err := r.config.Responses.Reserve(ctx, fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)})
+		response, err := r.config.Responses.Reserve(ctx, r.claim(ctx, call, bytes))
 		if err != nil {
 			return Reply{}, err
 		}
 		f := fetch{into: response, fits: r.config.Responses.Fits}
 		if err = r.fetch(ctx, call, &f); err == nil {
-			return Reply{Revision: f.revision, Large: response}, nil
+			return Reply{Revision: f.revision, Charged: response}, nil
 		}
 		response.Release()
 		switch code := status.Code(err); {
 		case errors.Is(err, errUnderestimated):
 			bytes = f.total
 		case code == codes.Unimplemented: // the node runs an earlier release
-			call.ResponseBytesMax = 0
-			return r.Alone(ctx, call)
+			return r.repeat(ctx, call, r.config.Calls.Do, bytes)
 		case code == codes.Unavailable && f.begun && restarts < restartsMax:
 			restarts++
 		default:

@@ -1,14 +1,20 @@
-// Package read serves clients' reads of keys. A response of more than AnswerBytesMax waits for memory (budget)
-// and is then fetched in parts. Concurrent equal reads can use one fetch (share).
+// Package read fetches responses from the nodes within the memory budget.
+//
+// Every response of more than SmallBytesMax is charged (budget) until its client has read it. A call that finds no
+// memory free waits without its response, and is then repeated: a node withholds a response that exceeds the call's
+// limit, and does not propose such a write. A large response to a read of keys is fetched in parts. Concurrent equal
+// reads can use one fetch (share).
 package read
 
 import (
 	"context"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/share"
@@ -16,15 +22,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
-// AnswerBytesMax is the largest response to a read of several keys that needs no reservation. A read of one key can
-// be as large.
-const AnswerBytesMax = 1 << 20
+// SmallBytesMax is the largest response that is not charged and never waits. gRPC buffers as much for any stream.
+const SmallBytesMax = 64 << 10
 
 // Config holds the dependencies of a Reader.
 type Config struct {
 	Calls     *calls.Client
 	Topology  *topology.Follower
 	Responses *budget.Budget
+	// ClientOf returns the client of a call. It is too slow to call for each small one.
+	ClientOf func(context.Context) fair.Client
 	// Shared counts the calls that used the fetch of another.
 	Shared prometheus.Counter
 }
@@ -44,42 +51,133 @@ func New(config Config) *Reader {
 	return r
 }
 
-// Reply is an encoded response, in Data or in Large.
+// Reply is an encoded response.
 type Reply struct {
 	Revision int64
-	Data     []byte
-	Large    *budget.Response
+	// Data is the response, unless it was fetched in parts.
+	Data []byte
+	// Charged, if not nil, owns the response, which must then be sent through it.
+	Charged *budget.Response
 }
 
 // Release must follow the last use of the reply.
 func (r Reply) Release() {
-	if r.Large != nil {
-		r.Large.Release()
+	if r.Charged != nil {
+		r.Charged.Release()
 	}
 }
 
-// Limit makes a large response to the read wait for the client's share of the memory.
-func Limit(call *calls.Call, client fair.Client) {
-	call.Client, call.ResponseBytesMax = client, AnswerBytesMax
-}
+// Answering makes one call at a node, like calls.Client.Do.
+type Answering = func(context.Context, *calls.Call) (*consensusv1.Answer, error)
 
 // Alone makes a read with a fetch of its own.
 func (r *Reader) Alone(ctx context.Context, call *calls.Call) (Reply, error) {
-	answer, err := r.config.Calls.Do(ctx, call)
+	return r.Do(ctx, call, r.config.Calls.Do)
+}
+
+// Do makes any unary call with do, and repeats it if its response has to wait for memory. A write takes effect at
+// most once.
+func (r *Reader) Do(ctx context.Context, call *calls.Call, do Answering) (Reply, error) {
+	call.ResponseBytesMax = r.bytesMax(call)
+	answer, err := do(ctx, call)
 	if err != nil {
 		return Reply{}, err
 	}
-	if bytes := answer.GetWithheldBytes(); bytes > 0 {
+	bytes := answer.GetWithheldBytes()
+	if bytes == 0 {
+		reply := r.reply(answer)
+		if len(reply.Data) <= SmallBytesMax || r.keep(ctx, call, &reply) {
+			return reply, nil
+		}
+		bytes = int64(len(reply.Data))
+		r.config.Responses.Discard(reply.Data)
+	}
+	if call.Work.ReadsKeys() {
 		return r.readLarge(ctx, call, bytes)
 	}
-	return r.Reply(answer), nil
+	return r.repeat(ctx, call, do, bytes)
 }
 
-// Adopt charges a response of more than AnswerBytesMax to a call that could not wait for memory, such as a write.
-func (r *Reader) Adopt(response []byte) *budget.Response { return r.config.Responses.Adopt(response) }
+// bytesMax returns the size above which a node should withhold the response to a first attempt, or 0 for no limit. A
+// read saves a round trip by assuming that there is memory for a medium response or for one key, unless others wait.
+func (r *Reader) bytesMax(call *calls.Call) int64 {
+	switch {
+	case call.Class == routing.Write:
+		return SmallBytesMax
+	case !call.Work.ReadsKeys():
+		return 0
+	case r.config.Responses.Crowded():
+		return SmallBytesMax
+	case call.Large || call.Method == consensusv1.Method_METHOD_TXN:
+		return budget.MediumBytesMax
+	default:
+		return 0
+	}
+}
 
-// Reply returns the response in a node's answer to any call. Its term is never below one that the proxy has seen.
-func (r *Reader) Reply(answer *consensusv1.Answer) Reply {
+// keep charges a response that has arrived without a reservation, and reports whether it did. It always keeps that of a write.
+func (r *Reader) keep(ctx context.Context, call *calls.Call, reply *Reply) bool {
+	if reply.Charged = r.config.Responses.TryReserve(r.claim(ctx, call, int64(len(reply.Data)))); reply.Charged != nil {
+		reply.Charged.Fill(reply.Data)
+	} else if call.Class == routing.Write {
+		reply.Charged = r.config.Responses.Adopt(reply.Data)
+	}
+	return reply.Charged != nil
+}
+
+// repeat waits for the memory of a response of about the given size, and then makes the call without a limit.
+func (r *Reader) repeat(ctx context.Context, call *calls.Call, do Answering, bytes int64) (Reply, error) {
+	claim := r.claim(ctx, call, bytes)
+	if call.Class == routing.Write {
+		if err := r.prepareWrite(ctx, call, &claim); err != nil {
+			return Reply{}, err
+		}
+	}
+	response, err := r.config.Responses.Reserve(ctx, claim)
+	if err != nil {
+		return Reply{}, err
+	}
+	call.ResponseBytesMax, call.Began = 0, time.Time{}
+	answer, err := do(ctx, call)
+	if err != nil {
+		response.Release()
+		return Reply{}, err
+	}
+	reply := r.reply(answer)
+	reply.Charged = response
+	response.Fill(reply.Data)
+	return reply, nil
+}
+
+// prepareWrite limits the wait of a write, and reserves the caller's copies, because they cannot wait later without the
+// response. A write leaves half of its client's deadline to the node. A large request holds memory that other
+// writes wait for, so it waits no longer than for its admission, and not for copies.
+func (r *Reader) prepareWrite(ctx context.Context, call *calls.Call, claim *fair.Claim) error {
+	if len(call.Request) > SmallBytesMax {
+		claim.Timeout = r.config.Calls.AdmissionTimeout(ctx)
+		return nil
+	}
+	if copies := CopiesOf(ctx); copies != nil {
+		if err := copies.Reserve(ctx, int(claim.Cost), nil); err != nil {
+			return err
+		}
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		claim.Timeout = time.Until(deadline) / 2
+	}
+	return nil
+}
+
+// claim returns the claim for a call's response. It sets the call's client if that is not known yet.
+func (r *Reader) claim(ctx context.Context, call *calls.Call, bytes int64) fair.Claim {
+	if call.Client == (fair.Client{}) {
+		call.Client = r.config.ClientOf(ctx)
+	}
+	return fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)}
+}
+
+// reply returns the response in a node's answer. Its term is never below one that the proxy has seen.
+func (r *Reader) reply(answer *consensusv1.Answer) Reply {
 	response := answer.GetResponse()
 	if term := wire.ResponseTerm(response); term != 0 {
 		if highest := r.config.Topology.RaiseTerm(term); highest > term { // from a member that lags

@@ -69,7 +69,8 @@ func (r *Reader) fetchShared(ctx context.Context, all []*calls.Call) (Reply, err
 		if len(call.SpanContext) == 0 {
 			call.SpanContext = other.SpanContext
 		}
-		if other.Client != call.Client { // the backlog of one client must not delay the others
+		// The backlog of one client must not delay the others. The client of a read of one key is not known yet.
+		if other.Client != call.Client || other.Client == (fair.Client{}) {
 			call.Client = fair.Client{Connection: r.reading.Hash(call.Request)}
 		}
 	}

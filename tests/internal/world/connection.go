@@ -39,7 +39,8 @@ type connection struct {
 type stream struct {
 	back     bool
 	segments []segment
-	bytes    int
+	// bytes is the size of the segments. A write blocks from bytesMax on.
+	bytes, bytesMax int
 	// free is when the link has room for the next segment.
 	free                       time.Time
 	readerClosed, writerClosed bool
@@ -61,7 +62,7 @@ type waiter struct {
 }
 
 func newConnection(w *World) *connection {
-	c := &connection{world: w, path: direct{}, back: stream{back: true}}
+	c := &connection{world: w, path: direct{}, out: stream{bytesMax: bufferBytes}, back: stream{back: true, bytesMax: bufferBytes}}
 	for _, waiter := range c.waiters() {
 		waiter.woken = make(chan struct{}, 1)
 	}
@@ -205,7 +206,7 @@ func (e *end) Write(data []byte) (count int, _ error) {
 		switch {
 		case closed || s.writerClosed:
 			return count, opError("write", e.remote, syscall.EPIPE)
-		case s.bytes >= bufferBytes:
+		case s.bytes >= s.bytesMax:
 			s.writer.wait(&c.world.mu, time.Time{}, changed)
 		case time.Now().Before(s.free):
 			s.writer.wait(&c.world.mu, s.free, nil)
@@ -218,6 +219,14 @@ func (e *end) Write(data []byte) (count int, _ error) {
 	return count, nil
 }
 
+// SetReadBuffer sets how much the other end can write before this one reads. It must be called before that is written.
+func (e *end) SetReadBuffer(bytes int) error {
+	e.connection.world.mu.Lock()
+	defer e.connection.world.mu.Unlock()
+	e.in.bytesMax = bytes
+	return nil
+}
+
 // closedByPeer reports whether this end has learned that the other is closed, which it does after reading
 // all that the other has sent. If a held link keeps that from it, changed is that of the link.
 func (e *end) closedByPeer() (closed bool, changed <-chan struct{}) {
@@ -228,7 +237,7 @@ func (e *end) closedByPeer() (closed bool, changed <-chan struct{}) {
 		return false, changed
 	}
 	first := e.in.segments[0]
-	return first.data == nil && !time.Now().Before(first.due) || e.out.bytes >= bufferBytes, nil
+	return first.data == nil && !time.Now().Before(first.due) || e.out.bytes >= e.out.bytesMax, nil
 }
 
 // send queues a segment. The world's lock must be held.

@@ -1,7 +1,7 @@
-// Package budget charges the large responses that a proxy holds to the process's memory budget.
+// Package budget charges the responses that a proxy holds to the process's memory budget.
 //
 // gRPC takes a unary response as a whole, so the proxy holds it until the client has read it. A Response reserves its
-// size in a fair queue before any of it is fetched, and returns the memory part by part as gRPC writes it. A response that
+// size in a fair queue, and returns the memory part by part as gRPC writes it. A response that
 // exceeds its queue's capacity is sent alone.
 //
 // A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate
@@ -13,6 +13,7 @@ package budget
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,14 +23,19 @@ import (
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
+// MediumBytesMax is the size up to which responses have the first of three queues, so that values and short lists never
+// wait for long lists.
+const MediumBytesMax = 1 << 20
+
 const (
 	// Responses of up to pageBytesMax have their own queue, so that paged lists never wait for huge ones.
 	pageBytesMax = 8 << 20
 	// Each queue may hold 1/share of the process's budget.
-	pageShare, largeShare, overdueShare = 16, 4, 2
+	mediumShare, pageShare, largeShare, overdueShare = 8, 16, 4, 2
 
-	// An adopted response is sent in parts of this size, which show that the client reads.
-	adoptedPartBytes = 256 << 10
+	// gRPC reports its progress in steps of one HTTP/2 frame. It sends a frame of each response in turn, so with larger
+	// steps a client that reads many responses at once would seem to have stopped.
+	stepBytes = 16 << 10
 
 	overdueAfter  = 2 * time.Second
 	checkInterval = overdue.CheckInterval
@@ -39,18 +45,22 @@ const (
 	pauseLeast, pauseMost = 5 * time.Second, 30 * time.Second
 )
 
-// Budget is the memory for large responses of one proxy. It is safe for concurrent use.
+// Budget is the memory for the responses of one proxy. It is safe for concurrent use.
 type Budget struct {
-	memory       *fair.Budget
-	pages, large *fair.Queue
-	overdue      *overdue.Queue
-	buffers      *buffers.Pool
+	memory               *fair.Budget
+	medium, pages, large *fair.Queue
+	overdue              *overdue.Queue
+	buffers              *buffers.Pool
+	stepBytes            int
+	// crowd counts the calls that wait for a medium response.
+	crowd atomic.Int64
 }
 
 // New returns a Budget within memory. Sent parts go to pool, which may be nil.
 func New(memory *fair.Budget, pool *buffers.Pool) *Budget {
 	size := memory.Size()
 	return &Budget{
+		medium: memory.Queue("medium_responses", size/mediumShare), stepBytes: stepBytes,
 		pages: memory.Queue("page_responses", size/pageShare), large: memory.Queue("large_responses", size/largeShare),
 		overdue: overdue.New(memory.Queue("overdue_responses", size/overdueShare)), memory: memory, buffers: pool,
 	}
@@ -58,7 +68,7 @@ func New(memory *fair.Budget, pool *buffers.Pool) *Budget {
 
 // Collectors returns the budget's metrics.
 func (b *Budget) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{b.pages, b.large, b.overdue.Queue, b.overdue.Evicted}
+	return []prometheus.Collector{b.medium, b.pages, b.large, b.overdue.Queue, b.overdue.Evicted}
 }
 
 // Overdue returns the queue of responses to slow clients, which watches use too.
@@ -69,16 +79,39 @@ func (b *Budget) Fits(bytes int64) bool { return bytes <= b.memory.Limit()/4*3 }
 
 // place returns the queue for a response of the given size.
 func (b *Budget) place(bytes int64) *fair.Queue {
-	if bytes <= pageBytesMax {
+	switch {
+	case bytes <= MediumBytesMax:
+		return b.medium
+	case bytes <= pageBytesMax:
 		return b.pages
+	default:
+		return b.large
 	}
-	return b.large
+}
+
+// Crowded reports whether any call waits for the memory of a medium response. It takes no lock.
+func (b *Budget) Crowded() bool { return b.crowd.Load() > 0 }
+
+// Discard takes ownership of a response that will not be sent.
+func (b *Budget) Discard(data []byte) { b.buffers.Put(&data) }
+
+// TryReserve is Reserve, but returns nil instead of waiting.
+func (b *Budget) TryReserve(claim fair.Claim) *Response {
+	queue := b.place(claim.Cost)
+	if !queue.TryAcquire(claim.Cost) {
+		return nil
+	}
+	return &Response{budget: b, client: claim.Client, queue: queue, reserved: claim.Cost}
 }
 
 // Reserve waits for the memory of a response of about claim.Cost bytes. It returns the errors of
 // fair.Queue.Acquire. Otherwise the caller must call Release.
 func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, error) {
 	r := &Response{budget: b, client: claim.Client, queue: b.place(claim.Cost), reserved: claim.Cost}
+	if r.queue == b.medium {
+		b.crowd.Add(1)
+		defer b.crowd.Add(-1)
+	}
 	if err := r.queue.Acquire(ctx, claim); err != nil {
 		return nil, err
 	}
@@ -88,22 +121,16 @@ func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, erro
 // Adopt charges a response that exists already and cannot be fetched again, such as that of a write. It does not wait,
 // and so it counts as overdue at once and takes no place in a queue from a read. The caller must call Release.
 func (b *Budget) Adopt(data []byte) *Response {
-	bytes := int64(len(data))
-	b.overdue.Take(bytes)
-	r := &Response{budget: b, queue: b.overdue.Queue, reserved: bytes, held: bytes, adopted: true}
-	for ; len(data) > 0; data = data[min(len(data), adoptedPartBytes):] {
-		r.parts = append(r.parts, &part{data: data[:min(len(data), adoptedPartBytes)], users: 1, untracked: true})
-	}
+	r := &Response{budget: b, queue: b.overdue.Queue, adopted: true}
+	r.Fill(data)
 	return r
 }
 
-// Response is one response and its reservation. Resize and Append build it, and Send may then be called
-// concurrently, once for each call that it answers.
+// Response is one response and its reservation. Fill builds it, or Resize and Append, and Send may then be called
+// concurrently, once for each call that it answers. A stream uses SendPage instead.
 type Response struct {
 	budget *Budget
 	client fair.Client
-	// adopted is set if the parts are slices of one buffer, which is free only after the last of them.
-	adopted bool
 
 	// Once the response is built, mu guards the fields below and the parts.
 	mu       sync.Mutex
@@ -111,6 +138,10 @@ type Response struct {
 	queue    *fair.Queue
 	reserved int64
 	held     int64 // the size of the parts that have users
+	// adopted is set if it counts as overdue without having waited for room there.
+	adopted bool
+	// streamedSince is the time of the first SendPage, and zero again after Release.
+	streamedSince time.Time
 }
 
 type part struct {
@@ -152,9 +183,43 @@ func (r *Response) shrink(to int64) {
 
 // shrinkToHeld returns the memory of the parts that have no users.
 func (r *Response) shrinkToHeld() {
-	if !r.adopted || r.held == 0 {
+	if r.streamedSince.IsZero() {
 		r.shrink(r.held)
 	}
+}
+
+// growToHeld takes the memory of parts that exceed the reservation, without waiting.
+func (r *Response) growToHeld() {
+	if r.held > r.reserved {
+		r.queue.Take(r.held - r.reserved)
+		r.reserved = r.held
+	}
+}
+
+// tryOverdue moves the reservation to the overdue responses if they have room, and reports whether it is there.
+func (r *Response) tryOverdue() bool {
+	to := r.budget.overdue
+	if r.queue != to.Queue && to.Admit(r.reserved) {
+		r.queue.Release(r.reserved)
+		r.queue = to.Queue
+	}
+	return r.queue == to.Queue
+}
+
+// Vacate frees the response's place in its queue at once. It then counts like an adopted one.
+func (r *Response) Vacate() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.budget.overdue.Take(r.reserved)
+	r.queue.Release(r.reserved)
+	r.queue, r.adopted = r.budget.overdue.Queue, true
+}
+
+// Fill takes ownership of the whole response, and adjusts the reservation to its size without waiting.
+func (r *Response) Fill(data []byte) {
+	r.Append(data)
+	r.growToHeld()
+	r.shrinkToHeld()
 }
 
 // Append adds a part and takes ownership of it.
@@ -163,14 +228,14 @@ func (r *Response) Append(data []byte) {
 	r.held += int64(len(data))
 }
 
-// Release follows the last Send, if any. It returns the memory that no call has yet to send.
+// Release follows the last Send or SendPage, if any. It returns the memory that no call has yet to send.
 func (r *Response) Release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, p := range r.parts {
 		r.drop(p)
 	}
-	r.parts = nil
+	r.parts, r.streamedSince = nil, time.Time{}
 	r.shrinkToHeld()
 }
 

@@ -17,10 +17,11 @@ import (
 const mib = 1 << 20
 
 // newBudget returns a budget with 10 MiB for pages, 40 MiB for larger responses and 50 MiB for overdue ones.
+// It sends them in buffers of 1 MiB.
 func newBudget() *Budget {
 	memory := fair.NewBudget(320 * mib)
 	b := New(memory, nil)
-	b.overdue = overdue.New(memory.Queue("overdue_responses", 50*mib))
+	b.overdue, b.stepBytes = overdue.New(memory.Queue("overdue_responses", 50*mib)), mib
 	return b
 }
 
@@ -225,6 +226,55 @@ func TestAdoptedResponses(t *testing.T) {
 		require.False(t, reading.evicted.Load())
 		require.EqualValues(t, 30*mib, b.overdue.Used(), "the last part keeps the whole buffer")
 		parts[len(parts)-1].Free()
+		require.Zero(t, b.overdue.Used())
+	})
+}
+
+// gRPC sends a frame of each response in turn, so none of them ends for a long time.
+func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, slow := New(fair.NewBudget(64*mib), nil), &connection{id: 1}
+		require.True(t, b.overdue.TryAcquire(b.overdue.Capacity()))
+		var readers []*mem.Reader
+		for range b.medium.Capacity() / mib {
+			parts, _ := slow.send(t, b, 1)
+			readers = append(readers, parts.Reader())
+			parts.Free()
+		}
+		granted := make(chan error)
+		go func() {
+			_, err := b.Reserve(t.Context(), (&connection{id: 2}).claim(1))
+			granted <- err
+		}()
+		synctest.Wait()
+		require.True(t, b.Crowded())
+		for readers[0].Remaining() > 0 {
+			for _, reader := range readers {
+				time.Sleep(2 * time.Second)
+				_, err := reader.Discard(stepBytes)
+				require.NoError(t, err)
+			}
+		}
+		require.NoError(t, <-granted)
+		require.False(t, slow.evicted.Load())
+		require.False(t, b.Crowded())
+	})
+}
+
+func TestAStreamKeepsItsReservationUntilItsLastPageIsSent(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, c := newBudget(), &connection{id: 1}
+		r, err := b.Reserve(t.Context(), c.claim(20))
+		require.NoError(t, err)
+		r.SendPage(c, onePart).Free()
+		require.EqualValues(t, 20*mib, b.large.Used())
+
+		time.Sleep(overdueAfter)
+		last := r.SendPage(c, onePart)
+		require.Equal(t, []int64{0, 20 * mib}, []int64{b.large.Used(), b.overdue.Used()}, "a long stream makes room for others")
+		r.Release()
+		require.EqualValues(t, mib, b.overdue.Used())
+		last.Free()
 		require.Zero(t, b.overdue.Used())
 	})
 }

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/mem"
-
-	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
 // Connection is the client connection that a response is sent on.
@@ -15,20 +13,21 @@ type Connection interface {
 	Closed() bool
 	// Evict closes the connection.
 	Evict()
-	// Sent adds to the bytes of large responses that the connection has taken, and returns their total.
+	// Sent adds to the bytes of charged responses that the connection has taken, and returns their total.
 	Sent(bytes int64) (total int64)
 	// Drained returns a count that grows while the client reads a backlog from the socket's send buffer. That buffer
 	// holds megabytes, so Sent alone can stand still for minutes on a thin link. It returns 0 without a backlog.
 	Drained() int64
 }
 
-// delivery is the sending of a response to one caller. The response's mutex guards it.
+// delivery is the sending of one message to one caller. The response's mutex guards it.
 type delivery struct {
 	response *Response
 	conn     Connection
 	unsent   map[*part]struct{}
 	timer    *time.Timer
-	// sent and drained are the connection's highest counts so far, and progressAt the time since Send at which one rose.
+	// sent and drained are the connection's highest counts so far. progressAt is when one last rose, as the time since
+	// the call's first message.
 	sent, drained int64
 	progressAt    time.Duration
 }
@@ -37,18 +36,40 @@ type delivery struct {
 func (r *Response) Send(conn Connection) mem.BufferSlice {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	began := time.Now()
-	d := &delivery{response: r, conn: conn, unsent: make(map[*part]struct{}, len(r.parts)), sent: conn.Sent(0)}
-	out, pools := make(mem.BufferSlice, len(r.parts)), make([]partPool, len(r.parts))
-	for i, p := range r.parts {
+	return r.deliver(conn, r.parts, time.Now())
+}
+
+// SendPage takes ownership of one message of a stream, and returns it for gRPC. The reservation is for all pages that
+// are in memory at a time, so it does not shrink before Release.
+func (r *Response) SendPage(conn Connection, data []byte) mem.BufferSlice {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.streamedSince.IsZero() {
+		r.streamedSince = time.Now()
+	} else if time.Since(r.streamedSince) >= overdueAfter { // each page may be read before its first check
+		r.tryOverdue()
+	}
+	page := &part{data: data, users: 1}
+	r.held += int64(len(data))
+	r.growToHeld()
+	defer r.drop(page)
+	return r.deliver(conn, []*part{page}, r.streamedSince)
+}
+
+// deliver returns the buffers of one message. began is when the call was sent its first one.
+func (r *Response) deliver(conn Connection, parts []*part, began time.Time) mem.BufferSlice {
+	d := &delivery{response: r, conn: conn, unsent: make(map[*part]struct{}, len(parts)), sent: conn.Sent(0), progressAt: time.Since(began)}
+	var out mem.BufferSlice
+	pools, steps := make([]partPool, len(parts)), &stepPool{conn: conn}
+	for i, p := range parts {
 		if mem.IsBelowBufferPoolingThreshold(cap(p.data)) { // gRPC does not return it
 			p.untracked = true
 		} else {
 			p.users++
 			d.unsent[p] = struct{}{}
 		}
-		pools[i] = partPool{r.budget.buffers, d, p}
-		out[i] = mem.NewBuffer(new(p.data), &pools[i])
+		pools[i] = partPool{delivery: d, part: p}
+		out = appendSteps(out, p.data, r.budget.stepBytes, steps, &pools[i])
 	}
 	if len(d.unsent) == 0 {
 		return out
@@ -58,11 +79,27 @@ func (r *Response) Send(conn Connection) mem.BufferSlice {
 		if conn.Closed() {
 			d.abandon()
 		} else if d.check(time.Since(began)) {
+			conn.Evict()
 			d.abandon()
 			r.budget.overdue.Evicted.Inc()
-			conn.Evict()
 		}
 	})
+	return out
+}
+
+// appendSteps appends data in buffers of stepBytes. gRPC frees them in order: the last to the pool last, and the others to
+// steps. Only the first may be shorter, because gRPC does not return a buffer of a small capacity.
+func appendSteps(out mem.BufferSlice, data []byte, stepBytes int, steps, last mem.BufferPool) mem.BufferSlice {
+	slices := make([][]byte, max(1, (len(data)+stepBytes-1)/stepBytes))
+	for i := range slices {
+		left, pool := len(slices)-1-i, steps
+		if left == 0 {
+			pool = last
+		}
+		end := len(data) - left*stepBytes
+		slices[i] = data[max(0, end-stepBytes):end]
+		out = append(out, mem.NewBuffer(&slices[i], pool))
+	}
 	return out
 }
 
@@ -94,10 +131,7 @@ func (d *delivery) check(elapsed time.Duration) (evict bool) {
 		return false
 	case r.adopted && b.overdue.Used() > b.overdue.Capacity():
 		b.overdue.Block(0, now) // so that responses that never wait do not pile up
-	case r.queue == b.overdue.Queue, elapsed < overdueAfter:
-	case b.overdue.Admit(r.reserved):
-		r.queue.Release(r.reserved)
-		r.queue = b.overdue.Queue
+	case elapsed < overdueAfter, r.tryOverdue():
 	case r.queue.OthersWait(r.client):
 		blocks = true
 		b.overdue.Block(r.reserved, now)
@@ -113,9 +147,20 @@ func (d *delivery) check(elapsed time.Duration) (evict bool) {
 	return false
 }
 
-// partPool is the mem.BufferPool to which gRPC returns one part of a delivery.
+// stepPool is the mem.BufferPool to which gRPC returns all steps of a part but the last.
+type stepPool struct {
+	mem.NopBufferPool
+
+	conn Connection
+}
+
+// Put records that the client has read on.
+func (s *stepPool) Put(data *[]byte) { s.conn.Sent(int64(len(*data))) }
+
+// partPool is the mem.BufferPool to which gRPC returns the last step of a part.
 type partPool struct {
-	*buffers.Pool
+	mem.NopBufferPool
+
 	delivery *delivery
 	part     *part
 }

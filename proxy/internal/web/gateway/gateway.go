@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
@@ -105,27 +106,36 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	case foreign(r) && !g.config.Origins.Allows(r.Header.Get("Origin")):
 		// Missing CORS headers only hide the response. A browser would still send the write.
 		g.config.Refused.deny(w, r, "holdfast: the page's origin is not listed in --cors", http.StatusForbidden)
-	case websocket.IsWebSocketUpgrade(r):
-		g.serveWebSocket(w, r)
-	case g.config.Memory != nil && strings.HasPrefix(r.URL.Path, "/v3/kv/"):
-		g.routeCharged(w, r, client)
+	case g.config.Memory != nil:
+		g.serveCharged(w, r, client)
 	default:
-		g.route(w, r)
+		g.serveCall(w, r)
 	}
 }
 
-// routeCharged is route for a call of the KV service, whose copies count against Config.Memory.
-func (g *gateway) routeCharged(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
-	release, err := g.config.Memory.receive(peer.NewContext(r.Context(), client), r, g.codec.bytesMax)
-	x := &exchange{ResponseWriter: w, memory: g.config.Memory, releaseRequest: sync.OnceFunc(release), readOnly: r.URL.Path == "/v3/kv/range"}
+// serveCharged is serveCall with the copies of large messages charged to Config.Memory.
+func (g *gateway) serveCharged(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
+	ctx := peer.NewContext(r.Context(), client)
+	x := newExchange(w, g.config.Memory, r.URL.Path == "/v3/kv/range")
 	defer x.end()
-	if err != nil {
-		writeError(r.Context(), g.routes, g.codec, w, r, err)
-		return
+	if strings.HasPrefix(r.URL.Path, "/v3/kv/") && !websocket.IsWebSocketUpgrade(r) {
+		release, err := g.config.Memory.receive(ctx, r, g.codec.bytesMax)
+		if x.releaseRequest = sync.OnceFunc(release); err != nil {
+			writeError(ctx, g.routes, g.codec, w, r, err)
+			return
+		}
 	}
-	values := inprocess.WithReservation(peer.NewContext(context.Background(), client), x.reserve)
-	ctx := context.WithValue(r.Context(), exchangeKey{}, x)
-	g.route(x, r.WithContext(direct.WithValues(ctx, values)))
+	values := read.WithCopies(peer.NewContext(context.Background(), client), x)
+	ctx = inprocess.WithStreamCopies(context.WithValue(ctx, exchangeKey{}, x), x)
+	g.serveCall(x, r.WithContext(direct.WithValues(ctx, values)))
+}
+
+func (g *gateway) serveCall(w http.ResponseWriter, r *http.Request) {
+	if websocket.IsWebSocketUpgrade(r) {
+		g.serveWebSocket(w, r)
+	} else {
+		g.route(w, r)
+	}
 }
 
 // streamedRequests has a constructor for the messages of each route whose body is a stream of them.

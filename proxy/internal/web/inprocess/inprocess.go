@@ -11,8 +11,10 @@ import (
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -33,15 +35,12 @@ func New(codec encoding.CodecV2, requestBytesMax int) *Conn {
 // Close cancels all calls and waits for their handlers.
 func (c *Conn) Close() { c.direct.Close() }
 
-// Reservation waits for the memory that a caller needs for its copy of a unary response. An error fails the call.
-type Reservation func(ctx context.Context, responseBytes int) error
+type streamCopiesKey struct{}
 
-type reservationKey struct{}
-
-// WithReservation adds a Reservation to the values for direct.WithValues. It is called while the handler's
-// response is still charged to the memory budget.
-func WithReservation(values context.Context, reserve Reservation) context.Context {
-	return context.WithValue(values, reservationKey{}, reserve)
+// WithStreamCopies returns a context whose streams reserve copies for each response, from before it is decoded until
+// the next RecvMsg. A unary call takes them from its handler's context instead; see read.WithCopies.
+func WithStreamCopies(ctx context.Context, copies read.Copies) context.Context {
+	return context.WithValue(ctx, streamCopiesKey{}, copies)
 }
 
 // encoded is the one message type that is passed over the direct.Conn.
@@ -99,8 +98,8 @@ func (c *Conn) RegisterService(desc *grpc.ServiceDesc, impl any) {
 				return nil, err
 			}
 			defer out.data.Free() // the caller may have gone, and would then never free it
-			if reserve, ok := ctx.Value(reservationKey{}).(Reservation); ok {
-				if err := reserve(ctx, out.data.Len()); err != nil {
+			if copies := read.CopiesOf(ctx); copies != nil {
+				if err := copies.Reserve(ctx, out.data.Len(), nil); err != nil {
 					return nil, err
 				}
 			}
@@ -126,7 +125,34 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	if err != nil {
 		return nil, err
 	}
+	if copies, ok := ctx.Value(streamCopiesKey{}).(read.Copies); ok {
+		headers, _ := metadata.FromOutgoingContext(ctx) // they identify the client
+		stream = copiedStream{stream, copies, metadata.NewIncomingContext(ctx, headers)}
+	}
 	return clientStream{stream, c.client}, nil
+}
+
+// copiedStream is a stream of encoded messages whose receiver copies them.
+type copiedStream struct {
+	grpc.ClientStream
+	copies read.Copies
+	ctx    context.Context
+}
+
+// RecvMsg releases the copies of the previous message, and returns the next one once there is memory for its copies.
+func (s copiedStream) RecvMsg(message any) error {
+	if err := s.copies.Reserve(s.ctx, 0, nil); err != nil {
+		return err
+	}
+	if err := s.ClientStream.RecvMsg(message); err != nil {
+		return err
+	}
+	data := message.(*encoded).data
+	err := s.copies.Reserve(s.ctx, data.Len(), nil)
+	if err != nil {
+		data.Free()
+	}
+	return err
 }
 
 type serverStream struct {

@@ -1,0 +1,147 @@
+package overload
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+)
+
+// dialSmallBuffer returns a connection on which unread responses stay in the server and not in the kernels.
+func dialSmallBuffer(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := host.Current().Dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.(interface{ SetReadBuffer(int) error }).SetReadBuffer(64 << 10)
+}
+
+// jsonCall sends a request on a connection of its own, and returns a function that reads the next message.
+type jsonCall func(t *testing.T, endpoint, path string, request object) (next func() ([]byte, error))
+
+func overHTTP(t *testing.T, endpoint, path string, request object) func() ([]byte, error) {
+	t.Helper()
+	body, err := json.Marshal(request)
+	require.NoError(t, err)
+	r, err := http.NewRequest(http.MethodPost, endpoint+path, bytes.NewReader(body))
+	require.NoError(t, err)
+	conn, err := dialSmallBuffer(t.Context(), "tcp", framework.HostPort(t, endpoint))
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	require.NoError(t, r.Write(conn))
+	var messages *json.Decoder
+	return func() ([]byte, error) {
+		if messages == nil {
+			response, err := http.ReadResponse(bufio.NewReader(conn), r) //nolint:bodyclose // the test closes the connection
+			if err != nil {
+				return nil, err
+			}
+			messages = json.NewDecoder(response.Body)
+		}
+		var message json.RawMessage
+		err := messages.Decode(&message)
+		return message, err
+	}
+}
+
+func overWebSocket(t *testing.T, endpoint, path string, request object) func() ([]byte, error) {
+	t.Helper()
+	dialer := websocket.Dialer{NetDialContext: dialSmallBuffer}
+	conn, response, err := dialer.DialContext(t.Context(), "ws://"+framework.HostPort(t, endpoint)+path, nil)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	t.Cleanup(func() { conn.Close() })
+	require.NoError(t, conn.WriteJSON(request))
+	return func() ([]byte, error) {
+		_, message, err := conn.ReadMessage()
+		return message, err
+	}
+}
+
+// readLarge reads messages until one has the given size.
+func readLarge(next func() ([]byte, error), bytes int) error {
+	for {
+		if message, err := next(); err != nil {
+			return fmt.Errorf("no message of %d bytes: %w", bytes, err)
+		} else if len(message) >= bytes {
+			return nil
+		}
+	}
+}
+
+func TestUnreadJSONStaysWithinTheBudget(t *testing.T) {
+	const calls, valueBytes = 14, 1_000_000
+	get := func(n int) object { return object{"key": item(0), "limit": 1 + n} }
+	watch := func(int) object { return object{"create_request": object{"key": item(0), "start_revision": 1}} }
+	txn := func(n int) object {
+		return object{"success": []object{{"request_put": object{"key": []byte("other")}}, {"request_range": get(n)}}}
+	}
+	for name, tc := range map[string]struct {
+		call    jsonCall
+		path    string
+		request func(n int) object
+	}{
+		"get":             {overHTTP, "/v3/kv/range", get},
+		"txn":             {overHTTP, "/v3/kv/txn", txn},
+		"watch":           {overHTTP, "/v3/watch", watch},
+		"WebSocket get":   {overWebSocket, "/v3/kv/range", get},
+		"WebSocket watch": {overWebSocket, "/v3/watch", watch},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Parallel(t, func(t *testing.T) {
+				c := framework.Standalone(t, framework.Options{})
+				endpoint := c.Endpoints()[0]
+				client := c.ClientAt(t, endpoint)
+				putItems(t, client, 1, valueBytes)
+				before, unread := liveHeap(), make([]func() ([]byte, error), calls)
+				for n := range unread {
+					unread[n] = tc.call(t, endpoint, tc.path, tc.request(n))
+				}
+				requireBounded(t, before, 13<<20) // the queue has room for six responses
+				requireSmallCallsArePrompt(t, client)
+				began := time.Now()
+				_, err := client.Get(t.Context(), string(item(0)))
+				require.NoError(t, err)
+				require.Less(t, time.Since(began), 200*time.Millisecond, "calls that wait for JSON's memory hold none that gRPC needs")
+
+				var group errgroup.Group
+				for _, next := range unread {
+					group.Go(func() error { return readLarge(next, valueBytes) })
+				}
+				require.NoError(t, group.Wait())
+				requireNoResponseIsHeld(t, endpoint)
+			})
+		})
+	}
+}
+
+// A list of 6 MB fills the memory for JSON.
+func TestAWebSocketThatDoesNotReadIsClosedOnlyForOthers(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const keys, valueBytes = 6, 1_000_000
+		c := framework.Standalone(t, framework.Options{})
+		endpoint, all := c.Endpoints()[0], object{"key": item(0), "range_end": item(keys)}
+		putItems(t, c.ClientAt(t, endpoint), keys, valueBytes)
+		unread := overWebSocket(t, endpoint, "/v3/kv/range", all)
+		time.Sleep(40 * time.Second)
+		require.Greater(t, held(t, endpoint, "json_responses"), float64(keys*valueBytes))
+		require.Zero(t, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"))
+
+		require.NoError(t, readLarge(overHTTP(t, endpoint, "/v3/kv/range", all), keys*valueBytes))
+		require.Error(t, readLarge(unread, keys*valueBytes))
+		require.InDelta(t, 1, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"), 0)
+	})
+}
