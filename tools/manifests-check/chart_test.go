@@ -367,3 +367,17 @@ func TestChartNetworkPolicies(t *testing.T) {
 		t.Error("the release isolates a pod that is not its own")
 	}
 }
+
+func TestNullRemovesAWorkloadsResources(t *testing.T) {
+	for key, name := range map[string]string{
+		"members": "db-consensus", "proxy": "db-proxy", "watchHub": "db-watch-hub", "leaseService": "db-lease-service",
+	} {
+		w := workloads(install(t, "{backup: {enabled: true, resources: null}, nats: {resources: null}, "+key+": {resources: null}}"))[name]
+		if r := w.template.Spec.Containers[0].Resources; len(r.Requests)+len(r.Limits) > 0 {
+			t.Errorf("%s has the resources %v, want none", name, r)
+		}
+		if limit := environment(w)["GOMEMLIMIT"]; limit != "off" {
+			t.Errorf("%s has GOMEMLIMIT %q, want off", name, limit)
+		}
+	}
+}

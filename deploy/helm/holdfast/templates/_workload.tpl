@@ -120,7 +120,7 @@ securityContext:
 {{/* (list WORKLOAD PERCENT): a share of the memory limit, so that Go collects garbage before reaching it. */}}
 {{- define "holdfast.goMemoryLimit" -}}
 {{- $percent := last . -}}
-{{- with dig "limits" "memory" "" (first .).values.resources }}
+{{- with dig "limits" "memory" "" ((first .).values.resources | default dict) }}
 {{- $mebibytes := mul (regexFind "^[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
 {{- div (mul $mebibytes $percent) 100 }}MiB
 {{- else }}off{{ end }}
