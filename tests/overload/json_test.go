@@ -45,10 +45,14 @@ func overHTTP(t *testing.T, endpoint, path string, request object) func() ([]byt
 	var messages *json.Decoder
 	return func() ([]byte, error) {
 		if messages == nil {
-			response, err := http.ReadResponse(bufio.NewReader(conn), r) //nolint:bodyclose // the test closes the connection
+			response, err := http.ReadResponse(bufio.NewReader(conn), r)
 			if err != nil {
 				return nil, err
 			}
+			t.Cleanup(func() {
+				conn.Close() // or closing the body of a stream would wait for its end
+				response.Body.Close()
+			})
 			messages = json.NewDecoder(response.Body)
 		}
 		var message json.RawMessage

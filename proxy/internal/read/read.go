@@ -78,8 +78,7 @@ func (r *Reader) Alone(ctx context.Context, call *calls.Call) (Reply, error) {
 // Do makes any unary call with do, and repeats it if its response has to wait for memory. A write takes effect at
 // most once.
 func (r *Reader) Do(ctx context.Context, call *calls.Call, do Answering) (Reply, error) {
-	call.ResponseBytesMax = r.bytesMax(call)
-	answer, err := do(ctx, call)
+	answer, err := r.try(ctx, call, do)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -98,21 +97,17 @@ func (r *Reader) Do(ctx context.Context, call *calls.Call, do Answering) (Reply,
 	return r.repeat(ctx, call, do, bytes)
 }
 
-// bytesMax returns the size above which a node should withhold the response to a first attempt, or 0 for no limit. A
-// read saves a round trip by assuming that there is memory for a medium response or for one key, unless others wait.
-func (r *Reader) bytesMax(call *calls.Call) int64 {
-	switch {
-	case call.Class == routing.Write:
-		return SmallBytesMax
-	case !call.Work.ReadsKeys():
-		return 0
-	case r.config.Responses.Crowded():
-		return SmallBytesMax
-	case call.Large || call.Method == consensusv1.Method_METHOD_TXN:
-		return budget.MediumBytesMax
-	default:
-		return 0
+// try makes the first attempt of a call, with the size above which a node should withhold the response. A read of keys
+// saves a round trip by assuming that there is memory for a medium response or for one key, if the budget allows that.
+func (r *Reader) try(ctx context.Context, call *calls.Call, do Answering) (*consensusv1.Answer, error) {
+	call.ResponseBytesMax = SmallBytesMax
+	if call.Work.ReadsKeys() && r.config.Responses.BeginUnreserved() {
+		defer r.config.Responses.EndUnreserved()
+		if call.ResponseBytesMax = 0; call.Large || call.Method == consensusv1.Method_METHOD_TXN {
+			call.ResponseBytesMax = budget.MediumBytesMax
+		}
 	}
+	return do(ctx, call)
 }
 
 // keep charges a response that has arrived without a reservation, and reports whether it did. It always keeps that of a write.

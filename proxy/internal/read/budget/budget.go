@@ -32,6 +32,8 @@ const (
 	pageBytesMax = 8 << 20
 	// Each queue may hold 1/share of the process's budget.
 	mediumShare, pageShare, largeShare, overdueShare = 8, 16, 4, 2
+	// unreservedShare applies to the memory limit; see BeginUnreserved.
+	unreservedShare = 8
 
 	// gRPC reports its progress in steps of one HTTP/2 frame. It sends a frame of each response in turn, so with larger
 	// steps a client that reads many responses at once would seem to have stopped.
@@ -54,6 +56,8 @@ type Budget struct {
 	stepBytes            int
 	// crowd counts the calls that wait for a medium response.
 	crowd atomic.Int64
+	// unreserved is what the reads between BeginUnreserved and EndUnreserved may fetch.
+	unreserved atomic.Int64
 }
 
 // New returns a Budget within memory. Sent parts go to pool, which may be nil.
@@ -89,8 +93,22 @@ func (b *Budget) place(bytes int64) *fair.Queue {
 	}
 }
 
-// Crowded reports whether any call waits for the memory of a medium response. It takes no lock.
-func (b *Budget) Crowded() bool { return b.crowd.Load() > 0 }
+// BeginUnreserved reports whether a read may fetch a medium response without a reservation. If so, the caller must call
+// EndUnreserved when it has arrived. It may not while others wait for such memory, or if the responses of all such
+// reads could take more than 1/unreservedShare of the memory limit. It takes no lock.
+func (b *Budget) BeginUnreserved() bool {
+	if b.crowd.Load() > 0 {
+		return false
+	}
+	if b.unreserved.Add(MediumBytesMax) > b.memory.Limit()/unreservedShare {
+		b.EndUnreserved()
+		return false
+	}
+	return true
+}
+
+// EndUnreserved undoes a successful BeginUnreserved.
+func (b *Budget) EndUnreserved() { b.unreserved.Add(-MediumBytesMax) }
 
 // Discard takes ownership of a response that will not be sent.
 func (b *Budget) Discard(data []byte) { b.buffers.Put(&data) }

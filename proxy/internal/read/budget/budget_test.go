@@ -247,7 +247,7 @@ func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 			granted <- err
 		}()
 		synctest.Wait()
-		require.True(t, b.Crowded())
+		require.False(t, b.BeginUnreserved())
 		for readers[0].Remaining() > 0 {
 			for _, reader := range readers {
 				time.Sleep(2 * time.Second)
@@ -257,7 +257,7 @@ func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 		}
 		require.NoError(t, <-granted)
 		require.False(t, slow.evicted.Load())
-		require.False(t, b.Crowded())
+		require.True(t, b.BeginUnreserved())
 	})
 }
 
