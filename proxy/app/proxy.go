@@ -24,6 +24,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/compress"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
@@ -106,6 +107,7 @@ type Proxy struct {
 	edge     *edge.Edge
 	intake   *intake.Intake
 	json     *gateway.Memory
+	copies   *fair.Queue // of compressed responses
 	usage    *usage.Server
 	prober   *topology.Prober
 	observer *edge.Observer
@@ -161,7 +163,8 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 			grpc.StaticStreamWindowSize(p.intake.WindowBytes),
 		},
 	}, listeners...)
-	chain := p.edge.Chain(intake.Server{ServiceRegistrar: p.server, Intake: p.intake, Codec: codec, RequestBytesMax: requestBytesMax}, p.local)
+	server := compress.Server{ServiceRegistrar: p.server, Codec: codec, Copies: p.copies, Closed: edge.ConnectionClosed}
+	chain := p.edge.Chain(intake.Server{ServiceRegistrar: server, Intake: p.intake, Codec: codec, RequestBytesMax: requestBytesMax}, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
 	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf})
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
@@ -246,15 +249,16 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.usage = &usage.Server{Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
 }
 
-// chargeMessages creates the queues for large requests, and for the JSON gateway's copies of large responses.
+// chargeMessages creates the queues for large requests, and for the JSON and compressed copies of large responses.
 func (p *Proxy) chargeMessages(deps Dependencies, responses *budget.Budget) {
-	const jsonShare = 4
+	const jsonShare, compressedShare = 4, 8
 	p.intake = intake.New(deps.Memory, p.edge.ClientOf)
 	p.json = &gateway.Memory{
 		Admit: p.intake.Admit, Responses: deps.Memory.Queue("json_responses", deps.Memory.Size()/jsonShare),
 		Fits: responses.Fits, ClientOf: p.edge.ClientOf, Excuse: edge.Excuse, Evicted: responses.Overdue().Evicted,
 	}
-	deps.Metrics.MustRegister(p.intake.Queue, p.json.Responses)
+	p.copies = deps.Memory.Queue("compressed_responses", deps.Memory.Size()/compressedShare)
+	deps.Metrics.MustRegister(p.intake.Queue, p.json.Responses, p.copies)
 }
 
 // status returns the lag and the problem that the proxy announces.

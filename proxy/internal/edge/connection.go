@@ -56,6 +56,11 @@ func Excuse(ctx context.Context) (end func()) {
 // Closed implements budget.Connection.
 func (c *connection) Closed() bool { return c.closed.Load() }
 
+// ConnectionClosed returns a function that reports whether the connection of a call has ended.
+func ConnectionClosed(ctx context.Context) func() bool {
+	return cmp.Or(connectionOf(ctx), &connection{}).Closed
+}
+
 // Evict implements budget.Connection.
 func (c *connection) Evict() {
 	if c.socket != nil {

@@ -133,9 +133,6 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		if err != nil {
 			return nil, err
 		}
-		if x.reply.Charged != nil {
-			sendUncompressed(ctx)
-		}
 		return &x.Frame, nil
 	}
 	return func(_ any, ctx context.Context, decode func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
@@ -206,7 +203,6 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 // watch serves a Watch stream. The revisions that it sends count as seen by this connection.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
 	ctx := stream.Context()
-	sendUncompressed(ctx)
 	return e.config.Watches.Serve(stream, lost, raiseOf(ctx), func(changed func()) fanout.Guard {
 		return e.config.Rights.Open(credentialsOf(ctx, connectionOf(ctx)), changed)
 	})

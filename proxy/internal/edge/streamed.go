@@ -83,7 +83,6 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	conn := e.identify(ctx, call)
 	call.Client = e.clientOf(ctx, call.Credentials)
 	if r.method == consensusv1.Method_METHOD_RANGE_STREAM {
-		sendUncompressed(ctx)
 		send := func(frame *wire.Frame, revision int64) error { return e.sendFrame(stream, conn, frame, revision) }
 		return e.config.Reads.Pages(ctx, call, cmp.Or(conn, &connection{}), send)
 	}

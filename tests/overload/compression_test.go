@@ -1,0 +1,138 @@
+package overload
+
+import (
+	"context"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/stats"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+)
+
+// traffic is a stats.Handler that counts the bytes of received messages, as they were on the wire and after decompression.
+type traffic struct{ wire, plain atomic.Int64 }
+
+func (*traffic) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
+func (*traffic) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
+func (*traffic) HandleConn(context.Context, stats.ConnStats)                       {}
+
+func (c *traffic) HandleRPC(_ context.Context, event stats.RPCStats) {
+	if in, ok := event.(*stats.InPayload); ok {
+		c.wire.Add(int64(in.WireLength))
+		c.plain.Add(int64(in.Length))
+	}
+}
+
+// requireCompressed checks the messages since its last call.
+func (c *traffic) requireCompressed(t *testing.T, plainBytesMin int64) {
+	t.Helper()
+	wire, plain := c.wire.Swap(0), c.plain.Swap(0)
+	require.GreaterOrEqual(t, plain, plainBytesMin)
+	require.Less(t, wire, plain/10)
+}
+
+func dialCompressing(t *testing.T, endpoint string) (*grpc.ClientConn, *traffic) {
+	t.Helper()
+	received := &traffic{}
+	conn, err := grpc.NewClient("passthrough:///"+framework.HostPort(t, endpoint), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		dial.Option(), grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name)), grpc.WithInitialWindowSize(64<<10), grpc.WithStatsHandler(received))
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	return conn, received
+}
+
+func TestLargeResponsesAreCompressed(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const keys = 5
+		c := framework.Standalone(t, framework.Options{})
+		endpoint, ctx := c.Endpoints()[0], t.Context()
+		conn, received := dialCompressing(t, endpoint)
+		kv, value := pb.NewKVClient(conn), strings.Repeat("compresses", itemBytes/10)
+		all := &pb.RangeRequest{Key: item(0), RangeEnd: item(keys)}
+
+		watch, err := pb.NewWatchClient(conn).Watch(ctx)
+		require.NoError(t, err)
+		create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: item(0), RangeEnd: item(keys)}}
+		require.NoError(t, watch.Send(&pb.WatchRequest{RequestUnion: create}))
+		_, err = watch.Recv()
+		require.NoError(t, err)
+		for n := range keys {
+			_, err := kv.Put(ctx, &pb.PutRequest{Key: item(n), Value: []byte(value)})
+			require.NoError(t, err)
+			response, err := watch.Recv()
+			require.NoError(t, err)
+			require.Equal(t, value, string(response.GetEvents()[0].GetKv().GetValue()))
+			received.requireCompressed(t, itemBytes)
+		}
+
+		list, err := kv.Range(ctx, all)
+		require.NoError(t, err)
+		require.Equal(t, value, string(list.GetKvs()[keys-1].GetValue()))
+		received.requireCompressed(t, keys*itemBytes)
+
+		pages, err := kv.RangeStream(ctx, all)
+		for err == nil {
+			_, err = pages.Recv()
+		}
+		require.ErrorIs(t, err, io.EOF)
+		received.requireCompressed(t, keys*itemBytes)
+
+		_, err = kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: item(0), PrevKv: true})
+		require.NoError(t, err)
+		received.requireCompressed(t, itemBytes)
+		requireNoResponseIsHeld(t, endpoint)
+	})
+}
+
+// Equal reads share one response, but each call has its own compressed copy.
+func TestUnreadCompressedCopiesAreBoundedAndReleased(t *testing.T) {
+	const calls, valueBytes, queueBytes = 20, 1_000_000, memoryLimit / 2 / 8
+	for name, end := range map[string]func(*testing.T, *grpc.ClientConn, context.CancelFunc, []grpc.ClientStream){
+		"read": func(t *testing.T, _ *grpc.ClientConn, _ context.CancelFunc, streams []grpc.ClientStream) {
+			for _, stream := range streams {
+				bytes, err := readAll(stream)
+				require.NoError(t, err)
+				require.Greater(t, bytes, valueBytes)
+			}
+		},
+		"cancelled":    func(_ *testing.T, _ *grpc.ClientConn, cancel context.CancelFunc, _ []grpc.ClientStream) { cancel() },
+		"disconnected": func(_ *testing.T, conn *grpc.ClientConn, _ context.CancelFunc, _ []grpc.ClientStream) { conn.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Parallel(t, func(t *testing.T) {
+				c := framework.Standalone(t, framework.Options{})
+				endpoint := c.Endpoints()[0]
+				putItems(t, c.ClientAt(t, endpoint), 1, valueBytes)
+				conn, _ := dialCompressing(t, endpoint)
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				streams := make([]grpc.ClientStream, calls)
+				for n := range streams {
+					stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName)
+					require.NoError(t, err)
+					require.NoError(t, stream.SendMsg(&pb.RangeRequest{Key: item(0)}))
+					streams[n] = stream
+				}
+				for _, stream := range streams {
+					_, err := stream.Header() // arrives when the proxy has queued the response
+					require.NoError(t, err)
+				}
+				require.Eventually(t, func() bool { return held(t, endpoint, "compressed_responses") > queueBytes/2 }, timeout, 10*time.Millisecond)
+				require.LessOrEqual(t, held(t, endpoint, "compressed_responses"), float64(queueBytes))
+				end(t, conn, cancel, streams)
+				requireNoResponseIsHeld(t, endpoint)
+			})
+		})
+	}
+}
