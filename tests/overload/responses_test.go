@@ -12,10 +12,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -230,5 +232,94 @@ func TestAWriteThatGetsNoMemoryHasNoEffect(t *testing.T) {
 		deleted, err := kv.DeleteRange(t.Context(), deleteAll)
 		require.NoError(t, err)
 		require.Len(t, deleted.GetPrevKvs(), keys)
+	})
+}
+
+// The node has not saved these writes yet, and counts only their own size for them.
+func TestUnsavedWritesDoNotHoldPreviousValues(t *testing.T) {
+	for name, op := range map[string]func(key string) clientv3.Op{
+		"put":    func(key string) clientv3.Op { return clientv3.OpPut(key, "small", clientv3.WithPrevKV()) },
+		"delete": func(key string) clientv3.Op { return clientv3.OpDelete(key, clientv3.WithPrevKV()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Parallel(t, func(t *testing.T) {
+				const keys, valueBytes = 12, 1_000_000
+				c := framework.Standalone(t, framework.Options{})
+				endpoint := c.Endpoints()[0]
+				client := c.ClientAt(t, endpoint)
+				putItems(t, client, keys, valueBytes)
+				time.Sleep(5 * time.Second) // the node saves the values, and drops its copies
+				before := liveHeap()
+				for n := range keys {
+					_, err := client.Do(t.Context(), op(string(item(n))))
+					require.NoError(t, err)
+				}
+				requireBounded(t, before, 4<<20)
+				require.Positive(t, held(t, endpoint, "unsaved_writes"))
+			})
+		})
+	}
+}
+
+// The node withholds each of these writes first, and the proxy repeats it.
+func TestARepeatedWriteTakesEffectOnce(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.StandaloneCluster(t, framework.Options{})
+		putItems(t, c.Client(t), 1, itemBytes)
+		for n, endpoint := range c.Endpoints() { // the leader and both followers
+			response, err := c.ClientAt(t, endpoint).Txn(t.Context()).
+				Then(clientv3.OpPut("count", ""), clientv3.OpGet("count"), clientv3.OpGet(string(item(0)))).Commit()
+			require.NoError(t, err)
+			require.EqualValues(t, n+1, response.Responses[1].GetResponseRange().GetKvs()[0].GetVersion())
+			require.Len(t, response.Responses[2].GetResponseRange().GetKvs()[0].GetValue(), itemBytes)
+			requireNoResponseIsHeld(t, endpoint)
+		}
+	})
+}
+
+// The unread list fills the queue, in which an estimate of the same keys would make a call wait.
+func TestACallWithoutPermissionDoesNotWaitForMemory(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const keys = 10
+		c := framework.Standalone(t, framework.Options{})
+		endpoint := c.Endpoints()[0]
+		client, all := c.ClientAt(t, endpoint), clientv3.WithRange(string(item(keys)))
+		putItems(t, client, keys, 700_000)
+		for _, name := range []string{"root", "writer"} {
+			_, err := client.RoleAdd(t.Context(), name)
+			require.NoError(t, err)
+			_, err = client.UserAdd(t.Context(), name, "password")
+			require.NoError(t, err)
+			_, err = client.UserGrantRole(t.Context(), name, name)
+			require.NoError(t, err)
+		}
+		_, err := client.RoleGrantPermission(t.Context(), "writer", string(item(0)), string(item(keys)), clientv3.PermissionType(clientv3.PermWrite))
+		require.NoError(t, err)
+		_, err = client.AuthEnable(t.Context())
+		require.NoError(t, err)
+		as := func(name string) context.Context {
+			login, err := client.Authenticate(t.Context(), name, "password")
+			require.NoError(t, err)
+			return metadata.AppendToOutgoingContext(t.Context(), rpctypes.TokenFieldNameGRPC, login.Token)
+		}
+		root, writer, list := as("root"), as("writer"), &pb.RangeRequest{Key: item(0), RangeEnd: item(keys)}
+		unread, err := dialSmallWindow(t, endpoint).NewStream(root, &grpc.StreamDesc{}, pb.KV_Range_FullMethodName)
+		require.NoError(t, err)
+		require.NoError(t, unread.SendMsg(list))
+		require.Eventually(t, func() bool { return held(t, endpoint, "page_responses") > 0 }, time.Second, 10*time.Millisecond)
+
+		ctx, cancel := context.WithTimeout(writer, 200*time.Millisecond)
+		defer cancel()
+		for _, op := range []clientv3.Op{
+			clientv3.OpGet(string(item(0)), all), clientv3.OpDelete(string(item(0)), all, clientv3.WithPrevKV()),
+			clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut(string(item(0)), ""), clientv3.OpGet(string(item(1)), all)}, nil),
+		} {
+			_, err := client.Do(ctx, op)
+			require.ErrorIs(t, err, rpctypes.ErrPermissionDenied)
+		}
+		stream, err := pb.NewKVClient(client.ActiveConnection()).RangeStream(ctx, list)
+		require.NoError(t, err)
+		_, err = stream.Recv()
+		require.ErrorIs(t, err, rpctypes.ErrGRPCPermissionDenied)
 	})
 }

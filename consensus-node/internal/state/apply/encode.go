@@ -22,21 +22,37 @@ func shape(w *mvcc.Write, ev *mvcc.Event) packed.Event {
 	return e
 }
 
+// sharedPreviousBytesMax is the size of a revision's previous key-values above which the database does not share the
+// feed's bytes. An unsaved write keeps its whole allocation alive, but counts only with its own size.
+const sharedPreviousBytesMax = 1 << 10
+
 // publish encodes one request's changes once, as a revision of the change feed. The values for the database
-// and the key-values in eff.Writes point into those same bytes. eff.Writes and eff.Events are parallel slices
-// with one element per change.
+// and the key-values in eff.Writes point into those same bytes, up to sharedPreviousBytesMax. eff.Writes and
+// eff.Events are parallel slices with one element per change.
 func (s *step) publish(eff mvcc.Effects) {
-	size := 0
+	size, previousBytes := 0, 0
 	for i := range eff.Writes {
-		size += shape(&eff.Writes[i], &eff.Events[i]).Size()
+		e := shape(&eff.Writes[i], &eff.Events[i])
+		size, previousBytes = size+e.Size(), previousBytes+e.PreviousKVLen
 	}
-	s.feed.Revision(eff.Revision, s.span, size, s.ahead)
+	ahead, shared := s.ahead, previousBytes <= sharedPreviousBytesMax
+	if !shared {
+		ahead = packed.Ahead{} // later revisions must not share the allocation either
+	}
+	s.feed.Revision(eff.Revision, s.span, size, ahead)
 	b := &s.res.Batch
 	b.Encoded = slices.Grow(b.Encoded, len(eff.Writes))
 	for i := range eff.Writes {
 		w, ev := &eff.Writes[i], &eff.Events[i]
 		slots := s.feed.Event(shape(w, ev))
-		b.Encoded = append(b.Encoded, fill(slots, w))
+		stored := fill(slots, w)
+		if !shared {
+			stored = slices.Clone(stored)
+		}
+		if !w.Tombstone {
+			dbformat.Share(w.KV, stored) // the request's own slices would keep the whole entry alive
+		}
+		b.Encoded = append(b.Encoded, stored)
 		if ev.PrevKv != nil {
 			dbformat.AppendEncoded(slots.PreviousKV, ev.PrevKv)
 		}
@@ -50,7 +66,5 @@ func fill(slots packed.Slots, w *mvcc.Write) (stored []byte) {
 		return dbformat.FillDeleted(slots.KV, w.Key, w.Rev.Main)
 	}
 	_ = append(slots.Key, w.KV.Key...)
-	stored = dbformat.AppendEncoded(slots.KV, w.KV)
-	dbformat.Share(w.KV, stored) // the request's own slices would keep the whole entry alive
-	return stored
+	return dbformat.AppendEncoded(slots.KV, w.KV)
 }
