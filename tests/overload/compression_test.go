@@ -3,6 +3,7 @@ package overload
 import (
 	"context"
 	"io"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -42,11 +43,13 @@ func (c *traffic) requireCompressed(t *testing.T, plainBytesMin int64) {
 	require.Less(t, wire, plain/10)
 }
 
-func dialCompressing(t *testing.T, endpoint string) (*grpc.ClientConn, *traffic) {
+func dialCompressing(t *testing.T, endpoint string, options ...grpc.DialOption) (*grpc.ClientConn, *traffic) {
 	t.Helper()
 	received := &traffic{}
-	conn, err := grpc.NewClient("passthrough:///"+framework.HostPort(t, endpoint), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		dial.Option(), grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name)), grpc.WithInitialWindowSize(64<<10), grpc.WithStatsHandler(received))
+	conn, err := grpc.NewClient("passthrough:///"+framework.HostPort(t, endpoint), append([]grpc.DialOption{
+		grpc.WithTransportCredentials(insecure.NewCredentials()), dial.Option(), grpc.WithStatsHandler(received),
+		grpc.WithDefaultCallOptions(grpc.UseCompressor(gzip.Name)), grpc.WithInitialWindowSize(64 << 10),
+	}, options...)...)
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn, received
@@ -135,4 +138,44 @@ func TestUnreadCompressedCopiesAreBoundedAndReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// throttled is a connection that reads about 300 KB/s.
+type throttled struct{ net.Conn }
+
+func (c throttled) Read(buffer []byte) (int, error) {
+	time.Sleep(50 * time.Millisecond)
+	return c.Conn.Read(buffer[:min(len(buffer), 15_000)])
+}
+
+// The frozen clients overfill the overdue responses, so the proxy closes every connection that seems to have stopped.
+func TestASlowReaderOfACompressedResponseIsNotClosed(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const frozen, keys, valueBytes = 10, 10, 700_000
+		c := framework.Standalone(t, framework.Options{})
+		endpoint := c.Endpoints()[0]
+		putItems(t, c.ClientAt(t, endpoint), keys, valueBytes)
+		list := func(conn *grpc.ClientConn, n int) grpc.ClientStream {
+			stream, err := conn.NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName)
+			require.NoError(t, err)
+			require.NoError(t, stream.SendMsg(&pb.RangeRequest{Key: item(0), RangeEnd: item(keys), Limit: int64(1000 + n)}))
+			return stream
+		}
+		conn, _ := dialCompressing(t, endpoint, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(memoryLimit)),
+			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := dialSmallBuffer(ctx, "tcp", address)
+				return throttled{conn}, err
+			}))
+		slow := list(conn, frozen)
+		_, err := slow.Header()
+		require.NoError(t, err)
+		require.Greater(t, held(t, endpoint, "compressed_responses"), float64(keys*valueBytes/2))
+		for n := range frozen {
+			list(dialSmallWindow(t, endpoint), n)
+		}
+		bytes, err := readAll(slow)
+		require.NoError(t, err)
+		require.Greater(t, bytes, keys*valueBytes)
+		require.Positive(t, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"))
+	})
 }
