@@ -31,7 +31,7 @@ func TestBorrowedValuesHaveTheSameEncoding(t *testing.T) {
 			}
 		}
 		previous, head := random.IntN(4) > 0, &wire.WatchHead{WatchID: 1}
-		want, got := wire.EncodeEvents(source, previous), wire.BorrowEvents(source, previous, 100)
+		want, got := wire.EncodeEvents(source, previous), wire.BorrowEvents(source, previous, 100, nil)
 		require.Equal(t, want.Response(head), got.Response(head))
 		for i := range source {
 			require.Equal(t, want.Bytes(i, want.Len()), slices.Concat(got.AppendParts(nil, i, got.Len())...))

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
 // Field numbers of mvccpb.Event and of the events field of etcdserverpb.WatchResponse.
@@ -61,12 +62,13 @@ type revisionSpan struct {
 // EncodeEvents encodes the events of revisions, which must be in increasing order. It includes
 // previous values only if previous is true.
 func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
-	return BorrowEvents(revisions, previous, math.MaxInt)
+	return BorrowEvents(revisions, previous, math.MaxInt, nil)
 }
 
 // BorrowEvents is like EncodeEvents, but refers to the previous values of more than copiedMax bytes instead of copying
 // them. The result keeps the messages that contain them alive, and these must not be modified.
-func BorrowEvents(revisions []*feedv1.Revision, previous bool, copiedMax int) *Events {
+// It takes its buffer from pool, which may be nil; see Recycle.
+func BorrowEvents(revisions []*feedv1.Revision, previous bool, copiedMax int, pool *buffers.Pool) *Events {
 	size, count := 0, 0
 	for _, revision := range revisions {
 		for _, event := range revision.GetEvents() {
@@ -79,7 +81,7 @@ func BorrowEvents(revisions []*feedv1.Revision, previous bool, copiedMax int) *E
 		}
 	}
 	e := &Events{
-		data:      make([]byte, 0, size),
+		data:      pool.Take(size),
 		revisions: make([]revisionEnd, 0, len(revisions)),
 		eventEnds: make([]int, 0, count),
 	}
@@ -105,6 +107,12 @@ func BorrowEvents(revisions []*feedv1.Revision, previous bool, copiedMax int) *E
 		}
 	}
 	return e
+}
+
+// Recycle gives the buffer to pool. Neither e nor a slice that it has returned may be used afterwards.
+func (e *Events) Recycle(pool *buffers.Pool) {
+	pool.Put(new(e.data))
+	e.data = nil
 }
 
 func eventSize(event *feedv1.Event, previous bool) int {

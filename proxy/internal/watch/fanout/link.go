@@ -16,10 +16,10 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/codec"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -203,7 +203,8 @@ func (l *link) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	stream, err := watchv1.NewHubClient(conn).Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	decoder := &responseCodec{CodecV2: codec.New(nil)}
+	stream, err := watchv1.NewHubClient(conn).Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.ForceCodecV2(decoder))
 	if err != nil {
 		return fmt.Errorf("fanout: open stream to hub %s: %w", l.hub.Name, err)
 	}
@@ -238,6 +239,7 @@ func (l *link) run(ctx context.Context) error {
 			l.sendQueue.Received()
 		}
 		l.take(response) //nolint:contextcheck // a moved watch may open a stream to another hub
+		decoder.recycle()
 		l.heard.Store(l.now())
 	}
 }
@@ -294,7 +296,7 @@ func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 
 // take dispatches one response. Deliveries go first. Ended registrations are next, so that the stream-wide
 // revision interval does not advance a watch that the hub has dropped. Registrations that have just caught up
-// (joined) are last.
+// (joined) are last. Nothing may refer to the response afterwards, unless it is too large for responseCodec to reuse.
 func (l *link) take(r *watchv1.HubResponse) {
 	if version := access.Version(r.GetAuthVersion()); version.Enabled() { // only a node can turn the checks off
 		l.hubs.config.Topology.SawAuth(version)
@@ -371,11 +373,11 @@ func (l *link) deliver(d *watchv1.Delivery) {
 			copiedMax = referenceBytes * len(regs)
 		}
 		if n == len(rest) {
-			deliverPiece(regs, from, d.GetTo(), rest, copiedMax)
+			deliverPiece(regs, from, d.GetTo(), rest, bytes, copiedMax)
 			return
 		}
 		to := rest[n-1].GetRevision()
-		deliverPiece(regs, from, to, rest[:n], copiedMax)
+		deliverPiece(regs, from, to, rest[:n], bytes, copiedMax)
 		from, rest = max(from, to), rest[n:]
 	}
 }
@@ -411,10 +413,9 @@ func firstPiece(revisions []*feedv1.Revision) (n, bytes int) {
 	return len(revisions), bytes
 }
 
-func deliverPiece(regs []placement, from, to int64, revisions []*feedv1.Revision, copiedMax int) {
+func deliverPiece(regs []placement, from, to int64, revisions []*feedv1.Revision, bytes, copiedMax int) {
 	// All registrations of a delivery have the same options, so they share one encoding.
-	events := wire.BorrowEvents(revisions, regs[0].watch.PreviousKV, copiedMax)
-	events.Charge = &charge{bytes: int64(events.Size(0, events.Len()))}
+	events := encodePiece(revisions, regs[0].watch.PreviousKV, copiedMax, bytes >= reusedLeast*len(regs))
 	events.Hold()
 	defer events.Release()
 	if len(regs) > 1 {

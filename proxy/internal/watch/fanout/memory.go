@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -56,6 +57,8 @@ type Connection interface {
 type charge struct {
 	bytes int64
 	users atomic.Int64
+	// reusable is nil, or the events whose buffer is reused after the last Release.
+	reusable atomic.Pointer[wire.Events]
 	// admitted is true once a stream has paid for the events. Only the goroutine that delivers them uses it.
 	admitted bool
 
@@ -77,6 +80,9 @@ func (c *charge) Hold() { c.users.Add(1) }
 func (c *charge) Release() {
 	if c.users.Add(-1) > 0 {
 		return
+	}
+	if events := c.reusable.Swap(nil); events != nil {
+		events.Recycle(eventBuffers)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -430,7 +431,7 @@ func (cs *clientStream) write(response *watch.Response) error {
 	if len(response.Parts) == 0 {
 		return cs.grpc.SendMsg(frame)
 	}
-	if bytes > freeBytes && cs.server.config.Memory != nil {
+	if bytes > freeBytes && cs.server.config.Memory != nil || frame.Shared != nil && slices.ContainsFunc(response.Held, reusable) {
 		cs.transit.wrap(frame, response.Held)
 	} else {
 		release(response.Held)

@@ -136,6 +136,7 @@ func (t *transit) abandon() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.parcels {
+		preventReuse(p.events) // gRPC may also still write them
 		release(p.events)
 	}
 	t.parcels, t.bytes = nil, 0
