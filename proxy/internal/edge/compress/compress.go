@@ -112,7 +112,7 @@ type sender struct {
 	write reflect.Value
 }
 
-// senderOf returns nil if the call's responses are not to be compressed.
+// senderOf returns nil if the call's responses are not to be compressed, or only gRPC can do that.
 func (s *Server) senderOf(ctx context.Context) *sender {
 	transport, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ SendCompress() string })
 	if !ok {
@@ -122,7 +122,21 @@ func (s *Server) senderOf(ctx context.Context) *sender {
 	if compressor == nil {
 		return nil
 	}
-	return &sender{server: s, compressor: compressor, closed: s.Closed(ctx), write: reflect.ValueOf(transport).MethodByName("Write")}
+	write := reflect.ValueOf(transport).MethodByName("Write")
+	if !isWrite(write) { // a program that embeds the proxy may choose another version of gRPC
+		return nil
+	}
+	return &sender{server: s, compressor: compressor, closed: s.Closed(ctx), write: write}
+}
+
+// isWrite reports whether a method has the signature that sender.write needs.
+func isWrite(method reflect.Value) bool {
+	if !method.IsValid() {
+		return false
+	}
+	t := method.Type()
+	return t.NumIn() == 3 && t.NumOut() == 1 &&
+		t.In(0) == reflect.TypeFor[[]byte]() && t.In(1) == reflect.TypeFor[mem.BufferSlice]() && t.In(2).Kind() == reflect.Pointer
 }
 
 // send sends a response, uncompressed if there is no memory for its copy. Like SendMsg, it blocks while the stream's
