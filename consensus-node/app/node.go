@@ -142,9 +142,10 @@ func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 	statusv1.RegisterBackupsServer(registrar, n.describe)
 }
 
-// RegisterAdmin registers etcd's services for this one member.
+// RegisterAdmin registers etcd's services for this one member. Their responses are not charged to the memory
+// budget, because the caller's server does not report when it has written them.
 func (n *Node) RegisterAdmin(registrar grpc.ServiceRegistrar) {
-	n.server.RegisterAdmin(registrar, n.deps.Network.ClientCertAuth())
+	n.server.RegisterAdmin(registrar, n.deps.Network.ClientCertAuth(), nil)
 }
 
 // Take starts a call from a proxy in this process, like the Calls stream but without batching. It

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	adminapi "github.com/holdfastdb/holdfast/consensus-node/internal/api/admin"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
@@ -110,8 +111,13 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	}, peerListeners...)
 	n.Register(peerServer)
 	observed := grpcserver.Config{Logger: p.Logger, HTTP: n.httpHandler(telemetry.MetricsHandler(p.Metrics))}
-	admin, metrics := p.Network.Serve(observed, adminListeners...), p.Network.Serve(observed, metricsListeners...)
-	n.RegisterAdmin(admin)
+	metrics, responses := p.Network.Serve(observed, metricsListeners...), adminapi.NewMemory(n.deps.Memory)
+	if err := p.Metrics.Register(responses.Queue); err != nil {
+		return err
+	}
+	observed.Options = responses.ServerOptions()
+	admin := p.Network.Serve(observed, adminListeners...)
+	n.server.RegisterAdmin(admin, p.Network.ClientCertAuth(), responses)
 	ready := lifecycle.Part{Name: "ready line", Run: func(ctx context.Context) error { n.announceReady(ctx, admin, p); return nil }}
 	parts := append(n.Parts(), peerServer.Part("peer server"), admin.Part("admin server"), metrics.Part("metrics server"), n.LastPart(), ready)
 	return p.Run(ctx, 0, parts...)

@@ -116,7 +116,7 @@ func (s *Server) Register(registrar grpc.ServiceRegistrar) {
 }
 
 // RegisterAdmin adds etcd's services for this member to a server. With certAuth, a client's verified
-// certificate names its user.
-func (s *Server) RegisterAdmin(registrar grpc.ServiceRegistrar, certAuth bool) {
-	admin.Register(registrar, s.Dispatcher, certAuth)
+// certificate names its user. memory may be nil.
+func (s *Server) RegisterAdmin(registrar grpc.ServiceRegistrar, certAuth bool, memory *admin.Memory) {
+	admin.Register(registrar, s.Dispatcher, certAuth, memory)
 }

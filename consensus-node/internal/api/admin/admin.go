@@ -20,8 +20,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Register adds the services to a server. With certAuth, a client's verified certificate names its user.
-func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher, certAuth bool) {
+// Register adds the services to a server. With certAuth, a client's verified certificate names its user. If
+// memory is nil, responses are not charged.
+func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher, certAuth bool, memory *Memory) {
 	for _, name := range []protoreflect.Name{"KV", "Cluster", "Maintenance", "Auth"} {
 		service := pb.File_rpc_proto.Services().ByName(name)
 		desc := &grpc.ServiceDesc{ServiceName: string(service.FullName()), HandlerType: (*any)(nil), Metadata: pb.File_rpc_proto.Path()}
@@ -30,7 +31,10 @@ func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher, c
 				continue
 			}
 			schema := service.Methods().ByName(protoreflect.Name(m.Name))
-			r := rpc{dispatcher: dispatcher, certAuth: certAuth, method: m, input: messageType(schema.Input()), output: messageType(schema.Output())}
+			r := rpc{
+				dispatcher: dispatcher, memory: memory, certAuth: certAuth, method: m,
+				input: messageType(schema.Input()), output: messageType(schema.Output()),
+			}
 			if m.ServerStreams {
 				desc.Streams = append(desc.Streams, grpc.StreamDesc{StreamName: m.Name, Handler: r.handleStream, ServerStreams: true})
 			} else {
@@ -52,6 +56,7 @@ func messageType(message protoreflect.MessageDescriptor) protoreflect.MessageTyp
 // rpc serves one method.
 type rpc struct {
 	dispatcher    *request.Dispatcher
+	memory        *Memory // may be nil
 	certAuth      bool
 	method        methods.Method
 	input, output protoreflect.MessageType
@@ -78,7 +83,7 @@ func (r rpc) unary(ctx context.Context, in any) (any, error) {
 		return nil, err
 	}
 	audit := r.dispatcher.Audit(ctx, call, false)
-	answer, err := r.dispatcher.ServeAdmin(ctx, call)
+	answer, release, err := r.serve(ctx, call)
 	switch {
 	case ctx.Err() != nil:
 		err = status.FromContextError(ctx.Err()).Err()
@@ -86,14 +91,34 @@ func (r rpc) unary(ctx context.Context, in any) (any, error) {
 		err = status.Error(codes.Code(answer.GetCode()), answer.GetMessage()) // nil for code OK
 	}
 	audit(answer, err)
-	if err != nil {
+	switch {
+	case err != nil && release != nil:
+		release()
 		return nil, err
+	case err != nil:
+		return nil, err
+	case release != nil:
+		return releasedWhenWritten(answer.GetResponse(), release), nil
 	}
 	out := r.output.New().Interface()
 	if err := proto.Unmarshal(answer.GetResponse(), out); err != nil {
 		return nil, status.Errorf(codes.Internal, "response cannot be decoded: %v", err)
 	}
 	return out, nil
+}
+
+// serve runs a call. If its response is large, serve waits for the memory and runs the call again, and release is not nil.
+func (r rpc) serve(ctx context.Context, call *consensusv1.Call) (_ *consensusv1.Answer, release func(), _ error) {
+	answer, err := r.dispatcher.ServeAdmin(ctx, call)
+	if err != nil || answer.GetWithheldBytes() == 0 {
+		return answer, nil, err
+	}
+	if release, err = r.memory.reserve(ctx, answer.GetWithheldBytes()); err != nil {
+		return nil, nil, err
+	}
+	call.ResponseBytesMax = 0
+	answer, err = r.dispatcher.ServeAdmin(ctx, call)
+	return answer, release, err
 }
 
 func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
@@ -106,9 +131,31 @@ func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
 		return err
 	}
 	audit := r.dispatcher.Audit(stream.Context(), call, false)
-	err = r.dispatcher.ServeStream(stream.Context(), call, func(out proto.Message, _ int64) error { return stream.SendMsg(out) })
+	err = r.serveStream(stream, call)
 	audit(nil, err)
 	return err
+}
+
+// serveStream is serve for a streamed response, whose memory is reserved until its last message is queued.
+func (r rpc) serveStream(stream grpc.ServerStream, call *consensusv1.Call) error {
+	var withheldBytes int64
+	send := func(out proto.Message, _ int64) error {
+		if estimate, ok := out.(*consensusv1.StreamPart); ok {
+			withheldBytes = estimate.GetTotalBytes()
+			return nil
+		}
+		return stream.SendMsg(out)
+	}
+	if err := r.dispatcher.ServeStream(stream.Context(), call, send); err != nil || withheldBytes == 0 {
+		return err
+	}
+	release, err := r.memory.reserve(stream.Context(), 2*withheldBytes) // gRPC holds encoded copies of the pages
+	if err != nil {
+		return err
+	}
+	defer release()
+	call.ResponseBytesMax = 0
+	return r.dispatcher.ServeStream(stream.Context(), call, send)
 }
 
 func (r rpc) newCall(ctx context.Context, in proto.Message) (*consensusv1.Call, error) {
@@ -116,7 +163,11 @@ func (r rpc) newCall(ctx context.Context, in proto.Message) (*consensusv1.Call, 
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "request cannot be encoded: %v", err)
 	}
-	return &consensusv1.Call{Method: r.method.ID, Request: data, Credentials: r.credentials(ctx)}, nil
+	call := &consensusv1.Call{Method: r.method.ID, Request: data, Credentials: r.credentials(ctx)}
+	if r.memory != nil {
+		call.ResponseBytesMax = unchargedBytesMax
+	}
+	return call, nil
 }
 
 func (r rpc) credentials(ctx context.Context) *consensusv1.Credentials {
