@@ -64,7 +64,7 @@ func memoryRows() []row {
 
 // leastLimit measures a row under the lowest of -limits that it survives. previous is the limit that the last run found, or 0.
 func leastLimit(ctx context.Context, s settings, t trial, previous int, stderr io.Writer) (least result, err error) {
-	for ladder := s.limits; len(ladder) > 0; {
+	for ladder := openLimits(s.limits, previous); len(ladder) > 0; {
 		at := nextAttempt(ladder, previous)
 		s.limitMiB = ladder[at]
 		attempt, cancel := context.WithTimeout(ctx, limitTimeout)
@@ -88,14 +88,20 @@ func leastLimit(ctx context.Context, s settings, t trial, previous int, stderr i
 	return least, nil
 }
 
-// nextAttempt returns the index of the limit to try among those that are still open. The first run bisects them. A later
-// one starts at the previous result, which two attempts can confirm.
+// openLimits returns the limits that a run may try. A limit that has failed once is not safe, so no run goes below the
+// previous result.
+func openLimits(limits []int, previous int) []int {
+	at, _ := slices.BinarySearch(limits, previous)
+	return limits[at:]
+}
+
+// nextAttempt returns the index of the limit to try among those that are still open. The first run bisects them, and a later
+// one tries them in rising order.
 func nextAttempt(ladder []int, previous int) int {
 	if previous == 0 {
-		return len(ladder) / 2
+		return (len(ladder) - 1) / 2
 	}
-	at, _ := slices.BinarySearch(ladder, previous)
-	return min(at, len(ladder)-1)
+	return 0
 }
 
 // putting returns a load in which each client makes the given number of puts.
