@@ -158,7 +158,7 @@ func (s *sender) send(response any) error {
 // writeMessage queues a message in the transport, which takes its own reference to data.
 func (s *sender) writeMessage(header []byte, data mem.BufferSlice) error {
 	options := reflect.New(s.write.Type().In(2).Elem())
-	err, _ := s.write.Call([]reflect.Value{reflect.ValueOf(header), reflect.ValueOf(data), options})[0].Interface().(error)
+	err, _ := reflect.TypeAssert[error](s.write.Call([]reflect.Value{reflect.ValueOf(header), reflect.ValueOf(data), options})[0])
 	if _, isStatus := status.FromError(err); !isStatus { // the connection has failed
 		return status.Error(codes.Unavailable, err.Error())
 	}
