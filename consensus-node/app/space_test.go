@@ -222,7 +222,7 @@ func TestDefragmentEmptiesAFullDisk(t *testing.T) {
 	store := n.disk.Store
 	require.NoError(t, store.Flush(t.Context()))
 	read[pb.CompactionResponse](t, c.one(consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: last, Physical: true}))
-	full := store.SizeInUse() + 16<<20 // the copy and its margin
+	full := 2 * store.SizeInUse() // the copy, and the margin of a member that is low on space
 	free.Store(full)
 	require.Eventually(t, func() bool { return n.volume.State().Low }, 20*time.Second, 10*time.Millisecond)
 	free.Store(full - 1)
