@@ -281,8 +281,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 func (n *Node) buildAPI() {
 	n.space = &writeguard.Guard{
 		MemberID: n.memberID, Node: n.machine, Raft: n.raft, Packer: n.packer,
-		Store: n.disk.Store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes),
-		DiskAdmits: func(cost int64) bool { return n.volume.Admits(cost, n.packer.BacklogBytes) },
+		Store: n.disk.Store, QuotaBytes: quota.Bytes(n.cfg.Space.QuotaBytes), Disk: n.volume,
 	}
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,

@@ -148,6 +148,7 @@ func revisionOf(response proto.Message) int64 {
 type work struct {
 	write     *journalv1.Command
 	exclusive bool
+	cost      int64 // of the write, in bytes as the quota counts them
 	full      error // why the write exceeds the quota; see overQuota
 	// returns, if set, has the same key-values in its response as the write; see withholdWrite.
 	returns *pb.TxnRequest

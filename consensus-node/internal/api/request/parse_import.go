@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -22,7 +23,9 @@ func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportR
 	if len(call.GetRequest()) > importStepBytesMax {
 		return work{}, rpctypes.ErrGRPCRequestTooLarge
 	}
-	if err := p.guard.CheckSpace(int64(len(request.GetPart().GetData()))); err != nil {
+	// An import sends its steps one at a time, so the step need not be queued within Admit.
+	cost := int64(len(request.GetPart().GetData()))
+	if err := cmp.Or(p.guard.CheckSpace(cost), p.guard.Admit(cost, func() {})); err != nil {
 		return work{}, err
 	}
 	return work{serve: func(ctx context.Context, id authorize.Identity) *consensusv1.Answer {

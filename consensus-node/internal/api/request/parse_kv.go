@@ -34,7 +34,7 @@ func (p *parser) write(call *consensusv1.Call, command *journalv1.Command, exclu
 	if err := p.guard.CheckAlarms(call.GetMethod(), cost); err != nil {
 		return work{}, err
 	}
-	return work{write: command, exclusive: exclusive}, nil
+	return work{write: command, exclusive: exclusive, cost: cost}, nil
 }
 
 func parseRange(call *consensusv1.Call) (work, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -56,7 +57,9 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 			a.answerWrite(call, d.applied(call, outcome))
 		}
 	}
-	d.backend.Packer.Submit(write)
+	if err := d.guard.Admit(w.cost, func() { d.backend.Packer.Submit(write) }); err != nil {
+		write.Done(propose.Outcome{Outcome: apply.Outcome{Err: err}}) // NotProposed would make the caller retry
+	}
 }
 
 // applied returns the answer to an applied write.

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/methods"
@@ -28,8 +29,11 @@ type Guard struct {
 	// Store must not outgrow QuotaBytes. A negative value means no quota.
 	Store      *store.Store
 	QuotaBytes int64
-	// DiskAdmits, if set, reports whether the disk can take a write on top of those in progress.
-	DiskAdmits func(cost int64) bool
+	// Disk, if set, limits bursts of writes to what the volume can take.
+	Disk *space.Monitor
+
+	// admitting makes the check of the disk and the start of a write one step.
+	admitting sync.Mutex
 
 	mu      sync.Mutex
 	waiting []func(error) // for the NOSPACE proposal in progress
@@ -67,15 +71,12 @@ var ErrFull = errors.New("the write exceeds the quota")
 // raises no alarm, and may check again after the compaction.
 var ErrCompacting = errors.New("the write exceeds the quota until a compaction has finished")
 
-// CheckSpace rejects a write whose cost in bytes does not fit on the disk or in the quota. As in etcd,
-// it comes before the request is validated. Only the leader checks its own disk and quota, since a
+// CheckSpace rejects a write while disks are low on space, or if its cost in bytes does not fit in the quota.
+// As in etcd, it comes before the request is validated. Only the leader checks its own quota, since a
 // follower redirects the write anyway. Low disk space raises no alarm, because it clears automatically.
 func (g *Guard) CheckSpace(cost int64) error {
 	if cost > 0 && g.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
-	}
-	if admits := g.DiskAdmits; cost > 0 && admits != nil && !admits(cost) && g.isLeader() {
-		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	if g.Usage().Fits(g.QuotaBytes, cost) || !g.isLeader() {
 		return nil
@@ -84,6 +85,21 @@ func (g *Guard) CheckSpace(cost int64) error {
 		return ErrCompacting
 	}
 	return ErrFull
+}
+
+// Admit calls submit, which queues a write of cost bytes and must not block. It returns "too many requests" instead
+// if the leader's disk cannot take the write on top of those in progress. Each check counts all writes that were
+// admitted before it, however many arrive at once.
+func (g *Guard) Admit(cost int64, submit func()) error {
+	if cost > 0 && g.Disk != nil && g.Disk.Scarce() && g.isLeader() {
+		g.admitting.Lock()
+		defer g.admitting.Unlock()
+		if !g.Disk.Admits(cost, int64(g.Packer.BacklogBytes())) {
+			return rpctypes.ErrGRPCRequestTooManyRequests
+		}
+	}
+	submit()
+	return nil
 }
 
 // CheckAlarms returns the error for a write that an active alarm bars, or nil. cost is the write's

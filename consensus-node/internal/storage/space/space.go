@@ -28,6 +28,9 @@ const (
 	// rewrites whole pages, which can each hold four of the largest values, and cannot reuse the pages that
 	// the commit before it has freed. It is the least reserve.
 	commitBytes = 10 << 20
+	// burstMarginBytes is the free space that a burst of writes leaves, unless the reserve is smaller. Beyond the
+	// commits' needs, the log may preallocate a segment of about the same size.
+	burstMarginBytes = 2 * commitBytes
 	// A member that is low on space recovers only when the reserve plus 1/recoveryShare of it is free, so
 	// that it does not flap.
 	recoveryShare = 4
@@ -36,8 +39,7 @@ const (
 	// Free pages up to 1/scatteredShare of the database's size are not counted as usable, because they may be
 	// too scattered for large values.
 	scatteredShare = 4
-	// With ampleBytes of free space even the largest backlog of writes fits, so Admits need not measure the
-	// volume.
+	// With ampleBytes of free space even the largest backlog of writes fits, so writes need not pass Admits.
 	ampleBytes = 512 << 20
 	// Admits keeps at least 1/floorShare of the reserve free for deletions.
 	floorShare = 4
@@ -168,14 +170,14 @@ func (m *Monitor) Check() (State, error) {
 	return state, nil
 }
 
+// Scarce reports whether so little space was free at the last check that writes must pass Admits.
+func (m *Monitor) Scarce() bool { return m.scarce.Load() }
+
 // Admits reports whether the volume can take a write of cost bytes on top of the backlog, which is
 // the writes that were admitted and are not applied yet. Without this a burst could fill a small
 // volume between two checks. A write is always admitted if there is no backlog and little to commit.
-func (m *Monitor) Admits(cost int64, backlogBytes func() int) bool {
-	if !m.scarce.Load() {
-		return true
-	}
-	backlog, unwritten := int64(backlogBytes()), m.unwrittenBytes()
+func (m *Monitor) Admits(cost, backlog int64) bool {
+	unwritten := m.unwrittenBytes()
 	if backlog == 0 && unwritten < burstBytesMin {
 		return true
 	}
@@ -214,7 +216,7 @@ func (m *Monitor) measure() (_ State, unclaimed int64, _ error) {
 	reusable := max(db.Size()-db.SizeInUse()-db.Size()/scatteredShare, 0) - unwritten
 	unclaimed = volume.FreeBytes + min(reusable, 0)
 	credit := min(max(reusable, 0), reserve/2)
-	m.floorBytes.Store(max(min(reserve, commitBytes)-credit, reserve/floorShare))
+	m.floorBytes.Store(max(min(reserve, burstMarginBytes)-credit, reserve/floorShare))
 	// Space that a running copy of the database has written counts as free, because it comes back when the
 	// copy replaces the database.
 	if volume.FreeBytes >= reserve/2 {

@@ -122,19 +122,18 @@ func TestCopiesClaimTheirOwnSpace(t *testing.T) {
 }
 
 func TestABurstIsAdmittedOnlyAsFarAsItFits(t *testing.T) {
-	disk := &fake{volume: usage(30*mib, 128*mib), pending: 6 * mib}
+	disk := &fake{volume: usage(36*mib, 128*mib), pending: 6 * mib}
 	m := disk.monitor()
 	check(t, m)
-	backlog := func(bytes int) func() int { return func() int { return bytes } }
-	require.True(t, m.Admits(mib, backlog(6*mib)))
-	require.False(t, m.Admits(mib+1, backlog(6*mib)), "the commits would lack space for the pages that they rewrite")
-	require.False(t, m.Admits(20*mib, backlog(0)), "a burst may wait for its commit instead of for apply")
+	require.True(t, m.Admits(mib, 6*mib))
+	require.False(t, m.Admits(mib+1, 6*mib), "the log's next segment and the pages that commits rewrite would lack space")
+	require.False(t, m.Admits(20*mib, 0), "a burst may wait for its commit instead of for apply")
 	disk.pending = mib / 2
-	require.True(t, m.Admits(20*mib, backlog(0)))
+	require.True(t, m.Admits(20*mib, 0))
 
-	*disk = fake{volume: usage(9*mib, 128*mib), size: 100 * mib}
+	*disk = fake{volume: usage(12*mib, 128*mib), size: 100 * mib}
 	require.False(t, check(t, m).Low)
-	require.True(t, m.Admits(mib, backlog(mib)), "commits can use the database's free pages")
+	require.True(t, m.Admits(mib, mib), "commits can use the database's free pages")
 }
 
 // The volume's free space already lacks what a running commit has written.
@@ -179,7 +178,7 @@ func TestLogOnItsOwnVolume(t *testing.T) {
 	state := check(t, m)
 	require.ErrorContains(t, state.Err(), "the volume of --wal-dir has 32505856 bytes free")
 	require.Less(t, state.HeadroomBytes, log.FreeBytes)
-	require.False(t, m.Admits(10*mib, func() int { return 10 * mib }))
+	require.False(t, m.Admits(10*mib, 10*mib))
 
 	log.FreeBytes = 33 * mib
 	require.True(t, check(t, m).Low, "recovery needs a margin")
