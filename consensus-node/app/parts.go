@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 	"errors"
-	"runtime/debug"
 	"slices"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
@@ -94,7 +94,7 @@ func (n *Node) extendTokens(ctx context.Context) error {
 // That takes 0.1 s per million keys, so it waits until the first requests are served.
 func freeStartMemory(ctx context.Context) error {
 	if clock.Pause(ctx, time.Second) == nil {
-		debug.FreeOSMemory()
+		host.Current().FreeMemory()
 	}
 	return nil
 }

@@ -29,6 +29,7 @@ func simulateHost() {
 		Dial: network.dial, Listen: network.listen, Resolver: machine.Resolver, Name: machine.Name, Now: machine.Now,
 		Uptime: func() time.Duration { return time.Hour + time.Since(bubbleBegins) },
 		Sync:   machine.Sync, Statfs: machine.Statfs, CPUTime: func() time.Duration { return 0 }, ProcDir: os.DevNull,
+		FreeMemory: func() {},
 	}
 	host.Replace(func() *host.Host {
 		if time.Since(bubbleBegins) < 365*24*time.Hour {

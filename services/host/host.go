@@ -1,6 +1,6 @@
 // Package host is the one place where Holdfast uses the machine that it runs on: the network, the
-// resolver, the wall clock, the boot clock, disk syncs, free space and CPU accounting. A test that
-// runs whole clusters in one process replaces it, so that each simulated process has a host of its own.
+// resolver, the wall clock, the boot clock, disk syncs, free space, memory and CPU accounting. A test
+// that runs whole clusters in one process replaces it, so that each simulated process has a host of its own.
 //
 // Timers and durations come from package time, which testing/synctest already simulates. Use
 // [Now] wherever the date matters: for a time that is stored, sent, shown or used in an ID.
@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,8 @@ type Host struct {
 	Statfs func(path string, stat *unix.Statfs_t) error
 	// CPUTime returns the CPU time used by the process, divided by the number of CPUs that it may use.
 	CPUTime func() time.Duration
+	// FreeMemory is like debug.FreeOSMemory.
+	FreeMemory func()
 	// ProcDir is where Linux's proc file system is mounted. It need not exist.
 	ProcDir string
 
@@ -57,7 +60,7 @@ var (
 	machine = &Host{
 		Dial: new(net.Dialer).DialContext, Listen: (*net.ListenConfig).Listen, Resolver: net.DefaultResolver, Name: os.Hostname,
 		Now: time.Now, Uptime: boottime, Sync: func(sync func() error) error { return sync() },
-		Statfs: unix.Statfs, CPUTime: cpuTime, ProcDir: "/proc",
+		Statfs: unix.Statfs, CPUTime: cpuTime, FreeMemory: debug.FreeOSMemory, ProcDir: "/proc",
 	}
 	replacement atomic.Pointer[func() *Host]
 )

@@ -19,8 +19,8 @@ const (
 	faultTime = 5 * time.Second
 	// simulatedFaultsTime is the least total duration of a generated cluster's scenarios in simulated time.
 	simulatedFaultsTime = 2 * time.Minute
-	// usualDisasterTime is what playAll expects a disaster to add to that duration.
-	usualDisasterTime = 10 * time.Second
+	// usualActionTime is what playAll expects an action or a disaster to add to that duration. Most take longer.
+	usualActionTime = 11 * time.Second
 )
 
 // trial is a configured cluster with a light workload and a monitor. A restore replaces the run and the
@@ -146,8 +146,8 @@ func (x *trial) playAll(t *testing.T, scenarios []scenario, least time.Duration)
 		for _, later := range scenarios[i+1:] {
 			if later.isFault() {
 				faults++
-			} else if later.disaster {
-				missing -= usualDisasterTime
+			} else {
+				missing -= usualActionTime
 			}
 		}
 		x.faultShare = missing / faults / x.scale

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"runtime/debug"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Options configure Open.
@@ -72,7 +72,7 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	if err != nil {
 		return nil, dir.openError("raft log", err)
 	}
-	debug.FreeOSMemory() // release the segments just read before the database's pages are loaded
+	host.Current().FreeMemory() // release the segments just read before the database's pages are loaded
 	d := &Disk{ClusterID: state.Metadata.ClusterID, MemberID: state.Metadata.NodeID, Log: log, State: state, dir: dir}
 	if err = d.prepareAccept(opts.Force); err == nil {
 		err = d.openStore(opts.Store)

@@ -119,9 +119,9 @@ func runChild(t *testing.T, flags []string) {
 	}
 	cmd := exec.CommandContext(t.Context(), binary, args...)
 	// With one thread, the race detector also avoids https://go.dev/issue/78156.
-	// Without the post-quantum key exchange, a TLS handshake takes a third less CPU time. Each member that
-	// starts returns memory to the kernel, which is cheaper with MADV_FREE.
-	cmd.Env = append(os.Environ(), testVariable+"="+t.Name(), scratchVariable+"="+scratch(t), "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0,madvdontneed=0")
+	// Without the post-quantum key exchange, a TLS handshake takes a third less CPU time. Stacks
+	// that a collection shrinks would soon grow again.
+	cmd.Env = append(os.Environ(), testVariable+"="+t.Name(), scratchVariable+"="+scratch(t), "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0,madvdontneed=0,gcshrinkstackoff=1")
 	output, err := cmd.CombinedOutput()
 	before, after, ran := bytes.Cut(output, []byte(passed))
 	if text := strings.TrimSpace(progressLines.ReplaceAllString(string(before)+string(after), "")); err != nil || !ran {
@@ -153,6 +153,7 @@ func runWorld(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	dir, began := os.Getenv(scratchVariable), time.Now()
 	_ = os.Setenv("GOTMPDIR", dir) //nolint:usetesting // t.TempDir uses it; t.Setenv fails in a parallel test
+	useHugePages()
 	// A world allocates much and keeps little.
 	const gcPercent = 400
 	debug.SetGCPercent(gcPercent)

@@ -49,6 +49,8 @@ func (w *World) newProcess(machine string) *Process {
 		Statfs:  p.machine.statfs,
 		CPUTime: func() time.Duration { return 0 }, // computing takes no simulated time
 		ProcDir: os.DevNull,
+		// All processes share one heap, so the others would take the memory back at once.
+		FreeMemory: func() {},
 	}
 	return p
 }
