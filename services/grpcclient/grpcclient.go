@@ -8,6 +8,7 @@ package grpcclient
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -117,9 +118,22 @@ func options(c Config) []grpc.DialOption {
 			MinConnectTimeout: c.Timing.Of(attemptTimeout),
 		}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(recv), grpc.MaxCallSendMsgSize(math.MaxInt32), grpc.ForceCodecV2(codec.New(c.Payloads))),
+		grpc.WithChainStreamInterceptor(neverReopen),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"` + policy + `":{}}]}`),
 		grpc.WithIdleTimeout(0),
 		grpc.WithNoProxy(), // HTTPS_PROXY must not apply to traffic within the cluster
 		grpc.WithDisableServiceConfig(),
 	}
+}
+
+// neverReopen makes a stream end with its connection once the caller has sent a message. If the connection breaks before
+// the stream's header is written, gRPC otherwise fails Send with io.EOF, and yet lets Recv reopen the stream on
+// a new connection. A caller that has stopped sending would keep receiving, and never notice.
+func neverReopen(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer,
+	options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	if desc.ClientStreams {
+		options = append(slices.Clip(options), grpc.MaxRetryRPCBufferSize(0))
+	}
+	return open(ctx, desc, conn, method, options...)
 }
