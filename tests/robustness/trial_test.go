@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 const (
@@ -123,6 +125,9 @@ func (x *trial) violation(t *testing.T, text string) {
 	if x.oracle() && etcdDiffers(x.current, summary) {
 		t.Logf("KNOWN WEAKNESS of etcd in %s: %s", x.current, text)
 		return
+	}
+	if x.config.on("simulated") && !t.Failed() {
+		sim.SaveGoroutines(t)
 	}
 	t.Errorf("%s VIOLATION in %s: %s", timestamp(), x.current, text)
 }

@@ -1,11 +1,15 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"runtime/pprof"
 	"sync/atomic"
+	"testing"
 	"time"
+
+	"github.com/stretchr/testify/assert"
 )
 
 const (
@@ -43,5 +47,15 @@ func watchForStalls() (progress func()) {
 			time.Sleep(time.Second)
 		}
 		abort(fmt.Sprintf("the test has not ended after %v of simulated time", lifetime))
+	}
+}
+
+// SaveGoroutines writes the stacks of all simulated processes to a file that outlives the test, and logs its path.
+func SaveGoroutines(t *testing.T) {
+	t.Helper()
+	file, err := os.CreateTemp("", "holdfast-goroutines-*.txt") //nolint:usetesting // it outlives the test
+	if assert.NoError(t, err) {
+		assert.NoError(t, errors.Join(pprof.Lookup("goroutine").WriteTo(file, 1), file.Close()))
+		t.Log("the goroutines are in", file.Name())
 	}
 }
