@@ -483,7 +483,7 @@ rules-check:
 	@if [ ! -e bin/promtool ] && ! command -v promtool >/dev/null && ! command -v apt-get >/dev/null; then \
 	$(call skip,promtool is not installed); \
 	else $(MAKE) --no-print-directory bin/promtool && cd deploy/prometheus && ../../bin/promtool check config prometheus.yml && \
-	../../bin/promtool test rules alerts_test.yml; fi
+	../../bin/promtool test rules ./*_test.yml; fi
 # Debian 12 has promtool in the package prometheus; later releases have a package of that name.
 bin/promtool:
 	@mkdir -p bin; if command -v promtool >/dev/null; then ln -s "$$(command -v promtool)" $@; exit; fi; \

@@ -1,4 +1,4 @@
-# Critical alerts should page; warnings can wait for working hours. The tests are in alerts_test.yml (promtool test rules).
+# Critical alerts should page; warnings can wait for working hours. The tests are in *_test.yml (promtool test rules).
 groups:
   - name: holdfast
     rules:
