@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -38,7 +39,7 @@ type engine struct {
 	timeout       time.Duration // of one command
 }
 
-// newEngine picks a project's name and its ports on this host: the usual ones where they are free.
+// newEngine picks a project's name and its ports on this host, which no other suite uses meanwhile.
 func newEngine(t *testing.T) *engine {
 	t.Helper()
 	if !*composeFlag {
@@ -46,30 +47,17 @@ func newEngine(t *testing.T) *engine {
 	}
 	root, err := framework.Root()
 	require.NoError(t, err)
+	plan, err := runner.FreePorts(t.Context(), "127.0.0.1")
+	require.NoError(t, err)
 	e := &engine{root: root, timeout: commandTimeout, project: fmt.Sprintf("holdfast-test-%d", os.Getpid()), ports: map[string]int{
-		"HOLDFAST_CLIENT_PORT": 2379, "HOLDFAST_BALANCER_PORT": 8404, "HOLDFAST_JAEGER_PORT": 16686, "HOLDFAST_CONSOLE_PORT": 2400,
+		"HOLDFAST_CLIENT_PORT": plan["proxy1"].Client, "HOLDFAST_BALANCER_PORT": plan["proxy1"].Metrics,
+		"HOLDFAST_CONSOLE_PORT": plan["proxy2"].Client, "HOLDFAST_JAEGER_PORT": plan["proxy2"].Metrics,
 	}}
 	e.compose = []string{"docker-compose"}
 	if _, err := exec.LookPath(e.compose[0]); err != nil {
 		e.compose = []string{"docker", "compose"}
 	}
-	for name, port := range e.ports {
-		e.ports[name] = free(t, port)
-	}
 	return e
-}
-
-// free is the port if nobody listens there, else another.
-func free(t *testing.T, port int) int {
-	t.Helper()
-	var config net.ListenConfig
-	l, err := config.Listen(t.Context(), "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-	if err != nil {
-		l, err = config.Listen(t.Context(), "tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }
 
 func (e *engine) address(port string) string {
