@@ -115,49 +115,49 @@ func same(t *testing.T, want state, c *framework.Cluster, fullTTL bool) {
 // without keys, a compaction in the middle, and users and roles where the system has them.
 func write(t *testing.T, c *framework.Cluster, withUsers bool) {
 	t.Helper()
-	client, ctx := client(t, c, c.Endpoints()[0]), bounded(t)
+	client := client(t, c, c.Endpoints()[0])
 	do := func(err error) { t.Helper(); require.NoError(t, err) }
 	put := func(key, value string, opts ...clientv3.OpOption) {
 		t.Helper()
-		_, err := client.Put(ctx, key, value, opts...)
+		_, err := client.Put(bounded(t), key, value, opts...)
 		do(err)
 	}
 	for i := range 20 {
 		put(fmt.Sprintf("key/%02d", i), fmt.Sprintf("first %d", i))
 	}
 	for i := range 10 {
-		_, err := client.Delete(ctx, fmt.Sprintf("key/%02d", i))
+		_, err := client.Delete(bounded(t), fmt.Sprintf("key/%02d", i))
 		do(err)
 	}
-	_, err := client.Txn(ctx).If(clientv3.Compare(clientv3.Version("key/15"), "=", 1)).Then(
+	_, err := client.Txn(bounded(t)).If(clientv3.Compare(clientv3.Version("key/15"), "=", 1)).Then(
 		clientv3.OpPut("key/15", "in a transaction"), clientv3.OpPut("key/16", "in a transaction"), clientv3.OpDelete("key/17")).Commit()
 	do(err)
 	for _, ttl := range []int64{300, 4000, 100_000} {
-		lease, err := client.Grant(ctx, ttl)
+		lease, err := client.Grant(bounded(t), ttl)
 		do(err)
 		put(fmt.Sprintf("leased/%d", ttl), "v", clientv3.WithLease(lease.ID))
 		put(fmt.Sprintf("leased/%d/too", ttl), "v", clientv3.WithLease(lease.ID))
 	}
-	_, err = client.Grant(ctx, 5000) // without keys
+	_, err = client.Grant(bounded(t), 5000) // without keys
 	do(err)
-	at, err := client.Get(ctx, "key/00")
+	at, err := client.Get(bounded(t), "key/00")
 	do(err)
-	_, err = client.Compact(ctx, at.Header.Revision-4, clientv3.WithCompactPhysical())
+	_, err = client.Compact(bounded(t), at.Header.Revision-4, clientv3.WithCompactPhysical())
 	do(err)
 	for i := range 20 {
 		put(fmt.Sprintf("key/%02d", i), fmt.Sprintf("second %d", i))
 	}
-	_, err = client.Delete(ctx, "key/1", clientv3.WithPrefix())
+	_, err = client.Delete(bounded(t), "key/1", clientv3.WithPrefix())
 	do(err)
 	put("binary/\xff\xfe", strings.Repeat("\x00\xff", 1000))
 	put("empty", "")
 	if withUsers {
-		_, err := client.UserAdd(ctx, "alice", "secret")
+		_, err := client.UserAdd(bounded(t), "alice", "secret")
 		do(err)
-		_, err = client.RoleAdd(ctx, "reader")
+		_, err = client.RoleAdd(bounded(t), "reader")
 		do(err)
 	}
-	_, err = client.Delete(ctx, "empty") // the last revision is a tombstone
+	_, err = client.Delete(bounded(t), "empty") // the last revision is a tombstone
 	do(err)
 }
 
