@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"context"
 	"io/fs"
 	"net"
@@ -116,7 +117,7 @@ func noOutputHoldsASecret(t *testing.T, s *system, receiver *traces) {
 		withUser := 0
 		require.NoError(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.Type().IsRegular() {
-				text := strings.TrimRight(string(try(os.ReadFile(path)).ok(t)), "\x00") // log segments are preallocated
+				text := string(bytes.TrimRight(try(os.ReadFile(path)).ok(t), "\x00")) // log segments are preallocated
 				check(path, text)
 				withUser += min(1, strings.Count(text, "last-user"))
 			}
