@@ -219,7 +219,10 @@ SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
 
 # The other packages have Holdfast's code in the process of their tests.
 RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfastdb/holdfast/%,%,$(shell go list $(PATTERNS))))
-GO_TEST_RACE = CGO_ENABLED=1 GORACE="atexit_sleep_ms=0 $${GORACE:-}" go test -race
+# Page faults in the detector's shadow memory can take half of a test's CPU time. So the detector uses huge pages, and
+# clears up to 4 MiB by writing to them instead of mapping new ones.
+RACE_OPTIONS := atexit_sleep_ms=0 no_huge_pages_for_shadow=0 clear_shadow_mmap_threshold=4194304
+GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" go test -race
 
 # The quick set is these packages and a few tests of other suites. It must not need root, etcd or a released build.
 QUICK_RACED = $(filter-out tests/% consensus-node/app,$(RACED)) tests/watchsim
@@ -292,8 +295,8 @@ PROPERTIES ?= $(filter-out $(RANDOMIZED),$(sort $(patsubst %/,%,$(dir \
 .PHONY: test-properties
 test-properties:
 	@failed=0; for round in $(call rounds,PROPERTY_ROUNDS); do seed=$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '); \
-	echo "round $$round: HOLDFAST_SEED=$$seed"; HOLDFAST_SEED=$$seed CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 \
-	go test -race -count=1 $(GO_TEST_FLAGS) $(addprefix ./,$(PROPERTIES)) || failed=1; done; exit $$failed
+	echo "round $$round: HOLDFAST_SEED=$$seed"; HOLDFAST_SEED=$$seed \
+	$(GO_TEST_RACE) -count=1 $(GO_TEST_FLAGS) $(addprefix ./,$(PROPERTIES)) || failed=1; done; exit $$failed
 
 # A server that a test kills has no exit code to report a race with, so the reports go to files.
 ## test-random: Run the randomized tests with new seeds for DURATION (10m) each, on servers with the race detector
