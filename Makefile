@@ -175,7 +175,7 @@ release:
 ## cross-check: Compile the programs for every platform in PLATFORMS
 .PHONY: cross-check
 cross-check:
-	@for p in $(PLATFORMS); do echo "compiling for $$p"; GOOS=$${p%/*} GOARCH=$${p#*/} go build \
+	@for p in $(PLATFORMS); do echo "compiling for $$p"; GOOS=$${p%/*} GOARCH=$${p#*/} go build -ldflags '$(LDFLAGS)' \
 	./deploy/holdfast ./deploy/embed/... ./consensus-node/cmd/... ./proxy/cmd/... ./watch-hub/cmd/... ./lease-service/cmd/...; done
 
 # ---- Containers ---------------------------------------------------------------------------------
@@ -384,7 +384,8 @@ gen-check: $(GEN_TOOLS)
 ## compat-check: Check the exported Go API and the protobuf contracts against the released commits
 .PHONY: compat-check
 compat-check: bin/apidiff bin/buf $(RELEASES)
-	for r in $(RELEASES); do bin/buf breaking proto --against $$r/src/proto; tools/api-check.sh $$r/src $(MODULES); done
+	for r in $(RELEASES); do bin/buf breaking proto --against $$r/src/proto; done
+	tools/api-check.sh '$(MODULES)' $(addsuffix /src,$(RELEASES))
 
 ## compose-check: Validate docker-compose.yml and its override
 .PHONY: compose-check

@@ -1,23 +1,36 @@
 #!/usr/bin/env bash
-# Fails if an exported Go package of a module is incompatible with its released version.
-# Usage: tools/api-check.sh RELEASED_SOURCE MODULE...
+# Fails if an exported Go package of a module is incompatible with a released version.
+# Usage: tools/api-check.sh 'MODULE...' RELEASED_SOURCE...
 set -euo pipefail
 cd "$(dirname "$0")/.."
-released=$1
+modules=$1
 shift
-apidiff=$PWD/bin/apidiff
+export apidiff=$PWD/bin/apidiff prefix=github.com/holdfastdb/holdfast modules
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
+# describe SOURCE DIR writes the API of each module to a file in DIR.
+describe() {
+	local module
+	mkdir "$2"
+	for module in $modules; do (cd "$1/$module" && "$apidiff" -m -w "$2/$module" "$prefix/$module") || return; done
+}
+export -f describe
+
+describe . "$work/current"
 failed=0
-for module in "$@"; do
-	path=github.com/holdfastdb/holdfast/$module
-	(cd "$released/$module" && "$apidiff" -m -w "$work/$module" "$path")
-	# apidiff exits with 0 whatever it finds, and notes each internal package that it skips.
-	(cd "$module" && "$apidiff" -m -incompatible "$work/$module" "$path") >"$work/changes" 2>&1 || failed=1
-	if grep -v '^Ignoring internal package' "$work/changes"; then
-		echo "$module: incompatible with the released API" >&2
-		failed=1
-	fi
+for released; do
+	# The key covers the released source, the modules and the tool.
+	key=$(cd "$released" && find . -name '*.go' -o -name go.mod | LC_ALL=C sort | xargs cat | git hash-object --stdin)
+	rm -rf "$work/api"
+	tools/cached.sh "$work/api" "$key $modules $(git hash-object tools/apidiff/go.sum tools/api-check.sh)" bash -c 'describe "$@"' - "$released"
+	for module in $modules; do
+		# apidiff exits with 0 whatever it finds, and notes each internal package that it skips.
+		"$apidiff" -m -incompatible "$work/api/$module" "$work/current/$module" >"$work/changes" 2>&1 || failed=1
+		if grep -v '^Ignoring internal package' "$work/changes"; then
+			echo "$module: incompatible with the API of $released" >&2
+			failed=1
+		fi
+	done
 done
 exit $failed
