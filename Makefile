@@ -211,8 +211,8 @@ test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
 
 # The race detector would find nothing of ours in the suites that only drive binaries, or in the simulations that
 # have one goroutine. The longest come first, so that they do not end the run alone.
-SUITES := $(addprefix tests/,e2e robustness reachability backup auth snapshot migrate upgrade tls operator automember \
-	identity observe catchup overload replica differential trace status gateway docs badinput locks flags console undo deps) \
+SUITES := $(addprefix tests/,e2e robustness backup upgrade migrate automember operator auth snapshot overload \
+	reachability tls identity observe catchup replica differential trace status gateway docs badinput locks flags console undo deps) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
 SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
@@ -225,7 +225,7 @@ RACE_OPTIONS := atexit_sleep_ms=0 no_huge_pages_for_shadow=0 clear_shadow_mmap_t
 GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" go test -race
 
 # The quick set is these packages and a few tests of other suites. It must not need root, etcd or a released build.
-QUICK_RACED = $(filter-out tests/% consensus-node/app,$(RACED)) tests/watchsim
+QUICK_RACED = tests/watchsim $(filter-out tests/% consensus-node/app,$(RACED))
 QUICK_SUITES := tests/docs lease-service/internal/decider
 SMOKE_TESTS := TestMutualTLSOnEveryHop|TestGRPCAndJSONShareAConnection
 SMOKE_PATTERN := ^($(SMOKE_TESTS))$$/^(standalone|split)
