@@ -479,7 +479,7 @@ test-packages:
 	@command -v dpkg-deb >/dev/null || $(call skip,dpkg-deb is not installed); \
 	$(MAKE) --no-print-directory dist PLATFORMS="linux/$$(go env GOARCH)"; \
 	GOWORK=off go -C deploy mod download; \
-	cd tests && go test -count=1 ./packages -packages
+	cd tests && go test -count=1 -vet=off -timeout 30m ./packages -packages
 
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
@@ -498,7 +498,7 @@ bin/promtool:
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
 manifests-check: build bin/certs bin/enable-auth
-	cd tools/manifests-check && GOWORK=off go test -count=1 ./...
+	cd tools/manifests-check && GOWORK=off go test -count=1 -timeout 30m ./...
 
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
 ## compose-ci: Run test-compose without Jaeger

@@ -11,27 +11,34 @@ steps() {
 	shift
 	for target; do
 		began=$SECONDS
-		nice -n "$niceness" make --no-print-directory "$target" || return
+		nice -n "$niceness" make --no-print-directory "$target" || { echo "ci: $target FAILED"; return 1; }
 		echo "ci: $target took $((SECONDS - began)) s"
 	done
 }
 
 steps 0 test-programs compose-check rules-check
-# The container tests mostly wait for timers, so the steps that only need CPU time run beside them.
-log=$(mktemp)
-trap 'rm -f "$log"' EXIT
-steps 19 gen-check lint compat-check manifests-check cross-check test-packages >"$log" 2>&1 &
-failed=0
-steps 0 compose-ci || failed=1
-wait $! || failed=1
-cat "$log"
-[ $failed = 0 ] || exit 1
-# The tests run last, so that their results end the output.
+
+logs=$(mktemp -d)
+trap 'rm -rf "$logs"' EXIT
+# The static checks have no timeouts, so they can make do with the CPU time that the tests leave while they wait.
+steps 19 gen-check lint compat-check cross-check >"$logs/static" 2>&1 &
+static=$!
+# The container tests mostly wait for timers. They come first, to run beside the unit tests rather than beside other
+# clusters. The two steps after them mostly compile, but also start programs that must not starve.
+{ steps 0 compose-ci && steps 10 manifests-check test-packages; } >"$logs/deployments" 2>&1 &
+deployments=$!
+
+failed=0 began=$SECONDS
 # One make for both targets runs each test once, and the quick ones with the race detector.
-began=$SECONDS
-make --no-print-directory --keep-going --jobs=1 test test-all | tee "$log" || {
+make --no-print-directory --keep-going --jobs=1 test test-all | tee "$logs/tests" || failed=1
+took=$((SECONDS - began))
+wait $static || failed=1
+wait $deployments || failed=1
+cat "$logs/static" "$logs/deployments"
+echo "ci: test and test-all took $took s"
+if [ $failed = 1 ]; then
 	echo 'ci: the failures again, without the logs of servers'
-	sed -n -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' "$log" | cut -c1-240 | sed -n 1,60p
+	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' "$logs"/* | cut -c1-240 | sed -n 1,60p
 	exit 1
-}
-echo "ci: test and test-all took $((SECONDS - began)) s"
+fi
+echo "ci: all steps passed in $SECONDS s"

@@ -40,7 +40,7 @@ func markdownFiles(t *testing.T) (paths []string) {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && (path == filepath.Join(top, "bin") || entry.Name() == ".git"):
+		case entry.IsDir() && (path == filepath.Join(top, "bin") || path == filepath.Join(top, "dist") || entry.Name() == ".git"):
 			return filepath.SkipDir
 		case strings.HasSuffix(path, ".md"):
 			paths = append(paths, path)
