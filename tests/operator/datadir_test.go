@@ -33,7 +33,7 @@ func etcdctl(t *testing.T, client string, args ...string) {
 
 func stop(t *testing.T, p *launch.Process) {
 	t.Helper()
-	require.NoError(t, p.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, p.Signal(syscall.SIGTERM))
 	p.ExitCode(t)
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func flag(flags []string, name string) string { return flags[slices.Index(flags, name)+1] }
@@ -108,10 +109,14 @@ func TestNewMembersDoNotFormASecondCluster(t *testing.T) {
 }
 
 func TestProxyWithEndpointsOfTwoClustersIsNotReady(t *testing.T) {
-	t.Parallel()
+	sim.Parallel(t, proxyWithEndpointsOfTwoClusters)
+}
+
+func proxyWithEndpointsOfTwoClusters(t *testing.T) {
 	dir := t.TempDir()
 	first, _ := member(t, "m0")
 	second, _ := member(t, "m1")
+	first, second = append(first, "--data-dir", filepath.Join(dir, "m0")), append(second, "--data-dir", filepath.Join(dir, "m1"))
 	spare, client := member(t, "proxy")
 	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
 	proxy := start(t, dir, nil, "proxy", "--listen-client-urls", client, "--advertise-client-urls", flag(spare, "--advertise-client-urls"),
