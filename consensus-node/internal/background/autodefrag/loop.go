@@ -19,8 +19,9 @@ import (
 const checkInterval = 500 * time.Millisecond
 
 var (
-	// askBackoff separates the questions of a member that must wait.
-	askBackoff = clock.Backoff{First: checkInterval, Max: 2 * time.Second}
+	// askBackoff separates the questions of a member that must wait. Two members that ask at the same moment see
+	// each other's claim and both wait. Without jitter, they would do so again at every attempt.
+	askBackoff = clock.Backoff{First: checkInterval, Max: 2 * time.Second, Jitter: 1}
 	// failureBackoff follows a failure. The other members do not wait for this one meanwhile.
 	failureBackoff = clock.Backoff{First: 30 * time.Second, Max: time.Hour}
 )
