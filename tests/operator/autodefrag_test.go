@@ -13,11 +13,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // TestAutoDefrag fills a cluster, and then only deletes and compacts. No member may defragment while
 // one is down. Once it is back, every file shrinks and writes resume.
-func TestAutoDefrag(t *testing.T) {
+func TestAutoDefrag(t *testing.T) { sim.Parallel(t, autoDefrag) }
+
+func autoDefrag(t *testing.T) {
 	const quota, valueBytes = 8 << 20, 32 << 10
 	c := framework.StandaloneCluster(t, framework.Options{TLS: true, Args: []string{
 		fmt.Sprint("--quota-backend-bytes=", quota), "--auto-defrag", "--auto-defrag-free-bytes=4000000", "--auto-defrag-delay=0s",
