@@ -211,7 +211,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
 		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
-		Compress: n.cfg.storage.compress, Confidential: n.confidential,
+		Compress: n.cfg.storage.compress, Confidential: n.confidential, Admit: n.admit,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
@@ -305,6 +305,7 @@ func (n *Node) buildAPI() {
 }
 
 func (n *Node) buildLoops() {
+	n.founder = peers.NewFounderCheck(n.client, n.founderCheck())
 	n.storage = &storagehealth.Checker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
 		Dispute: n.untrusted, Outgrown: func() bool { return n.isLearner() && n.space.Usage().Full(quota.None) },
@@ -312,7 +313,7 @@ func (n *Node) buildLoops() {
 	n.tracker = &peers.Tracker{
 		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},
 		Dir:  n.cfg.dir(), Disk: n.disk, Views: n.views, Raft: n.raft, Events: n.events, Addresses: n.addresses, Transport: n.transport, Server: n.peerServer,
-		Client: n.client, SetMember: n.server.SetMember, Linger: n.cfg.election(), Log: n.log,
+		Client: n.client, Founder: n.founder, SetMember: n.server.SetMember, Linger: n.cfg.election(), Log: n.log,
 	}
 	n.hashes = consistency.Members{
 		MemberID: n.memberID, Leads: n.leads, Node: n.machine, Packer: n.packer, Client: n.client, Timeout: n.cfg.limits().RequestTimeout,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
@@ -23,8 +24,33 @@ func (n *Node) comparisonParts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "history", Run: func(ctx context.Context) error { return n.markUnusable(n.hashChecker.Run(ctx)) }},
 		{Name: "edited database", Run: func(ctx context.Context) error { return n.markUnusable(n.verifier.Run(ctx, n.hashes)) }},
+		{Name: "founder check", Run: n.founder.Run},
 		{Name: "prober", Run: n.prober.Run},
 	}
+}
+
+// founderCheck returns the check for peers.NewFounderCheck, or nil if the member needs none. With
+// --auto-membership, a member bootstraps only after all others have answered that they are empty.
+func (n *Node) founderCheck() func(context.Context, *consensusv1.Topology) error {
+	if n.cfg.auto.Enabled || !n.startedEmpty() || !n.disk.BeforeFirstElection() {
+		return nil
+	}
+	flags, initial := n.cfg.flags(), n.disk.Initial
+	if initial == nil { // the flags have changed since the first start
+		initial = n.views.Members().Members()
+	}
+	return func(ctx context.Context, topology *consensusv1.Topology) error {
+		return flags.CheckFounder(ctx, n.memberID, initial, topology)
+	}
+}
+
+// admit implements transport.Config.Admit. It calls a member that announces no URLs at its listed ones.
+func (n *Node) admit(ctx context.Context, id uint64, peerURLs []string) error {
+	if len(peerURLs) == 0 {
+		m, _ := n.views.Members().Get(id)
+		peerURLs = m.PeerURLs
+	}
+	return n.founder.Admit(ctx, id, peerURLs)
 }
 
 func (n *Node) startedEmpty() bool {

@@ -94,6 +94,7 @@ type Node struct {
 	client      peers.Client
 	events      *peers.Events
 	tracker     *peers.Tracker
+	founder     *peers.FounderCheck
 	reconciler  *peers.MembershipReconciler
 	admission   *membership.Auto
 	hashChecker *peers.HashChecker

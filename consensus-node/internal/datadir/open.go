@@ -142,6 +142,13 @@ func (d *Disk) adoptSnapshot() error {
 	return raftnode.RemoveIncoming(snapDir)
 }
 
+// BeforeFirstElection reports whether the member had written the first entries of a new cluster when
+// Open returned, or was about to, and had seen no later term. It can be true after a restore too.
+func (d *Disk) BeforeFirstElection() bool {
+	const bootstrapTerm = 1
+	return len(d.Bootstrap) > 0 || d.State.HardState.GetTerm() == bootstrapTerm
+}
+
 // Restore loads the replicated state from the database.
 func (d *Disk) Restore() (*apply.Machine, error) {
 	machine, err := node.RestoreMachine(node.Database(d.Store))

@@ -14,6 +14,8 @@
 //   - [Prober] calls Inspect at the peer URLs to which Raft has no connection, such as those of
 //     absent members. It reports other clusters there, and stops this process if another one
 //     answers as this member.
+//   - [FounderCheck] stops an initial member that has started empty if a peer knows that it has run
+//     before.
 //   - [Receiver] verifies the snapshots that the leader sends.
 //
 // A generation is the life of a cluster from one bootstrap, restore or --force-new-cluster to the

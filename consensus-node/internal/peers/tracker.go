@@ -31,6 +31,7 @@ type Tracker struct {
 	Transport *transport.Transport
 	Server    *transport.Server
 	Client    Client
+	Founder   *FounderCheck
 	// SetMember records Self when this member is the leader.
 	SetMember func(context.Context, *consensusv1.Member) (*consensusv1.SetMemberResponse, error)
 	// Linger is how long Run waits after this member has applied its own removal, so that the commit
@@ -120,8 +121,12 @@ func (t *Tracker) Listed() bool {
 func (t *Tracker) publish(ctx context.Context) {
 	ctx, cancel := t.Client.Within(ctx, QueryTimeout)
 	defer cancel()
+	leaderID := t.Raft.Status().Leader
+	if leaderID != 0 {
+		t.Founder.End()
+	}
 	var err error
-	if leader, _ := t.Views.Members().Get(t.Raft.Status().Leader); leader.ID == t.Self.GetId() {
+	if leader, _ := t.Views.Members().Get(leaderID); leader.ID == t.Self.GetId() {
 		_, err = t.SetMember(ctx, t.Self)
 	} else {
 		err = t.Client.SetMember(ctx, leader, t.Self)

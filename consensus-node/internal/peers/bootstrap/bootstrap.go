@@ -4,7 +4,8 @@
 //
 //   - First start of a new cluster. The process computes its member ID from the flags. It must not
 //     start empty under an ID that has run before or was removed, so it asks the members of
-//     --initial-cluster about that ID for at most 2 s. If none answers, the cluster counts as new.
+//     --initial-cluster about that ID for at most 2 s. If none answers, the process starts, and
+//     peers.FounderCheck asks each of them before it exchanges Raft messages with that member.
 //     If one of them belongs to another cluster, the operator may be replacing that cluster one
 //     member at a time, so the process waits for it to stop. That cannot be the case if either
 //     cluster has only one member, and the start then fails.

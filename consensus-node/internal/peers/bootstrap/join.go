@@ -24,10 +24,8 @@ const (
 	retryInterval = 200 * time.Millisecond
 )
 
-// checkFirstStart refuses, as etcd does, an initial member that has run before and lost its data: it
-// has forgotten its votes and acknowledgements, so it must not vote under the same ID. A member has
-// run once its client URLs are recorded. A removed member, which a supervisor may restart before it
-// is added again, is refused too. If no member replies, the cluster is assumed to be new.
+// checkFirstStart applies CheckFounder and checkNoOtherCluster to the initial members that reply.
+// If none does, the member starts, and peers.FounderCheck asks them when they appear.
 func (d discovery) checkFirstStart(ctx context.Context) error {
 	flagged, err := d.Member()
 	if err != nil {
@@ -39,23 +37,34 @@ func (d discovery) checkFirstStart(ctx context.Context) error {
 	}
 	replies := d.client.Topologies(ctx, d.cluster().PeerURLs(d.Name))
 	for _, topology := range replies {
-		members := membersOf(topology)
-		listed := findByURLs(ctx, members, self.PeerURLs)
-		known := findByID(members, self.ID)
-		changed := topology.GetMembersVersion() > uint64(len(flagged.Initial)) // each initial member counts as one change
-		switch {
-		case known.HasRun():
-			return errRanBefore(self.ID, d.Name)
-		case known.ID == 0 && listed != nil && !listed.Started() && topology.GetLeader() != 0:
-			return refuse("member %x (%s) was added to the running cluster %x: start it with --initial-cluster-state existing",
-				listed.ID, d.Name, topology.GetClusterId())
-		case known.ID == 0 && topology.GetClusterId() == member.ClusterID(flagged.Initial) && changed:
-			return refuse("member %x (%s) was removed: add it again, with %s, and start it with --initial-cluster-state existing",
-				self.ID, d.Name, d.addCommand(self.PeerURLs))
+		if err := d.CheckFounder(ctx, self.ID, flagged.Initial, topology); err != nil {
+			return err
 		}
 	}
 	return d.checkNoOtherCluster(ctx, flagged.Initial, self.PeerURLs, replies)
 }
+
+// CheckFounder returns an error if a peer's topology shows that the initial member id must not run
+// without data. Like etcd, it refuses a member that has run before: that has forgotten its votes and
+// acknowledgements, so it must not vote under the same ID. A member has run once its client URLs are
+// recorded. A removed member, which a supervisor may restart before it is added again, is refused too.
+func (f *Flags) CheckFounder(ctx context.Context, id uint64, initial []member.Member, topology *consensusv1.Topology) error {
+	members, own := membersOf(topology), findByID(initial, id).PeerURLs
+	listed, known := findByURLs(ctx, members, own), findByID(members, id)
+	changed := topology.GetMembersVersion() > uint64(len(initial)) // each initial member counts as one change
+	switch {
+	case known.HasRun():
+		return errRanBefore(id, f.Name)
+	case known.ID == 0 && listed != nil && !listed.Started() && topology.GetLeader() != 0:
+		return refuse("member %x (%s) was added to the running cluster %x: %s", listed.ID, f.Name, topology.GetClusterId(), joinAdvice)
+	case known.ID == 0 && topology.GetClusterId() == member.ClusterID(initial) && changed:
+		return refuse("member %x (%s) was removed: add it again, with %s, and %s", id, f.Name, f.addCommand(own), joinAdvice)
+	}
+	return nil
+}
+
+// joinAdvice names the directory because a member that is refused after its start has written a log with its old ID.
+const joinAdvice = "start it with --initial-cluster-state existing and an empty --data-dir"
 
 // checkNoOtherCluster keeps a cluster of the initial members from starting while one of them runs in another
 // cluster: the rest could form a quorum, and clients would reach either. replies are the topologies of the
@@ -220,17 +229,17 @@ func clusterFlag(members []member.Member, self uint64, selfName string) string {
 	return strings.Join(entries, ",")
 }
 
-func (d discovery) addCommand(peerURLs []string) string {
-	name := d.Name
-	if d.Auto.Replica {
+func (f *Flags) addCommand(peerURLs []string) string {
+	name := f.Name
+	if f.Auto.Replica {
 		name += " --learner"
 	}
 	return fmt.Sprintf(`"etcdctl member add %s --peer-urls=%s"`, name, strings.Join(peerURLs, ","))
 }
 
 func errRanBefore(id uint64, name string) error {
-	return refuse("member %x (%s) has run before, and its data is not in --data-dir: put it back, or remove the "+
-		`member with "etcdctl member remove %x", add it again, and start it with --initial-cluster-state existing`, id, name, id)
+	return refuse("member %x (%s) has run before, and its data is not in --data-dir: put it back in place of what is there, or remove the "+
+		`member with "etcdctl member remove %x", add it again, and %s`, id, name, id, joinAdvice)
 }
 
 // findByURLs returns the member with these peer URLs, or nil. It resolves host names only if no member's URLs

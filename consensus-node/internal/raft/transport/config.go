@@ -119,6 +119,10 @@ type Config struct {
 	StartedEmpty func() bool
 	// Witness may be nil.
 	Witness Witness
+	// Admit, if set, is called with the URLs of member id before streams to or from that member open, and then every
+	// identifyEvery. An error disconnects the member. It is not called for a member that reports that its generation has
+	// not begun. It may block until ctx ends, and is called concurrently.
+	Admit func(ctx context.Context, id uint64, peerURLs []string) error
 	// OnOtherGeneration, if set, is called with the advertised URLs of each caller that belongs to another cluster or
 	// generation. It must not block.
 	OnOtherGeneration func(peerURLs []string)
@@ -150,6 +154,9 @@ func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Hints == nil {
 		c.Hints, c.OnHints = func() *peerv1.Hints { return nil }, func(uint64, *peerv1.Hints) {}
+	}
+	if c.Admit == nil {
+		c.Admit = func(context.Context, uint64, []string) error { return nil }
 	}
 	if c.Metrics == nil {
 		c.Metrics = NewMetrics()

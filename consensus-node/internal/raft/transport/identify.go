@@ -40,7 +40,7 @@ func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target
 	p.link.level, p.link.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
 	p.mu.Unlock()
 	p.cfg.OnHints(p.id, who.GetHints())
-	return p.compare(who)
+	return p.check(ctx, who, to)
 }
 
 // ask returns the identity of the process at an address, or an error if that is not the member.
@@ -60,8 +60,8 @@ func (p *peer) ask(ctx context.Context, client peerv1.PeerClient, to target) (*p
 	return who, err
 }
 
-// monitor measures the round trip and the clock on the message connection and compares the running hashes, until ctx ends or they differ.
-func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
+// monitor measures the round trip and the clock on the message connection and repeats check, until ctx ends or that fails.
+func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient, to target) error {
 	next := clock.Boottime{}.NewTicker(identifyEvery)
 	defer next.Stop()
 	for {
@@ -70,7 +70,7 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient) error {
 			p.observeRoundTrip(time.Since(began))
 			p.observeClock(who.GetWallMs(), time.Since(began))
 			p.cfg.OnHints(p.id, who.GetHints())
-			if err := p.compare(who); err != nil {
+			if err := p.check(ctx, who, to); err != nil {
 				return err
 			}
 		}
@@ -90,11 +90,18 @@ func (p *peer) question() *peerv1.IdentifyRequest {
 	return request
 }
 
-func (p *peer) compare(who *peerv1.IdentifyResponse) error {
-	if p.cfg.Witness == nil {
+// check returns the error of the Witness or of Config.Admit for the member that has answered at an address.
+func (p *peer) check(ctx context.Context, who *peerv1.IdentifyResponse, to target) error {
+	history := who.GetHistory() // nil for an earlier release
+	if p.cfg.Witness != nil {
+		if err := p.cfg.Witness.Check(p.id, history); err != nil {
+			return err
+		}
+	}
+	if history != nil && history.GetHead() == nil { // its generation has not begun
 		return nil
 	}
-	return p.cfg.Witness.Check(p.id, who.GetHistory())
+	return p.cfg.Admit(ctx, p.id, []string{to.url})
 }
 
 func (p *peer) forget() {

@@ -160,7 +160,7 @@ func (p *peer) session(ctx context.Context) error {
 	for _, s := range senders {
 		running.Go(func() { ended <- s.run(cancel) })
 	}
-	running.Go(func() { cancel(p.monitor(ctx, client)) })
+	running.Go(func() { cancel(p.monitor(ctx, client, to)) })
 	err = reason(ctx, <-ended) // the first error is the cause
 	cancel(nil)
 	running.Wait()

@@ -32,7 +32,7 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := s.checkHello(first.GetHello()); err != nil {
+	if err := s.accept(stream.Context(), first.GetHello()); err != nil {
 		return err
 	}
 	from := first.GetHello().GetFrom()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -30,6 +31,9 @@ type Server struct {
 	reception reception // admits one snapshot at a time
 	refusals  logging.Limiter
 	evictions evictions
+	// recent has the IDs of the members that have sent a hello with Identify. Their releases name the generation in
+	// each hello once it has begun.
+	recent sync.Map
 }
 
 var _ peerv1.PeerServer = (*Server)(nil)
@@ -54,6 +58,7 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 		response.History = s.cfg.Witness.Answer(request.GetIndexes())
 	}
 	if s.cfg.checkHello(hello) == nil {
+		s.recent.Store(hello.GetFrom(), true)
 		s.cfg.OnHints(hello.GetFrom(), request.GetHints())
 		response.Hints, response.WallMs = s.cfg.Hints(), host.Now().UnixMilli()
 	}
@@ -83,7 +88,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 		return err
 	}
 	hello := batch.GetHello()
-	if err := s.checkHello(hello); err != nil {
+	if err := s.accept(stream.Context(), hello); err != nil {
 		return err
 	}
 	if err := stream.SendHeader(metadata.Pairs(acceptedKey, "1", batchEncodingKey, encodingZstd)); err != nil {
@@ -136,6 +141,20 @@ func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, pe
 			return err
 		}
 	}
+}
+
+// accept returns an error if the stream that begins with h must not carry Raft messages.
+func (s *Server) accept(ctx context.Context, h *peerv1.Hello) error {
+	if err := s.checkHello(h); err != nil {
+		return err
+	}
+	if _, recent := s.recent.Load(h.GetFrom()); recent && h.Lineage == nil {
+		return nil
+	}
+	if err := s.cfg.Admit(ctx, h.GetFrom(), h.GetPeerUrls()); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return nil
 }
 
 // checkHello validates a hello and logs rejections, at a limited rate.
