@@ -100,6 +100,16 @@ func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface
 	return call(conn)
 }
 
+// Ping returns an error unless a process answers at a member's URLs. It takes at most QueryTimeout.
+func (c Client) Ping(ctx context.Context, to member.Member) error {
+	ctx, cancel := c.Within(ctx, QueryTimeout)
+	defer cancel()
+	_, err := dial(c, c.URLsOf(to), func(conn grpc.ClientConnInterface) (*peerv1.IdentifyResponse, error) {
+		return peerv1.NewPeerClient(conn).Identify(ctx, &peerv1.IdentifyRequest{})
+	})
+	return err
+}
+
 // StorageState returns a member's state for automatic defragmentation. It takes at most QueryTimeout.
 func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.StorageState, error) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)

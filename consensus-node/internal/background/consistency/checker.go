@@ -80,16 +80,21 @@ func (c *Checker) Initial(ctx context.Context) error {
 	self := Sample{Member: c.cluster.Self(), Hash: own}
 	others := c.cluster.Others(ctx, own.Revision, false)
 	found := &DifferenceError{Self: self.Member, Revision: own.Revision, Compact: own.Compact}
+	compared := 0
 	for _, other := range others {
 		c.note(self, other)
-		if self.comparable(other) && other.Hash.Sum != own.Sum && !c.cluster.Diverged(ctx, other.Member) {
+		switch {
+		case !self.comparable(other):
+		case other.Hash.Sum == own.Sum:
+			compared++
+		case !c.cluster.Diverged(ctx, other.Member):
 			found.Others = append(found.Others, other.Member)
 		}
 	}
 	if len(found.Others) > 0 {
 		return found
 	}
-	c.log.Info("initial corruption check found no difference", "revision", own.Revision, "members", len(others))
+	c.log.Info("initial corruption check found no difference", "revision", own.Revision, "compared", compared, "members", len(others))
 	return nil
 }
 

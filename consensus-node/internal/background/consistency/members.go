@@ -30,7 +30,8 @@ type Members struct {
 	Client      peers.Client
 	Transport   *transport.Transport
 	HashChecker *peers.HashChecker
-	// Timeout limits the wait for the other members' hashes.
+	// Timeout limits the wait for the other members' hashes. A member that does not answer at all,
+	// as during its own initial check, gets only peers.QueryTimeout.
 	Timeout time.Duration
 }
 
@@ -101,7 +102,10 @@ func (m Members) Others(ctx context.Context, revision int64, wait bool) []Sample
 	for i, other := range others {
 		calls.Go(func() {
 			r := &pb.HashKVResponse{}
-			err := m.Client.Call(ctx, other, consensusv1.Method_METHOD_HASH_KV, minRevision, &pb.HashKVRequest{Revision: revision}, r)
+			err := m.Client.Ping(ctx, other)
+			if err == nil {
+				err = m.Client.Call(ctx, other, consensusv1.Method_METHOD_HASH_KV, minRevision, &pb.HashKVRequest{Revision: revision}, r)
+			}
 			samples[i] = Sample{Member: other.ID, Err: err, Hash: Hash{
 				Sum: r.GetHash(), Revision: r.GetHashRevision(), Compact: r.GetCompactRevision(), Head: r.GetHeader().GetRevision(),
 			}}
