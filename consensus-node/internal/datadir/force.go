@@ -9,10 +9,12 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
@@ -54,6 +56,7 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 	if commit, err = d.applyCommitted(offline, commit); err != nil {
 		return failure.Wrap(failure.Storage, "the log in "+d.dir.Path+" cannot be applied", err)
 	}
+	before := offline.State().Generation()
 	forced, err := d.forcedEntries(offline, commit)
 	if err != nil {
 		return err
@@ -67,7 +70,22 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 	if err := offline.Apply(forced); err != nil {
 		return failure.Wrap(failure.Storage, "a new cluster cannot be created from "+d.dir.Path, err)
 	}
+	if before != 0 && before != offline.State().Generation() { // the record only helps to recognize a fork, so a failure is ignored
+		_ = os.WriteFile(d.dir.forcedFromPath(), strconv.AppendUint(nil, before, 10), 0o600)
+	}
 	return d.reopenStore(options, offline)
+}
+
+// forcedFromPath is the file with the generation that --force-new-cluster last replaced, in decimal.
+func (d Dir) forcedFromPath() string { return filepath.Join(d.Path, "member", "forced-from") }
+
+// predecessor returns the value of Disk.Predecessor. A restore makes a new directory, so a force is the later event.
+func (d *Disk) predecessor() (*uint64, error) {
+	text, _ := os.ReadFile(d.dir.forcedFromPath())
+	if generation, err := strconv.ParseUint(string(text), 10, 64); err == nil {
+		return &generation, nil
+	}
+	return restore.Predecessor(d.Store)
 }
 
 // forcedBefore reports whether the last start had --force-new-cluster. It lets a start refuse a flag that was

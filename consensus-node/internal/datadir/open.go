@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
@@ -41,7 +40,7 @@ type Disk struct {
 	// State and Meta are what the log and the database held when Open returned.
 	State *wal.State
 	Meta  store.Meta
-	// Predecessor is the generation of the snapshot from which the database was restored, or nil.
+	// Predecessor is the generation from which the database was restored or forced, or nil.
 	Predecessor *uint64
 	// Bootstrap is set if this member has to write the first entries of a new cluster.
 	Bootstrap []raft.Peer
@@ -113,7 +112,7 @@ func (d *Disk) openStore(options store.Options) (err error) {
 		d.Meta, err = d.Store.Meta()
 	}
 	if err == nil {
-		d.Predecessor, err = restore.Predecessor(d.Store)
+		d.Predecessor, err = d.predecessor()
 	}
 	if err != nil {
 		return d.dir.openError("database", err)

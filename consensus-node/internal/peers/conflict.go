@@ -13,7 +13,7 @@ import (
 // DescribeConflict returns what an operator needs to choose between this member's generation and that of the member at url.
 func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
 	text, newer := describeSides(url, theirs, own)+". ", own
-	if theirs.Predecessor != nil || own.Predecessor == nil && theirs.GetGeneration() > own.GetGeneration() {
+	if pending(theirs) || !pending(own) && theirs.GetGeneration() > own.GetGeneration() {
 		newer = theirs
 	}
 	if newer.GetOrigin() == peerv1.Origin_ORIGIN_EMPTY {
@@ -23,6 +23,9 @@ func DescribeConflict(url string, theirs, own *peerv1.InspectResponse) string {
 		"data directories away, and have them join with an --initial-cluster that lists the wanted side " +
 		"(after member add --learner, for a learner that you had added). If that member is unrelated, correct --initial-cluster"
 }
+
+// pending reports whether a member was restored and has not had a leader since.
+func pending(r *peerv1.InspectResponse) bool { return r.Predecessor != nil && r.GetGeneration() == 0 }
 
 func describeSides(url string, theirs, own *peerv1.InspectResponse) string {
 	return fmt.Sprintf("the member at %s belongs to another generation: there, %s; here, %s", url, describeGeneration(theirs), describeGeneration(own))
@@ -37,7 +40,7 @@ func describeGeneration(r *peerv1.InspectResponse) string {
 	if r.GetClusterId() == 0 {
 		text = "the generation began"
 	}
-	if r.Predecessor != nil {
+	if pending(r) {
 		text += ", has had no leader since"
 	} else if r.GetGeneration() == 0 {
 		text += " at an unknown time"

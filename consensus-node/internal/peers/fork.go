@@ -119,11 +119,19 @@ func isFork(ctx context.Context, to target, self member.Member, own, theirs *pee
 	case ours(topology.GetInitialPeerUrls()), has(func(m *consensusv1.Member) bool { return ours(m.GetPeerUrls()) }):
 		return true // each was configured with the other's address
 	case to.holder.ID == 0:
-		return sameID && theirs.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY // it began with this cluster's data
+		// It began with this cluster's data. A restore with other members changes the cluster ID.
+		return sameID && theirs.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY || shareGeneration(own, theirs)
 	}
 	// It has taken the place of a member.
 	return sameID || has(func(m *consensusv1.Member) bool {
 		return m.GetId() == theirs.GetMemberId() && slices.Contains(m.GetPeerUrls(), to.url) && (m.GetName() == to.holder.Name || !to.holder.HasRun())
+	})
+}
+
+// shareGeneration reports whether one member's cluster began from the other's generation, or both from the same one.
+func shareGeneration(a, b *peerv1.InspectResponse) bool {
+	return slices.ContainsFunc([]uint64{a.GetGeneration(), a.GetPredecessor()}, func(generation uint64) bool {
+		return generation != 0 && (generation == b.GetGeneration() || generation == b.GetPredecessor())
 	})
 }
 

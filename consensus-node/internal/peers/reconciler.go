@@ -68,6 +68,9 @@ func (r *MembershipReconciler) Describe() *peerv1.InspectResponse {
 		if _, listed := state.Members.Get(status.ID); listed { // otherwise it may be replaying an earlier generation
 			leader, _ := state.Members.Get(status.Leader)
 			response.Generation, response.LeaderUrls = state.Generation(), t.Client.URLsOf(leader)
+			if response.GetGeneration() != 0 { // a predecessor without a generation means that it is pending
+				response.Predecessor = t.Disk.Predecessor
+			}
 		}
 	}
 	return response

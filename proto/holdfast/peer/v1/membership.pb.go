@@ -282,7 +282,8 @@ type InspectResponse struct {
 	Origin Origin `protobuf:"varint,11,opt,name=origin,proto3,enum=holdfast.peer.v1.Origin" json:"origin,omitempty"`
 	// The member's revision. Older members omit it.
 	Revision int64 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`
-	// See Hello.predecessor.
+	// The generation from which a restore or --force-new-cluster began the member's. Older members set it only while
+	// generation is 0, as in Hello.predecessor.
 	Predecessor *uint64 `protobuf:"varint,13,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
 	// Whether the member with the requested name, or else the last removed one, is a learner that an operator added.
 	// Unset if no such member is known, and in older releases.
