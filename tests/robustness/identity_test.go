@@ -65,7 +65,7 @@ func swapAddresses(t *testing.T, x *trial, args []string) {
 			x.setFlags(name, "--listen-peer-urls", x.url(x.Ports[place].Peer), "--initial-advertise-peer-urls", x.PeerURL(place),
 				"--initial-cluster", strings.Join(initial, ","))
 		}
-		x.monitor.locked(func() { x.monitor.unfit = []string{a, b} })
+		x.monitor.locked(func() { x.monitor.unfit, x.monitor.swapped = []string{a, b}, places[a] == b })
 		x.StartAll(t, a, b)
 		x.monitor.locked(func() { x.monitor.unfit = nil })
 		x.hold()

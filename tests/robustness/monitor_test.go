@@ -54,6 +54,8 @@ type monitor struct {
 	lateness time.Duration
 	// roundTrip is the longest one between two sites.
 	roundTrip time.Duration
+	// swapped is set while two members are at each other's address, and so at each other's distance from a caller.
+	swapped bool
 	// mixed is as in situation. full is set while the quota is being filled, and nothing is expected.
 	mixed, full bool
 	// acknowledged is the highest revision that a probe has written.

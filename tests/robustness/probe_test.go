@@ -132,7 +132,7 @@ func (p *probe) experience() experience {
 	kept, silent := p.kept(), !isRecent(p.awaitedSince)
 	// As in etcd, any voter may win an election, however far it is.
 	limit := 2*p.usual + 50*time.Millisecond + 5*p.lateness
-	if p.leader != p.usualLeader {
+	if p.leader != p.usualLeader || p.swapped {
 		limit += 2 * p.roundTrip
 	}
 	return experience{
