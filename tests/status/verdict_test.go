@@ -57,7 +57,9 @@ func TestQuotaFills(t *testing.T) {
 			_, err = client.Put(t.Context(), "k", strings.Repeat("v", 200_000))
 		}
 		require.ErrorIs(t, err, rpctypes.ErrNoSpace)
-		awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota is full on .*\n  next: .*compact \d+`)
+		output, code := runStatus(t, "--endpoints", endpoint) // at once, before the database has committed the burst
+		require.Regexp(t, `\Afailed: Writes are refused: the quota is full on .*\n  next: .*compact \d+`, output)
+		require.Equal(t, 1, code)
 		last, err := client.Get(t.Context(), "k")
 		require.NoError(t, err)
 		_, err = client.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())

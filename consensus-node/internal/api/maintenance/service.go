@@ -75,6 +75,11 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View)
 	for _, alarm := range s.backend.Alarms(view, pb.AlarmType_NONE) {
 		response.Errors = append(response.Errors, alarm.String())
 	}
+	// The quota also counts the writes that are not committed yet. Without them, the alarm would seem to have lost its cause.
+	if len(s.backend.Alarms(view, pb.AlarmType_NOSPACE)) > 0 {
+		response.DbSizeInUse += s.backend.Store.PendingStored()
+		response.DbSize = max(response.GetDbSize(), response.GetDbSizeInUse())
+	}
 	return response, nil
 }
 
