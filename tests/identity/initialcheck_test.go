@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 func TestTheInitialCheckDoesNotWaitForSilentMembers(t *testing.T) {
@@ -27,5 +30,27 @@ func TestTheInitialCheckDoesNotWaitForSilentMembers(t *testing.T) {
 		restart(c.members[1])
 		require.Regexp(t, `found no difference.*compared\W+1\W+members\W+2`, c.members[1].run.Output())
 		require.NoError(t, c.members[2].run.Signal(syscall.SIGCONT))
+	})
+}
+
+// The replica lacks the last write, and only the member that is checking could tell it so.
+func TestTheInitialCheckDoesNotWaitForItsOwnLeadership(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := newCluster(t, false, "prod", "a").startAll("--auto-membership", "--feature-gates=InitialCorruptCheck=true")
+		voter, replica := c.members[0], c.newMember("r")
+		replica.flags = []string{"--auto-membership", "--replica"}
+		c.start(replica)
+		world.Current().Machine("r").SetSyncTime(time.Minute)
+		client := voter.client()
+		for range 2 {
+			_, err := client.Put(t.Context(), "key", "value")
+			require.NoError(t, err)
+		}
+		voter.stop()
+		began := time.Now()
+		c.launch(voter)
+		voter.await("initial corruption check found no difference")
+		require.Less(t, time.Since(began), 3*time.Second)
+		world.Current().Machine("r").SetSyncTime(time.Millisecond)
 	})
 }
