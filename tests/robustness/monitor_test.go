@@ -47,8 +47,8 @@ type monitor struct {
 	probes  map[string]*probe
 	since   map[suspicion]time.Duration
 	leader  string
-	// leaderSince is when the leader or its term last changed.
-	leaderSince time.Duration
+	// leaderSince is when the leader or its term last changed, and leaderSeen when it last said that it leads.
+	leaderSince, leaderSeen time.Duration
 	term        uint64
 	// lateness is how much longer the latest tick took than on an idle machine.
 	lateness time.Duration

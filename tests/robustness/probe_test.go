@@ -186,7 +186,7 @@ func (p *probe) noteLeader(ctx context.Context, n *node) error {
 			if p.leader != p.name || p.term != status.RaftTerm {
 				p.leaderSince = p.now
 			}
-			p.leader, p.term = p.name, status.RaftTerm
+			p.leader, p.term, p.leaderSeen = p.name, status.RaftTerm, p.now
 		} else if p.leader == p.name {
 			p.leader = ""
 		}
