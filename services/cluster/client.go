@@ -96,7 +96,7 @@ func (c *Client) Dial(address string) (conn Conn, err error) {
 		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers, Timing: state.Timing}, state.withAlternatives(address)...)
 	}
 	if remote, ok := conn.(networkConn); ok && err == nil {
-		return generationConn{remote, c}, nil
+		return generationConn{remote, c, address}, nil
 	}
 	return conn, err
 }

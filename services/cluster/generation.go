@@ -7,7 +7,9 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/lineage"
@@ -141,16 +143,36 @@ type networkConn interface {
 	GetState() connectivity.State
 }
 
-// generationConn names the service's generation in each call.
+// generationConn names the service's generation in each call. While the wrong member answers at its address, it
+// carries only the Join stream, which finds out when that ends. Each attempt to join closes the connection, so short calls
+// such as a lease-service's heartbeats would succeed while all streams keep failing.
 type generationConn struct {
 	networkConn
-	client *Client
+	client  *Client
+	address string
+}
+
+// prepare returns the context for a call, or an Unavailable error if the call must not be sent.
+func (c generationConn) prepare(ctx context.Context, method string) (context.Context, error) {
+	state, _ := c.client.State()
+	if err := state.failures[c.address]; errors.Is(err, errOtherMember) && method != consensusv1.Consensus_Join_FullMethodName {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	return state.History.Attach(ctx), nil
 }
 
 func (c generationConn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
-	return c.networkConn.Invoke(c.client.generation().Attach(ctx), method, request, reply, options...)
+	ctx, err := c.prepare(ctx, method)
+	if err != nil {
+		return err
+	}
+	return c.networkConn.Invoke(ctx, method, request, reply, options...)
 }
 
 func (c generationConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	return c.networkConn.NewStream(c.client.generation().Attach(ctx), desc, method, options...)
+	ctx, err := c.prepare(ctx, method)
+	if err != nil {
+		return nil, err
+	}
+	return c.networkConn.NewStream(ctx, desc, method, options...)
 }

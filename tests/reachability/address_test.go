@@ -36,3 +36,21 @@ func TestServicesAtOldAddresses(t *testing.T) {
 		require.Equal(t, "after", nextBy(time.Now().Add(timeout), events))
 	})
 }
+
+// The heartbeats of a member whose names for the others are mixed up can still reach the leader. It gets no
+// keepalives that way, so it must leave the owners and stay away.
+func TestAMemberThatReachesOnlyWrongMembersMovesNoLeases(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, framework.StandaloneCluster)
+		kept := r.keep([]int64{9}, r.leader, r.other)
+		for to, reached := range map[string]string{r.leader: r.other, r.other: r.leader} {
+			r.network.Inject(relay.Fault{From: r.follower, To: to, Target: fmt.Sprint("127.0.0.1:", r.Ports[reached].Peer)})
+			r.network.Inject(relay.Fault{From: r.follower, To: to, Mode: relay.Refused, OnlyEstablished: true})
+		}
+		r.block(relay.Held, r.follower)
+		kept.survive(2)
+		epoch := r.epoch(r.leader)
+		kept.survive(4)
+		require.Equal(t, epoch, r.epoch(r.leader), "the leases keep moving")
+	})
+}
