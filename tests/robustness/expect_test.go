@@ -14,6 +14,7 @@ type quality int
 const (
 	intact   quality = iota
 	impaired         // works after retries or a reconnection
+	flapping         // like impaired, but it works too briefly for an election
 	doubtful         // may or may not work
 	dead
 )
@@ -65,7 +66,10 @@ func (s situation) quorum(voter string) quality {
 		links = append(links, s.link(voter, other))
 	}
 	slices.Sort(links)
-	return links[len(links)/2]
+	if q := links[len(links)/2]; q != flapping {
+		return q
+	}
+	return doubtful
 }
 
 // reach returns the quality of a process's path to a quorum. As in etcd, the path goes through the leader.
@@ -145,7 +149,7 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 	}
 	expect := func(works bool, path quality, text string) {
 		suspect(!works && path == intact, text, serviceBound)
-		suspect(!works && path <= impaired, text, impairedBound)
+		suspect(!works && path <= flapping, text, impairedBound)
 	}
 	reach := s.reach(name)
 	if kind := kindOf(name); kind == "hub" || kind == "lease" {

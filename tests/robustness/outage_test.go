@@ -127,7 +127,7 @@ func resetConnections(o *outage, link relay.Link) {
 // a little longer than an election timeout.
 func flap(o *outage, link relay.Link) {
 	const period = 1300 * time.Millisecond
-	o.degrade(link, impaired)
+	o.degrade(link, flapping)
 	ctx, cancel := context.WithCancel(context.Background())
 	var flapping sync.WaitGroup
 	o.undo = append(o.undo, cancel, flapping.Wait)
