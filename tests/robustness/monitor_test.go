@@ -49,7 +49,7 @@ type monitor struct {
 	leader  string
 	// leaderSince is when the leader or its term last changed, and leaderSeen when it last said that it leads.
 	leaderSince, leaderSeen time.Duration
-	term        uint64
+	term                    uint64
 	// lateness is how much longer the latest tick took than on an idle machine.
 	lateness time.Duration
 	// roundTrip is the longest one between two sites.
