@@ -29,10 +29,11 @@ func (n *Node) comparisonParts() []lifecycle.Part {
 	}
 }
 
-// founderCheck returns the check for peers.NewFounderCheck, or nil if the member needs none. With
-// --auto-membership, a member bootstraps only after all others have answered that they are empty.
+// founderCheck returns the check for peers.NewFounderCheck, or nil if the member needs none. A member
+// that --auto-membership has bootstrapped needs none, because all others had answered that they were empty.
+// The flag alone does not show that: a start without it may have written the log.
 func (n *Node) founderCheck() func(context.Context, *consensusv1.Topology) error {
-	if n.cfg.auto.Enabled || !n.startedEmpty() || !n.disk.BeforeFirstElection() {
+	if len(n.cfg.discovered.JoinState.Founders) > 0 || !n.startedEmpty() || !n.disk.BeforeFirstElection() {
 		return nil
 	}
 	flags, initial := n.cfg.flags(), n.disk.Initial

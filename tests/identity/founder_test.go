@@ -88,6 +88,29 @@ func TestAWipedFounderIsReplaced(t *testing.T) {
 	})
 }
 
+func TestAWipedFounderIsRefusedAfterAutoMembershipIsTurnedOn(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false)
+		a, b, wiped := c.members[0], c.members[1], c.members[2]
+		stopAll(c.members...)
+		require.NoError(t, os.RemoveAll(wiped.data))
+		c.startAlone(wiped)
+		c.launch(a)
+		wiped.refuses("has run before")
+
+		// The refused start has left a log with the old ID, so the directory no longer counts as empty.
+		wiped.flags = []string{"--auto-membership"}
+		c.launch(wiped)
+		wiped.refuses("has run before")
+		require.NotContains(t, a.run.Output(), ready)
+
+		a.stop().flags, b.flags = wiped.flags, wiped.flags
+		require.NoError(t, os.RemoveAll(wiped.data))
+		c.start(c.members...)
+		c.works()
+	})
+}
+
 func TestAFounderThatHasNeverRunStartsLate(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := newCluster(t, false, "prod", "a", "b", "c")
