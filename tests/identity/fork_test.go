@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"context"
 	"net/http"
 	"path/filepath"
 	"testing"
@@ -68,5 +69,27 @@ func TestClustersRestoredFromDifferentOnesAreUnrelated(t *testing.T) {
 		c.start(listed, listing)
 		listing.await("an unrelated cluster")
 		staysHealthy(t, listed, listing)
+	})
+}
+
+// The running cluster has only the stale flag in common with the copy, which may be a test system.
+func TestACopyRestoredAtARetiredAddressIsUnrelated(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := newCluster(t, false, "prod", "a").startAll()
+		old, moved := c.members[0], c.newMember("b")
+		c.join(moved)
+		c.lead(moved)
+		id, client := old.id(), moved.client()
+		harness.Await(t, func(ctx context.Context) error {
+			_, err := client.MemberRemove(ctx, id)
+			return err
+		})
+		old.run.ExitCode(t)
+		staging := newCluster(t, false, "staging", "a")
+		staging.members[0].restoreAlone(moved.stop())
+		c.start(moved) // its --initial-cluster still names the old member
+		staging.startAll()
+		staysHealthy(t, moved, staging.members[0])
+		moved.await("an unrelated cluster")
 	})
 }

@@ -120,7 +120,7 @@ func isFork(ctx context.Context, to target, self member.Member, own, theirs *pee
 		return true // each was configured with the other's address
 	case to.holder.ID == 0:
 		// It began with this cluster's data. A restore with other members changes the cluster ID.
-		return sameID && theirs.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY || shareGeneration(own, theirs)
+		return sameID && theirs.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY || beganFromTheirs(own, theirs)
 	}
 	// It has taken the place of a member.
 	return sameID || has(func(m *consensusv1.Member) bool {
@@ -128,11 +128,11 @@ func isFork(ctx context.Context, to target, self member.Member, own, theirs *pee
 	})
 }
 
-// shareGeneration reports whether one member's cluster began from the other's generation, or both from the same one.
-func shareGeneration(a, b *peerv1.InspectResponse) bool {
-	return slices.ContainsFunc([]uint64{a.GetGeneration(), a.GetPredecessor()}, func(generation uint64) bool {
-		return generation != 0 && (generation == b.GetGeneration() || generation == b.GetPredecessor())
-	})
+// beganFromTheirs reports whether this member's cluster began from the other's generation, or both from the same one.
+// The reverse does not count: a test system that was restored at a retired address must not make the original unhealthy.
+func beganFromTheirs(own, theirs *peerv1.InspectResponse) bool {
+	origin := own.GetPredecessor()
+	return origin != 0 && (origin == theirs.GetGeneration() || origin == theirs.GetPredecessor())
 }
 
 func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings) {
