@@ -24,6 +24,8 @@ type Client struct {
 	preferred string
 	// leader is the last one that was reported, with its term and address.
 	leader leader
+	// confirmed is set while that node is reachable, and itself reports that it leads.
+	confirmed bool
 	// asked are the calls in progress.
 	asked map[*call]bool
 }
@@ -50,7 +52,7 @@ func New(config cluster.Config) *Client {
 }
 
 // follow makes a newly reported leader the preferred node, and cancels the calls to other nodes. A repeated
-// report of the same leader does not switch back to it after Blame.
+// report of the same leader does not by itself switch back to it after Blame.
 func (t *Client) follow(state *cluster.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -63,6 +65,7 @@ func (t *Client) follow(state *cluster.State) {
 			}
 		}
 	}
+	t.confirmed = state.Leader != 0 && state.Reports[t.leader.address].GetLeader() == state.Leader && t.leader.id == state.Leader
 	if t.position() < 0 {
 		t.next()
 	}
@@ -142,11 +145,14 @@ func (t *Client) Leads(node Node) bool {
 	return state.Member(state.Leader).Address == node.Address && state.Reports[node.Address] != nil
 }
 
-// Blame reports that a call to node failed, so that Node returns the next one.
+// Blame reports that a call to node failed. Node then returns the leader if that is reachable and confirms that it leads,
+// and otherwise the next node. A leader also fails calls, and no other node could serve them.
 func (t *Client) Blame(node Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.preferred == node.Address {
+	if t.confirmed {
+		t.preferred = t.leader.address
+	} else if t.preferred == node.Address {
 		t.next()
 	}
 }

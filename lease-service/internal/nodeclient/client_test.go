@@ -92,6 +92,24 @@ func TestLeaderIsAsked(t *testing.T) {
 	require.ErrorIs(t, err, ErrNoNode)
 }
 
+// Among far members, a round through the others takes so long that the leader removes the instance.
+func TestAFailedCallDoesNotLeadAwayFromALeaderThatAnswers(t *testing.T) {
+	nodes := newRig()
+	fail := func() { nodes.Blame(Node{Address: preferred(t, nodes)}) }
+	report := topology(3, 1, "a", "b", "c", "d")
+	require.NoError(t, nodes.heard("a:1", report))
+	require.NoError(t, nodes.heard("b:1", report))
+	fail()
+	require.Equal(t, "a:1", preferred(t, nodes))
+
+	nodes.lost("a:1")
+	fail()
+	require.Equal(t, "b:1", preferred(t, nodes))
+	require.NoError(t, nodes.heard("a:1", report))
+	fail()
+	require.Equal(t, "a:1", preferred(t, nodes))
+}
+
 // The client follows membership changes until none of its initial members is left, and stops
 // calling those. An outdated list from a node that has just joined changes nothing.
 func TestMembersAreReplaced(t *testing.T) {
