@@ -183,12 +183,14 @@ func fillQuota(t *testing.T, x *trial, _ []string) {
 		value := fmt.Sprint(x.Now(), incompressible(uint64(x.Now()), random), strings.Repeat("a", size-random))
 		return write(history.Action{Kind: history.Put, Key: "filler", Value: value})
 	}
+	x.KeepsHistory.Store(true) // over slow links, compactions would keep up with the writes
 	x.eventually(t, 2*impairedBound, func() error {
 		if op := put(96 << 10); op.Code != codes.ResourceExhausted {
 			return errors.New("VIOLATION the quota does not fill")
 		}
 		return nil
 	})
+	x.KeepsHistory.Store(false)
 	x.eventually(t, impairedBound, func() error {
 		for _, command := range x.advisedCommands(t) {
 			if revision, err := strconv.ParseInt(command[len(command)-1], 10, 64); err == nil && slices.Contains(command, "compact") {

@@ -162,7 +162,7 @@ func (w *Workload) Compact(ctx context.Context, c Client, every time.Duration, w
 			seen, _ := h.Seen()
 			to = min(to, seen)
 		}
-		if to <= last {
+		if to <= last || w.KeepsHistory.Load() {
 			continue
 		}
 		w.AddCompaction(history.Compaction{Revision: to, Call: w.Now()})

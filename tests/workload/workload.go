@@ -25,6 +25,9 @@ type Workload struct {
 	*history.Record
 	// Padding ends every value, so that a cluster has something to compress. Set it before the clients start.
 	Padding string
+	// KeepsHistory suspends Compact while it is set.
+	KeepsHistory atomic.Bool
+
 	begun   time.Time
 	seed    uint64
 	values  atomic.Int64
