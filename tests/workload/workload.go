@@ -28,9 +28,9 @@ type Workload struct {
 	// KeepsHistory suspends Compact while it is set.
 	KeepsHistory atomic.Bool
 
-	begun   time.Time
-	seed    uint64
-	values  atomic.Int64
+	begun  time.Time
+	seed   uint64
+	values atomic.Int64
 }
 
 // New starts a record. Each client's random source is derived from the seed and its name.
