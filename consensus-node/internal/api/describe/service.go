@@ -88,7 +88,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	if s.Warnings != nil {
 		response.Warnings = append(response.Warnings, s.Warnings(ctx)...)
 	}
-	if inUse := s.Backend.Store.SizeInUse(); s.QuotaBytes > 0 && inUse >= s.QuotaBytes/2 {
+	if inUse := s.Backend.Store.SizeInUse() + s.Backend.Store.PendingStored(); s.QuotaBytes > 0 && inUse >= s.QuotaBytes/2 {
 		response.NoHistory = noHistory(view.KV, view.Values.Row, inUse)
 	}
 	if s.Backend.Conflict != nil {
