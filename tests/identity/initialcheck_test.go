@@ -33,7 +33,7 @@ func TestTheInitialCheckDoesNotWaitForSilentMembers(t *testing.T) {
 	})
 }
 
-// The replica lacks the last write, and only the member that is checking could tell it so.
+// The replica lacks the last write, and its read index can come only from the member that is running the check.
 func TestTheInitialCheckDoesNotWaitForItsOwnLeadership(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := newCluster(t, false, "prod", "a").startAll("--auto-membership", "--feature-gates=InitialCorruptCheck=true")
