@@ -24,7 +24,7 @@ type Client struct {
 	preferred string
 	// leader is the last one that was reported, with its term and address.
 	leader leader
-	// confirmed is set while that node is reachable, and itself reports that it leads.
+	// confirmed is set while the leader is reachable and its own report names it as the leader.
 	confirmed bool
 	// asked are the calls in progress.
 	asked map[*call]bool

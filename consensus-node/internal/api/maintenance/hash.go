@@ -85,8 +85,8 @@ func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
 
 // catchUp waits until this member has applied the revision that the client has seen, and then briefly until
 // it has applied all acknowledged writes. If this member does not have the given revision yet and there is a
-// leader, the second wait may take the call's whole timeout. Another member never waits that long: it may be that
-// leader, which has restarted and checks its data before it runs Raft.
+// leader, the second wait may take the call's whole timeout. A call from another member gets only the brief wait,
+// because the caller may be that leader, which has restarted and checks its data before it runs Raft.
 func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision int64) error {
 	bounded, cancel := context.WithTimeout(ctx, s.backend.Timeout(call))
 	defer cancel()
