@@ -2,10 +2,10 @@ package node_test
 
 import (
 	"fmt"
+	"math"
 	"path/filepath"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,7 +23,8 @@ import (
 func TestMemoryOfALargeDeletion(t *testing.T) {
 	const keys, liveMax, allocatedMax = 50_000, 270, 700 // the race detector adds a third to what is allocated
 	s, err := store.Open(filepath.Join(t.TempDir(), "db"), store.Options{
-		NoSync: true, CommitInterval: time.Hour, CommitOps: 1 << 30, CommitBytes: 1 << 30, MaxPendingBytes: 1 << 30, // no commit meanwhile
+		// No commit may run meanwhile. Timed commits start at multiples of the interval, so even a long one can be due.
+		NoSync: true, CommitInterval: math.MaxInt64, CommitOps: 1 << 30, CommitBytes: 1 << 30, MaxPendingBytes: 1 << 30,
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close(t.Context())) }()
