@@ -107,9 +107,7 @@ func (a *audited) requireLines(t *testing.T) {
 				}
 			}
 		}
-		if len(problems) > 0 {
-			ct.Errorf("%d of %d calls:\n%s", len(problems), len(a.want), strings.Join(slices.Sorted(maps.Values(problems)), "\n"))
-		}
+		require.Empty(ct, slices.Sorted(maps.Values(problems)), "of %d calls", len(a.want))
 	}, timeout, 5*poll)
 }
 
@@ -131,12 +129,14 @@ func (a *audited) attempt(t *testing.T, commonName, token string) *attempt {
 	return c
 }
 
-// dial connects from an address that no other attempt has used.
+// dial connects from an address that no other attempt has used. It binds the port before it connects, because
+// the kernel may otherwise give it the port of another client's connection to a different server.
 func (c *attempt) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}}
 	for {
-		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		conn, err := dialer.DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
