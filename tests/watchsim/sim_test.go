@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,7 +29,7 @@ import (
 var (
 	seedFlag     = flag.Uint64("seed", 0, "seed of the only run; 0 takes HOLDFAST_SEED, or the fixed seeds")
 	durationFlag = flag.Duration("duration", 0, "how long to try other seeds")
-	onlyFlag     = flag.String("only", "", "the only fault")
+	onlyFlag     = flag.String("only", "", "the only faults, separated by commas, in their order")
 )
 
 // seedsFixed is how many seeds run without flags; each has a share of the faults.
@@ -125,6 +126,11 @@ func newSim(t *testing.T, seed uint64) *sim {
 	}
 }
 
+// logger returns the logger of a process. Its lines appear between the faults in the output of a failed test.
+func (s *sim) logger(name string) *slog.Logger {
+	return slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("process", name)
+}
+
 // saw counts, so that a run that checks nothing shows.
 func (s *sim) saw(what string) {
 	s.mu.Lock()
@@ -195,7 +201,13 @@ func (s *sim) run() {
 func (s *sim) chosen() []fault {
 	list := faults()
 	if *onlyFlag != "" {
-		return slices.DeleteFunc(list, func(f fault) bool { return f.name != *onlyFlag })
+		var only []fault
+		for name := range strings.SplitSeq(*onlyFlag, ",") {
+			i := slices.IndexFunc(list, func(f fault) bool { return f.name == name })
+			require.GreaterOrEqual(s.t, i, 0, "-only: there is no fault %q", name)
+			only = append(only, list[i])
+		}
+		return only
 	}
 	if s.shares > 1 {
 		list = slices.Collect(func(yield func(fault) bool) {
@@ -331,7 +343,7 @@ func (s *sim) startHub(name string) {
 	config.Name, config.Address, config.ConsensusEndpoints = name, hubAddress(name), endpoints()
 	config.WatchBufferBytes = hubapp.WatchBufferBytesMin
 	h, err := hubapp.New(config, hubapp.Dependencies{
-		Logger: slog.New(slog.DiscardHandler), Bus: badConn{s.bus, name}, Run: s.nextRun(),
+		Logger: s.logger(name), Bus: badConn{s.bus, name}, Run: s.nextRun(),
 		Dial: func(address string) (hubapp.Conn, error) { return &line{s.net, name, address, p.dead}, nil },
 	})
 	require.NoError(s.t, err)
@@ -366,7 +378,7 @@ func (s *sim) startProxy(name string) {
 	config.Name, config.ConsensusEndpoints = name, endpoints()
 	config.WatchBufferBytes, config.WatchNotifyInterval = 1<<20, 2*time.Second
 	proxy, err := proxyapp.New(s.ctx, config, proxyapp.Dependencies{
-		Logger: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(), Run: s.nextRun(), ClientListeners: []net.Listener{p.listener},
+		Logger: s.logger(name), Metrics: prometheus.NewRegistry(), Run: s.nextRun(), ClientListeners: []net.Listener{p.listener},
 		Dial: func(address string) (proxyapp.Conn, error) { return &line{s.net, name, address, p.dead}, nil },
 	})
 	require.NoError(s.t, err)
