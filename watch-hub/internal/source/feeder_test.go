@@ -20,15 +20,16 @@ import (
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
-// publisher is a node whose feed says one word, or nothing.
+// publisher is a node whose feed sends one message with its head revision, or nothing.
 type publisher struct {
 	consensusv1.UnimplementedConsensusServer
 	silent bool
+	head   int64
 }
 
 func (s publisher) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus_FeedServer) error {
 	if !s.silent {
-		if err := stream.Send(&feedv1.Message{HeadRevision: 1}); err != nil {
+		if err := stream.Send(&feedv1.Message{HeadRevision: s.head}); err != nil {
 			return err
 		}
 	}
@@ -41,7 +42,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		nodes := map[string]*direct.Conn{"a:1": direct.New("a"), "b:1": direct.New("b")}
 		consensusv1.RegisterConsensusServer(nodes["a:1"], publisher{silent: true})
-		consensusv1.RegisterConsensusServer(nodes["b:1"], publisher{})
+		consensusv1.RegisterConsensusServer(nodes["b:1"], publisher{head: 1})
 		log := slog.New(slog.DiscardHandler)
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: log})
 		dial := func(address string) (grpc.ClientConnInterface, error) { return nodes[address], nil }
@@ -56,6 +57,27 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 		for _, node := range nodes {
 			node.Close()
 		}
+	})
+}
+
+// A node that is cut off from the leader still serves old history, so it may be the one that answered last. A request
+// for a new revision would wait there until it timed out, and two such timeouts in a row end watches that require a leader.
+func TestALaggingNodeIsAskedLastForANewRevision(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		conns := map[string]*direct.Conn{"lags:1": direct.New("lags"), "current:1": direct.New("current")}
+		consensusv1.RegisterConsensusServer(conns["lags:1"], publisher{head: 5})
+		consensusv1.RegisterConsensusServer(conns["current:1"], publisher{head: 20})
+		log := slog.New(slog.DiscardHandler)
+		members := cluster.New(cluster.Config{Endpoints: []string{"lags:1", "current:1"}, Log: log})
+		nodes := NewNodes(members, func(address string) (grpc.ClientConnInterface, error) { return conns[address], nil }, "")
+		feeder := NewFeeder(FeederConfig{Nodes: nodes, Topology: members, Log: log, Know: func(int64) {}})
+		for node, conn := range conns {
+			feeder.probeNode(t.Context(), node, []round{{head: 10}}, 10)
+			conn.Close()
+		}
+		nodes.answered("lags:1")
+		require.Equal(t, []string{"current:1", "lags:1"}, nodes.order(21))
+		require.Equal(t, []string{"lags:1", "current:1"}, nodes.order(5))
 	})
 }
 

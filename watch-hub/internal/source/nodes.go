@@ -47,16 +47,18 @@ type Nodes struct {
 	mu    sync.Mutex
 	first string
 	heads map[string]int64 // by node, from the last probe that it answered
+	// current is set for each node whose last probe showed that it keeps up with the others.
+	current map[string]bool
 }
 
 // NewNodes returns a Nodes that first asks the node at address prefer, if that is not empty.
 func NewNodes(follower *cluster.Client, dial dialer, prefer string) *Nodes {
-	return &Nodes{topology: follower, dial: dial, prefer: prefer, heads: map[string]int64{}}
+	return &Nodes{topology: follower, dial: dial, prefer: prefer, heads: map[string]int64{}, current: map[string]bool{}}
 }
 
 // order returns the nodes in the order to try them: the preferred one, the one that answered last, the connected
 // ones in random order, the degraded ones, and then the unreachable ones. If revision is not 0, the nodes that
-// are known to have it go before all others.
+// are known to have it go before all others, followed by the current ones, which are about to have it.
 func (n *Nodes) order(revision int64) []string {
 	state, _ := n.topology.State()
 	n.mu.Lock()
@@ -82,15 +84,18 @@ func (n *Nodes) order(revision int64) []string {
 			order = slices.Insert(order, len(order)-len(unreachable), m.Address)
 		}
 	}
-	var known, others []string
+	var known, current, others []string
 	for _, node := range order {
-		if n.heads[node] >= revision {
+		switch {
+		case n.heads[node] >= revision:
 			known = append(known, node)
-		} else {
+		case n.current[node]:
+			current = append(current, node)
+		default:
 			others = append(others, node)
 		}
 	}
-	return append(known, others...)
+	return slices.Concat(known, current, others)
 }
 
 // replicas returns the current read replicas that have the revision, unless the hub has a node in its process.
@@ -138,6 +143,7 @@ func (n *Nodes) has(node string, head int64) {
 	defer n.mu.Unlock()
 	if n.heads[node] = head; head == 0 {
 		delete(n.heads, node)
+		delete(n.current, node)
 	}
 }
 
@@ -146,6 +152,12 @@ func (n *Nodes) knownToHave(node string, revision int64) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return revision > 0 && n.heads[node] >= revision
+}
+
+func (n *Nodes) setCurrent(node string, current bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.current[node] = current
 }
 
 func (n *Nodes) answered(node string) {
