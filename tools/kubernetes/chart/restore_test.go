@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -19,6 +20,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 const defaultBump = 1_000_000_000
@@ -86,13 +88,34 @@ func (r *release) createClaim(t *testing.T, name string) (dir string) {
 	return dir
 }
 
+// setFinalizers replaces the finalizers of the members' StatefulSet with a JSON value.
+func (r *release) setFinalizers(t *testing.T, finalizers string) {
+	t.Helper()
+	patch := []byte(`{"metadata": {"finalizers": ` + finalizers + `}}`)
+	_, err := r.Client.AppsV1().StatefulSets(r.name).Patch(r.ctx, "db-"+r.members, types.MergePatchType, patch, metav1.PatchOptions{})
+	must(t, err)
+}
+
 // restore runs the manual's commands, checks the revision bump and starts the workload again.
 func (r *release) restore(t *testing.T, source string) {
 	t.Helper()
 	old, values := r.lastRevision(), filepath.Join(r.dir, r.name+"-values.yaml")
 	must(t, os.WriteFile(values, []byte(r.helm(t, "get", "values", "db", "--output", "yaml")), 0o600))
-	r.helm(t, "uninstall", "db", "--cascade", "foreground", "--wait")
-	r.helm(t, "install", "db", chartDir, "--values", values, "--set", source)
+	install := []string{"install", "db", chartDir, "--values", values, "--set", source}
+	r.setFinalizers(t, `["example.com/hold"]`) // as a deletion in the foreground does while pods are left
+	r.helm(t, "uninstall", "db")
+	if _, err := r.tryHelm(install...); err == nil || !strings.Contains(err.Error(), "is still being deleted") {
+		t.Fatalf("an installation over a StatefulSet that is being deleted has the error %v", err)
+	}
+	r.setFinalizers(t, "null")
+	r.await(t, func(ctx context.Context) error {
+		left, err := r.Client.CoreV1().Pods(r.name).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/instance=db,!job-name"})
+		if err == nil && len(left.Items) > 0 {
+			err = fmt.Errorf("%s still exists", left.Items[0].Name)
+		}
+		return err
+	})
+	r.helm(t, install...)
 	r.awaitRollout(t)
 
 	r.load.start(r.ctx, r.connect(t))

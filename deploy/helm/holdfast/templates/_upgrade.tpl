@@ -5,7 +5,7 @@ Decisions that depend on the running release. Each template takes the root conte
 templates read newer sections as (.Values.section).key and treat a missing key as its default.
 */}}
 
-{{/* The voters that run, as JSON: name, env and ready. Empty at an installation and in `helm template`. */}}
+{{/* The voters that run, as JSON: name, env, ready and deleted. Empty at an installation and in `helm template`. */}}
 {{- define "holdfast.upgrade.live" }}
 {{- $live := dict }}
 {{- range $name := list "consensus" "member" (print .Release.Name "-consensus") (print .Release.Name "-member") }}
@@ -15,7 +15,7 @@ templates read newer sections as (.Values.section).key and treat a missing key a
 {{- range $set.spec.template.spec.containers }}
 {{- if has .name (list "consensus-node" "holdfast") }}{{ range .env }}{{ $_ := set $env .name (.value | default "") }}{{ end }}{{ end }}
 {{- end }}
-{{- $live = dict "name" $name "env" $env "ready" (ge (int ($set.status).readyReplicas) (int $set.spec.replicas)) }}
+{{- $live = dict "name" $name "env" $env "deleted" (not (empty $set.metadata.deletionTimestamp)) "ready" (ge (int ($set.status).readyReplicas) (int $set.spec.replicas)) }}
 {{- end }}
 {{- end }}
 {{- toJson $live }}
@@ -51,6 +51,9 @@ that it ran. Empty if lookup does not work; every namespace has the account "def
 {{- define "holdfast.upgrade.check" }}
 {{- with $live := include "holdfast.upgrade.live" . | fromJson }}
 {{- $env := include "holdfast.voter.env" $ | fromJson }}
+{{- if .deleted }}
+{{- fail (printf "the StatefulSet %s is still being deleted. Wait until it and the release's pods are gone, and run this command again" .name) }}
+{{- end }}
 {{- if ne .name (include "holdfast.members" $) }}
 {{- fail (printf "shape and prefixNames cannot change: the data is in the volumes of %s, and %s would start without it. Restore a backup into a new release instead" .name (include "holdfast.members" $)) }}
 {{- end }}
