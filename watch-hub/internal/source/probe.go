@@ -36,7 +36,7 @@ func (f *Feeder) probe(ctx context.Context) {
 		f.busLags = f.busHead < f.probed && !f.busHeard.IsZero()
 		// A follower is usually a little behind the bus, so the previous round counts too.
 		rounds := [...]round{previous, {time.Now(), f.busHead}}
-		settled := max(previous.head, f.probed)
+		expected := max(previous.head, f.probed)
 		f.mu.Unlock()
 		previous = rounds[1]
 		state, _ := f.config.Topology.State()
@@ -48,17 +48,17 @@ func (f *Feeder) probe(ctx context.Context) {
 			if !f.follows(node) && f.config.Nodes.knownToHave(node, previous.head) {
 				continue // it would only serve history, and there is no newer one
 			}
-			probing.Go(func() { f.probeNode(ctx, node, rounds[:], settled) })
+			probing.Go(func() { f.probeNode(ctx, node, rounds[:], expected) })
 		}
 	}
 }
 
-// probeNode records one node's head revision. The node is current if it has settled, which is a revision
-// that was known at the previous round of probes.
-func (f *Feeder) probeNode(ctx context.Context, node string, rounds []round, settled int64) {
+// probeNode records one node's head revision. The node counts as current if it has the expected revision,
+// which is the highest one that the hub knew at the previous round of probes.
+func (f *Feeder) probeNode(ctx context.Context, node string, rounds []round, expected int64) {
 	head, err := f.head(ctx, node)
 	f.config.Nodes.has(node, head)
-	f.config.Nodes.setCurrent(node, err == nil && head >= settled)
+	f.config.Nodes.setCurrent(node, err == nil && head >= expected)
 	if err != nil {
 		f.config.Log.Debug("cannot get a node's current revision", "endpoint", node, "error", err)
 		return
