@@ -152,8 +152,9 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 
 // historyStep advances a history scan by one step into i and saves the remainder.
 func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
-	c.collect(p, i.To)
-	c.scanStep(p, i)
+	first := i.Limit(c.limits.StepBytes)
+	c.collect(p, first.To)
+	c.scanStep(p, first)
 	p.rest = window.Interval{}
 	if from := p.matched(); from < i.To {
 		_, rest := split(i.Revisions, from)

@@ -70,16 +70,12 @@ func (w *Window) Bytes() int { return w.bytes }
 // contains at least one revision if any is available.
 func (w *Window) After(position, upTo int64, revisionsMax, bytesMax int) Interval {
 	first, end := w.search(position), w.search(upTo)
-	n, bytes := first, 0
-	for n < end && (n == first || n-first < revisionsMax && bytes+w.sizes[n] <= bytesMax) {
-		bytes += w.sizes[n]
-		n++
-	}
+	n := min(end, first+max(revisionsMax, 1))
 	i := Interval{From: position, To: min(upTo, w.last), Revisions: w.revisions[first:n:n]}
 	if n < end {
 		i.To = w.revisions[n-1].GetRevision()
 	}
-	return i
+	return i.Limit(bytesMax)
 }
 
 // search returns the index of the first revision above position.
