@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -72,7 +74,14 @@ func putAndGet(t *testing.T, s *system) {
 	require.EqualValues(t, 2, kv.Version)
 
 	require.Empty(t, get(t, s, key(t, "none")).Kvs)
-	require.Equal(t, []string{"2"}, values(get(t, s, k, clientv3.WithSerializable()).Kvs))
+	for _, endpoint := range s.Endpoints() { // a follower may apply the write a little later
+		client := s.ClientAt(t, endpoint)
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			local, err := client.Get(bounded(t), k, clientv3.WithSerializable())
+			require.NoError(c, err)
+			require.Equal(c, []string{"2"}, values(local.Kvs))
+		}, timeout, 10*time.Millisecond, endpoint)
+	}
 }
 
 func rangeLimits(t *testing.T, s *system) {
