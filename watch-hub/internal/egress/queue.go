@@ -69,10 +69,8 @@ type Queue struct {
 	throttled bool
 	armed     bool
 	leaving   bool
-	// lagging is set when the queue exceeds backlogMax, and cleared when it drains to half of that.
+	// lagging is set when the queue is over half full and cleared when it drains to a quarter.
 	lagging bool
-	// recentBytes is a decaying sum of the bytes taken: about those of the last two Ticks.
-	recentBytes int
 	// working is the number of further calls to Heartbeat that report work in progress; see Working.
 	working int
 }
@@ -99,7 +97,7 @@ func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 		return false
 	}
 	q.bytes += bytes
-	q.lagging = q.lagging || q.bytes > q.backlogMax()
+	q.lagging = q.lagging || q.bytes > q.limits.QueueBytes/2
 	q.entries = append(q.entries, entry{delivery: d, live: live, bytes: bytes})
 	return true
 }
@@ -151,20 +149,11 @@ func (q *Queue) Leave() {
 }
 
 // Lagging reports whether the receiver is so slow that only live deliveries should be queued. It
-// stays true until half of the allowed backlog is left.
+// stays true until the queue has drained to a quarter of its limit.
 func (q *Queue) Lagging() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.lagging
-}
-
-// backlogMax returns the size up to which catch-up may fill the queue. Live deliveries wait behind that backlog,
-// so it is what the receiver takes in about two Ticks, between half a response and half the queue. The caller must
-// hold q.mu.
-func (q *Queue) backlogMax() int {
-	// The first two responses are sent without waiting for the receiver, so they say nothing about its speed.
-	taken := q.recentBytes - 2*q.limits.ResponseBytes
-	return min(max(taken, q.limits.ResponseBytes/2), q.limits.QueueBytes/2)
 }
 
 // Bytes returns the size of the queued deliveries.
@@ -195,12 +184,11 @@ func (q *Queue) urgent() bool {
 	return !q.throttled || q.sent < q.wanted
 }
 
-// Tick allows the next watermark to be sent on its own, and ages the measurement of the receiver's speed.
+// Tick allows the next watermark to be sent on its own.
 func (q *Queue) Tick() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.throttled = false
-	q.recentBytes /= 2
 }
 
 // Want disables watermark throttling until a watermark at or above position has been sent.
@@ -241,9 +229,8 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	}
 	q.drop(n)
 	q.bytes -= bytes
-	q.recentBytes += bytes
 	q.sent, q.throttled = response.LiveTo, true
-	if q.lagging && q.bytes <= q.backlogMax()/2 {
+	if q.lagging && q.bytes <= q.limits.QueueBytes/4 {
 		q.lagging, relieved = false, true
 	}
 	return response, relieved

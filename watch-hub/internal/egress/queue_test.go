@@ -82,27 +82,3 @@ func TestBoundAndRelief(t *testing.T) {
 	r, _ := q.Take()
 	require.True(t, r.GetLeaving())
 }
-
-// A receiver that has just taken much may have a long backlog. One that is idle or slow may not.
-func TestBacklogFollowsTheReceiversSpeed(t *testing.T) {
-	q := egress.New(egress.Limits{QueueBytes: 1000, ResponseBytes: 20, ResponseEntries: 10})
-	backlog := func() int {
-		for !q.Lagging() {
-			require.True(t, q.Deliver(delivery(0, 1), false, 10))
-		}
-		queued := q.Bytes()
-		for q.Bytes() > 0 {
-			q.Take()
-		}
-		return queued
-	}
-	require.Equal(t, 20, backlog())
-	for range 10 {
-		backlog()
-	}
-	require.Equal(t, 510, backlog())
-	for range 10 {
-		q.Tick()
-	}
-	require.Equal(t, 20, backlog())
-}

@@ -42,9 +42,8 @@ type Dispatched struct {
 
 // Limits bounds the work and memory of a Core.
 type Limits struct {
-	// StepRevisions limits one step of the window scan, and StepBytes one step of any scan. Live deliveries may wait
-	// behind a few steps. StepRegistrations limits how many registrations a step adds or places, and separately
-	// how many it removes from closed streams.
+	// StepRevisions and StepBytes limit one step of the window scan. StepRegistrations limits how many
+	// registrations a step adds or places, and separately how many it removes from closed streams.
 	StepRevisions, StepBytes, StepRegistrations int
 	// Scans limits concurrent history requests and ScanRanges the key ranges in each. ScanSpan is the maximum
 	// difference between the start revisions of registrations that share a request. Registrations that start
@@ -70,7 +69,7 @@ type Limits struct {
 // DefaultLimits returns the limits that a hub uses.
 func DefaultLimits() Limits {
 	return Limits{
-		StepRevisions: 1024, StepBytes: 256 << 10, StepRegistrations: 2000,
+		StepRevisions: 1024, StepBytes: 1 << 20, StepRegistrations: 2000,
 		Scans: 4, ScanRanges: 256, ScanSpan: 4096,
 		HeldBytes: 16 << 20, LookUpKeys: 512, RequestBytes: 1 << 20,
 		WasteBytes: 32 << 10, WasteBytesPerWatch: 1 << 10,

@@ -152,9 +152,8 @@ func (c *Core) History(id uint64, m *feedv1.Message) {
 
 // historyStep advances a history scan by one step into i and saves the remainder.
 func (c *Core) historyStep(p *catchUpScan, i window.Interval) {
-	first := i.Limit(c.limits.StepBytes)
-	c.collect(p, first.To)
-	c.scanStep(p, first)
+	c.collect(p, i.To)
+	c.scanStep(p, i)
 	p.rest = window.Interval{}
 	if from := p.matched(); from < i.To {
 		_, rest := split(i.Revisions, from)

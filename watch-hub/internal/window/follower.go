@@ -16,16 +16,6 @@ type Interval struct {
 	Revisions []*feedv1.Revision
 }
 
-// Limit returns the start of i that has at most bytesMax bytes of changes, but at least one revision.
-func (i Interval) Limit(bytesMax int) Interval {
-	for n, r := range i.Revisions {
-		if bytesMax -= r.SizeVT(); bytesMax < 0 && n > 0 {
-			return Interval{From: i.From, To: r.GetRevision() - 1, Revisions: i.Revisions[:n:n]}
-		}
-	}
-	return i
-}
-
 // Cause describes how a gap was detected. It is used as a metric label value.
 type Cause string
 

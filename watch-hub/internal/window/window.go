@@ -70,12 +70,16 @@ func (w *Window) Bytes() int { return w.bytes }
 // contains at least one revision if any is available.
 func (w *Window) After(position, upTo int64, revisionsMax, bytesMax int) Interval {
 	first, end := w.search(position), w.search(upTo)
-	n := min(end, first+max(revisionsMax, 1))
+	n, bytes := first, 0
+	for n < end && (n == first || n-first < revisionsMax && bytes+w.sizes[n] <= bytesMax) {
+		bytes += w.sizes[n]
+		n++
+	}
 	i := Interval{From: position, To: min(upTo, w.last), Revisions: w.revisions[first:n:n]}
 	if n < end {
 		i.To = w.revisions[n-1].GetRevision()
 	}
-	return i.Limit(bytesMax)
+	return i
 }
 
 // search returns the index of the first revision above position.
