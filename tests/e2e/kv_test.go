@@ -74,6 +74,9 @@ func putAndGet(t *testing.T, s *system) {
 	require.EqualValues(t, 2, kv.Version)
 
 	require.Empty(t, get(t, s, key(t, "none")).Kvs)
+	if len(s.Endpoints()) == 1 {
+		require.Equal(t, []string{"2"}, values(get(t, s, k, clientv3.WithSerializable()).Kvs))
+	}
 	for _, endpoint := range s.Endpoints() { // a follower may apply the write a little later
 		client := s.ClientAt(t, endpoint)
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
