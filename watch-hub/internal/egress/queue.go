@@ -6,8 +6,11 @@
 // Consecutive watermarks are merged, and a watermark on its own is sent at most once per Tick unless the
 // receiver asked for it with Want. An idle receiver therefore costs almost nothing, whatever the write rate.
 //
-// A registration's deliveries keep their order, and a watermark is never sent ahead of earlier
-// entries. Memory is bounded: Deliver fails when the queue is full, and the caller then ends the
+// A registration's entries keep their order, and a watermark is never sent ahead of the earlier entries
+// of a registration that has joined. Deliveries from the past wait in a backlog, which all other entries
+// overtake, so that a long catch-up does not delay live events on a slow link.
+//
+// Memory is bounded: Deliver fails when the queue is full, and the caller then ends the
 // affected registrations. End notices, join notices and watermarks are always accepted because the
 // number of registrations bounds their number.
 //
@@ -31,9 +34,10 @@ type Limits struct {
 	// QueueBytes limits the queued deliveries. A delivery of any size is accepted while the total
 	// is below the limit.
 	QueueBytes int
-	// ResponseBytes limits the deliveries in one response. A larger delivery is sent alone.
+	// ResponseBytes limits the deliveries in one response. A larger delivery is sent alone. The backlog
+	// may add a quarter of it.
 	ResponseBytes int
-	// ResponseEntries limits the number of entries in one response.
+	// ResponseEntries limits the number of entries in one response, and separately those of the backlog.
 	ResponseEntries int
 }
 
@@ -41,6 +45,19 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{QueueBytes: 32 << 20, ResponseBytes: 1 << 20, ResponseEntries: 4096}
 }
+
+// Kind says how urgent a delivery is.
+type Kind uint8
+
+const (
+	// Live deliveries are for registrations that have caught up.
+	Live Kind = iota
+	// Recent deliveries complete a short catch-up, such as that of a new watch. They overtake the backlog, unless
+	// a full response is already ahead of it.
+	Recent
+	// Past deliveries belong to a longer catch-up, and wait in the backlog.
+	Past
+)
 
 // entry is one queued item. At most one of delivery, ended, joined and watermark is set; Leave queues an
 // empty entry.
@@ -61,7 +78,9 @@ type Queue struct {
 
 	mu      sync.Mutex
 	entries []entry
-	bytes   int
+	bytes   int    // of entries
+	taken   uint64 // number of items that Take has removed from entries
+	backlog backlog
 	sent    int64 // LiveTo revision of the last response
 	marked  int64 // highest watermark queued
 	wanted  int64 // the receiver is waiting for a watermark at or above this
@@ -76,37 +95,59 @@ type Queue struct {
 }
 
 // New returns an empty Queue whose first response starts at revision 0 unless Start is called.
-func New(limits Limits) *Queue { return &Queue{limits: limits} }
+func New(limits Limits) *Queue {
+	return &Queue{limits: limits, backlog: backlog{partBytes: limits.ResponseBytes / 4}}
+}
 
 // Start sets the revision at which the first response starts. It has no effect if entries are queued or that
 // revision is already set.
 func (q *Queue) Start(position int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.entries) == 0 && q.sent == 0 {
+	if q.empty() && q.sent == 0 {
 		q.sent = position
 	}
 }
 
-// Deliver queues a delivery of the given size in bytes; live indicates that its registrations have caught up.
-// If the queue is full, Deliver queues nothing and returns false.
-func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
+// Deliver queues a delivery of the given size in bytes, and may modify it. If the queue is full, Deliver queues
+// nothing and returns false.
+func (q *Queue) Deliver(d *watchv1.Delivery, kind Kind, bytes int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.bytes >= q.limits.QueueBytes {
+	if q.size() >= q.limits.QueueBytes {
 		return false
 	}
-	q.bytes += bytes
-	q.lagging = q.lagging || q.bytes > q.limits.QueueBytes/2
-	q.entries = append(q.entries, entry{delivery: d, live: live, bytes: bytes})
+	late, others := d.GetRegistrations(), []uint64(nil)
+	if kind == Live || kind == Recent && q.bytes < q.limits.ResponseBytes {
+		late, others = q.backlog.separate(late)
+	}
+	if len(late) > 0 {
+		q.backlog.deliver(d, late, bytes, q.added())
+	}
+	if len(others) > 0 {
+		d.Registrations = others
+		q.bytes += bytes
+		q.entries = append(q.entries, entry{delivery: d, live: kind == Live, bytes: bytes})
+	}
+	q.lagging = q.lagging || q.size() > q.limits.QueueBytes/2
 	return true
 }
+
+// size returns the size of all queued deliveries. The caller must hold q.mu, as for empty and added.
+func (q *Queue) size() int { return q.bytes + q.backlog.bytes }
+
+func (q *Queue) empty() bool { return len(q.entries)+len(q.backlog.entries) == 0 }
+
+// added returns the number of items that were ever appended to q.entries.
+func (q *Queue) added() uint64 { return q.taken + uint64(len(q.entries)) }
 
 // End queues a notice that a registration has ended.
 func (q *Queue) End(e *watchv1.Ended) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.entries = append(q.entries, entry{ended: e})
+	if !q.backlog.end(e, q.added()) {
+		q.entries = append(q.entries, entry{ended: e})
+	}
 }
 
 // Join queues a notice that registration id has caught up and is now live. The receiver must need no events
@@ -114,6 +155,9 @@ func (q *Queue) End(e *watchv1.Ended) {
 func (q *Queue) Join(id uint64, from int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.backlog.join(id, from) {
+		return
+	}
 	if n := len(q.entries); n > 0 && q.entries[n-1].joined != nil {
 		last := &q.entries[n-1]
 		last.joined, last.from = append(last.joined, id), min(last.from, from)
@@ -160,7 +204,14 @@ func (q *Queue) Lagging() bool {
 func (q *Queue) Bytes() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bytes
+	return q.size()
+}
+
+// NextBacklogBytes returns about how much of the backlog the next response will contain.
+func (q *Queue) NextBacklogBytes() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.backlog.nextBytes()
 }
 
 // Arm reports whether the caller must schedule a call to Take. It returns true if the queue has
@@ -178,8 +229,8 @@ func (q *Queue) Arm() bool {
 // urgent reports whether the queue holds anything other than a throttled watermark. The caller must
 // hold q.mu.
 func (q *Queue) urgent() bool {
-	if len(q.entries) != 1 || q.entries[0].watermark == 0 {
-		return len(q.entries) > 0
+	if len(q.entries) != 1 || q.entries[0].watermark == 0 || len(q.backlog.entries) > 0 {
+		return !q.empty()
 	}
 	return !q.throttled || q.sent < q.wanted
 }
@@ -211,7 +262,7 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.armed = false
-	if len(q.entries) == 0 {
+	if q.empty() {
 		return nil, false
 	}
 	response = &watchv1.HubResponse{LiveFrom: q.sent, LiveTo: q.sent, Leaving: q.leaving}
@@ -229,8 +280,9 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	}
 	q.drop(n)
 	q.bytes -= bytes
+	q.backlog.take(response, q.limits.ResponseEntries, q.taken)
 	q.sent, q.throttled = response.LiveTo, true
-	if q.lagging && q.bytes <= q.limits.QueueBytes/4 {
+	if q.lagging && q.size() <= q.limits.QueueBytes/4 {
 		q.lagging, relieved = false, true
 	}
 	return response, relieved
@@ -256,6 +308,7 @@ func put(response *watchv1.HubResponse, e *entry, low int64) {
 
 // drop removes the first n entries and moves the others to the front to reuse the array.
 func (q *Queue) drop(n int) {
+	q.taken += uint64(n) //nolint:gosec // a count is not negative
 	left := copy(q.entries, q.entries[n:])
 	clear(q.entries[left:])
 	q.entries = q.entries[:left]

@@ -13,7 +13,9 @@ func limits() egress.Limits {
 	return egress.Limits{QueueBytes: 100, ResponseBytes: 50, ResponseEntries: 10}
 }
 
-func delivery(from, to int64) *watchv1.Delivery { return &watchv1.Delivery{From: from, To: to} }
+func delivery(from, to int64) *watchv1.Delivery {
+	return &watchv1.Delivery{From: from, To: to, Registrations: []uint64{1}}
+}
 
 // A mark is sent with, or after, what was put in before it, and marks of an idle time become one.
 func TestWatermarksFollowDeliveries(t *testing.T) {
@@ -28,9 +30,9 @@ func TestWatermarksFollowDeliveries(t *testing.T) {
 	r, _ := q.Take()
 	require.EqualValues(t, 10, r.GetLiveFrom())
 	require.EqualValues(t, 14, r.GetLiveTo())
-	require.True(t, q.Deliver(delivery(14, 15), true, 30))
+	require.True(t, q.Deliver(delivery(14, 15), egress.Live, 30))
 	q.SetWatermark(15)
-	require.True(t, q.Deliver(delivery(15, 16), true, 30))
+	require.True(t, q.Deliver(delivery(15, 16), egress.Live, 30))
 	q.SetWatermark(16)
 	r, _ = q.Take()
 	require.Len(t, r.GetDeliveries(), 1)
@@ -47,10 +49,10 @@ func TestWatermarksFollowDeliveries(t *testing.T) {
 func TestDeliveryReachesDownToWhereItsReceiversStand(t *testing.T) {
 	q := egress.New(limits())
 	q.Start(10)
-	require.True(t, q.Deliver(delivery(12, 13), true, 1))
+	require.True(t, q.Deliver(delivery(12, 13), egress.Live, 1))
 	q.Join(7, 4)
-	require.True(t, q.Deliver(delivery(13, 14), true, 1))
-	require.True(t, q.Deliver(delivery(2, 14), false, 1))
+	require.True(t, q.Deliver(delivery(13, 14), egress.Live, 1))
+	require.True(t, q.Deliver(delivery(2, 14), egress.Past, 1))
 	r, _ := q.Take()
 	require.EqualValues(t, 10, r.GetDeliveries()[0].GetFrom())
 	require.EqualValues(t, 4, r.GetDeliveries()[1].GetFrom())
@@ -60,7 +62,7 @@ func TestDeliveryReachesDownToWhereItsReceiversStand(t *testing.T) {
 
 func TestBoundAndRelief(t *testing.T) {
 	q := egress.New(limits())
-	for q.Deliver(delivery(0, 1), false, 30) {
+	for q.Deliver(delivery(0, 1), egress.Past, 30) {
 		require.LessOrEqual(t, q.Bytes(), 130)
 	}
 	require.Equal(t, 120, q.Bytes())

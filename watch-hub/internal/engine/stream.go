@@ -37,18 +37,22 @@ type stream struct {
 const heartbeatInterval = time.Second
 
 // sendToken permits sending one response.
-type sendToken struct{}
+type sendToken struct {
+	// backlogBytes counts against the extra credit of a distant link. What is in flight cannot be overtaken, so
+	// only a little of the backlog may be.
+	backlogBytes int
+}
 
 func newStream(id uint64, limits egress.Limits) *stream {
 	// The queue needs to hold only one token, because Arm returns true once per Take.
-	tokens := credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}
-	return &stream{id: id, queue: egress.New(limits), sendQueue: credit.NewLane(tokens, func(sendToken) int { return 0 })}
+	tokens := credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: limits.ResponseBytes}
+	return &stream{id: id, queue: egress.New(limits), sendQueue: credit.NewLane(tokens, func(t sendToken) int { return t.backlogBytes })}
 }
 
 // arm queues a token if there is something to send.
 func (s *stream) arm() {
 	if s.queue.Arm() {
-		_ = s.sendQueue.Put(sendToken{}) // fails only if the queue is closed or a token is already queued
+		_ = s.sendQueue.Put(sendToken{s.queue.NextBacklogBytes()}) // fails only if the queue is closed or a token is already queued
 	}
 }
 

@@ -1,6 +1,7 @@
 package hub
 
 import (
+	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
@@ -155,17 +156,29 @@ func (c *Core) scanStep(p *catchUpScan, i window.Interval) {
 // deliver queues a catch-up delivery and records in s the registrations that did not receive
 // it.
 func (s *step) deliver(d *delivery, maxBytes int) {
-	d.ids = d.stream.present(d.ids)
+	d.ids = without(d.ids, func(id uint64) bool { return d.stream.regs[id] == nil })
 	switch {
 	case len(d.ids) == 0:
 	case d.dropped:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
 	case d.payload.size() > maxBytes:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, d.payload.end()})
-	case !d.stream.queue.Deliver(d.message(), false, d.size()):
+	case !d.stream.queue.Deliver(d.message(), d.charge(), d.size()):
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
 	}
 	s.lagging = s.lagging || d.stream.queue.Lagging()
+}
+
+// charge subtracts a catch-up delivery from the recentBytes of its registrations, and returns its kind.
+func (d *delivery) charge() egress.Kind {
+	kind := egress.Past
+	for _, id := range d.ids {
+		r := d.stream.regs[id]
+		if r.recentBytes -= d.payload.size(); r.recentBytes > 0 {
+			kind = egress.Recent
+		}
+	}
+	return kind
 }
 
 // below returns the ids of the registrations that still need revision to.
@@ -199,7 +212,7 @@ func (c *Core) finishStep(p *catchUpScan, s *step) {
 		return
 	}
 	for r := range p.regs {
-		if r.stream.queue.Lagging() {
+		if r.mustPause() {
 			c.park(r)
 		}
 	}
@@ -237,7 +250,9 @@ func (c *Core) resume(d *delivery) {
 		if r == nil || r.place != placeHeld {
 			continue
 		}
-		if !refused {
+		if refused {
+			r.recentBytes = 0
+		} else {
 			r.covered = max(r.covered, d.to)
 		}
 		c.place(r)

@@ -112,7 +112,8 @@ func (d *deletions) begin() {
 	limits := hub.DefaultLimits()
 	limits.HeldBytes = 16 * mib
 	d.core = hub.New(hub.Config{ClusterID: clusterID, WindowBytes: 1 << 30, Limits: limits, Follower: window.DefaultLimits()})
-	d.cluster, d.queue = newCluster(), egress.New(egress.Limits{QueueBytes: 32 * mib, ResponseBytes: mib, ResponseEntries: 4096})
+	// The queue splits no delivery, so the proxy sees them as the core has built them.
+	d.cluster, d.queue = newCluster(), egress.New(egress.Limits{QueueBytes: 32 * mib, ResponseBytes: 1 << 30, ResponseEntries: 1})
 	d.core.Open(1, d.queue)
 	keys, value := make([]string, deletedKeys), make([]byte, d.valueBytes)
 	for i := range keys {

@@ -6,6 +6,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
+	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
@@ -105,7 +106,7 @@ func (c *Core) deliverLive(d *delivery) {
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
 	case d.payload.missing == 0 && st.heldGroups[d.spec] == 0:
-		if !st.queue.Deliver(d.message(), true, d.size()) {
+		if !st.queue.Deliver(d.message(), egress.Live, d.size()) {
 			c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 		}
 	case st.heldBytes >= c.limits.HeldBytes:
@@ -155,7 +156,7 @@ func (c *Core) release(st *stream) {
 			if st.heldGroups[d.spec]--; st.heldGroups[d.spec] == 0 {
 				delete(st.heldGroups, d.spec)
 			}
-			if d.ids = st.present(d.ids); len(d.ids) > 0 && !st.queue.Deliver(d.message(), true, d.size()) {
+			if d.ids = st.present(d.ids); len(d.ids) > 0 && !st.queue.Deliver(d.message(), egress.Live, d.size()) {
 				c.giveUp(refusal{st, d.ids, 0})
 			}
 		}
@@ -166,7 +167,11 @@ func (c *Core) release(st *stream) {
 // present returns the ids that are still registered. A registration that ended while a delivery was
 // held must not receive it, because it may have missed the previous one.
 func (st *stream) present(ids []uint64) []uint64 {
-	gone := func(id uint64) bool { return !st.has(id) }
+	return without(ids, func(id uint64) bool { return !st.has(id) })
+}
+
+// without returns the ids for which gone is false. It does not modify ids, which deliveries share.
+func without(ids []uint64, gone func(id uint64) bool) []uint64 {
 	if !slices.ContainsFunc(ids, gone) {
 		return ids
 	}

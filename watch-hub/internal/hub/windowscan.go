@@ -36,7 +36,7 @@ func (c *Core) windowScanStep() {
 		}
 		taken++
 		c.ready.remove(r)
-		if r.stream.queue.Lagging() {
+		if r.mustPause() {
 			c.place(r)
 			continue
 		}

@@ -1,0 +1,93 @@
+package egress_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
+	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
+)
+
+// revisionBytes is the size of a revision in these tests. One response has room for two of the backlog.
+const revisionBytes = 100
+
+func backlogQueue() *egress.Queue {
+	q := egress.New(egress.Limits{QueueBytes: 100 * revisionBytes, ResponseBytes: 9 * revisionBytes, ResponseEntries: 100})
+	q.Start(10)
+	return q
+}
+
+// deliver queues the revisions in (from, to] for ids.
+func deliver(t *testing.T, q *egress.Queue, kind egress.Kind, from, to int64, ids ...uint64) {
+	t.Helper()
+	d := &watchv1.Delivery{From: from, To: to, Registrations: ids}
+	for revision := from + 1; revision <= to; revision++ {
+		d.Revisions = append(d.Revisions, &feedv1.Revision{Revision: revision, Events: []*feedv1.Event{{Kv: make([]byte, revisionBytes-6)}}})
+	}
+	require.True(t, q.Deliver(d, kind, len(d.Revisions)*revisionBytes))
+}
+
+// takeAll empties the queue and returns a line for each response.
+func takeAll(q *egress.Queue) (lines []string) {
+	for r, _ := q.Take(); r != nil; r, _ = q.Take() {
+		line := fmt.Sprint("live ", r.GetLiveTo())
+		for _, d := range r.GetDeliveries() {
+			line += fmt.Sprintf(", %d of (%d, %d] to %v", len(d.GetRevisions()), d.GetFrom(), d.GetTo(), d.GetRegistrations())
+		}
+		for _, e := range r.GetEnded() {
+			line += fmt.Sprint(", ended ", e.GetId())
+		}
+		if len(r.GetJoined()) > 0 {
+			line += fmt.Sprint(", joined ", r.GetJoined())
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+func TestLiveAndRecentDeliveriesOvertakeTheBacklog(t *testing.T) {
+	q := backlogQueue()
+	deliver(t, q, egress.Past, 4, 10, 2)
+	q.Join(2, 4)
+	deliver(t, q, egress.Recent, 9, 10, 3)
+	q.Join(3, 9)
+	deliver(t, q, egress.Live, 10, 11, 1, 2)
+	q.SetWatermark(11)
+	require.Equal(t, 9*revisionBytes/4, q.NextBacklogBytes())
+	require.Equal(t, []string{
+		"live 11, 1 of (9, 10] to [3], 1 of (9, 11] to [1], 2 of (4, 6] to [2], joined [3]",
+		"live 11, 2 of (4, 8] to [2]",
+		"live 11, 2 of (4, 10] to [2]",
+		"live 11, 1 of (4, 11] to [2], joined [2]",
+	}, takeAll(q))
+	require.Zero(t, q.Bytes())
+
+	deliver(t, q, egress.Live, 11, 12, 1, 2)
+	require.Equal(t, []string{"live 11, 1 of (11, 12] to [1 2]"}, takeAll(q))
+}
+
+func TestRegistrationThatEndsInTheBacklogNeverJoins(t *testing.T) {
+	q := backlogQueue()
+	deliver(t, q, egress.Past, 6, 10, 2)
+	q.Join(2, 6)
+	q.End(&watchv1.Ended{Id: 2})
+	q.SetWatermark(11)
+	require.Equal(t, []string{"live 11, 2 of (6, 8] to [2]", "live 11, 2 of (6, 10] to [2], ended 2"}, takeAll(q))
+}
+
+// The backlog overtakes nothing, and moves on while live deliveries fill every response.
+func TestBacklogBesideFullResponses(t *testing.T) {
+	q := backlogQueue()
+	deliver(t, q, egress.Live, 10, 19, 1)
+	deliver(t, q, egress.Live, 19, 28, 1)
+	deliver(t, q, egress.Recent, 24, 28, 2)
+	deliver(t, q, egress.Live, 28, 37, 1)
+	require.Equal(t, []string{
+		"live 10, 9 of (10, 19] to [1]",
+		"live 10, 9 of (10, 28] to [1], 2 of (24, 26] to [2]",
+		"live 10, 9 of (10, 37] to [1], 2 of (24, 28] to [2]",
+	}, takeAll(q))
+}
