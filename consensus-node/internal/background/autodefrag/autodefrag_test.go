@@ -41,6 +41,8 @@ type fake struct {
 	storage                                Storage
 	down, learner, faulty, behind, copying bool
 	err                                    error
+	// keepsFreePages makes the copy as large as the file.
+	keepsFreePages bool
 }
 
 func newCluster(size int) *cluster {
@@ -103,7 +105,7 @@ func (m *fake) Defragment(context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.copying = false
-	if m.err == nil {
+	if m.err == nil && !m.keepsFreePages {
 		m.storage = Storage{Size: m.storage.InUse, InUse: m.storage.InUse}
 	}
 	return m.err
@@ -157,6 +159,13 @@ func TestResumesWhenTheMemberReturns(t *testing.T) {
 	c.run(t, 2*delay)
 	require.Equal(t, []uint64{2, 3, 1}, c.order)
 	require.Equal(t, Counts{Succeeded: 1}, c.member(2).loop.Counts())
+}
+
+func TestRunsThatFreeNothingBackOff(t *testing.T) {
+	c := newCluster(1)
+	c.member(1).storage.Urgent, c.member(1).keepsFreePages = true, true
+	c.run(t, 4*time.Minute)
+	require.Equal(t, Counts{Succeeded: 4}, c.member(1).loop.Counts(), "at once, and after 30 s, 1 min and 2 min")
 }
 
 func TestDelayRestartsWhenPagesAreReused(t *testing.T) {

@@ -22,7 +22,7 @@ var (
 	// askBackoff separates the questions of a member that must wait. Two members that ask at the same moment see
 	// each other's claim and both wait. Without jitter, they would do so again at every attempt.
 	askBackoff = clock.Backoff{First: checkInterval, Max: 2 * time.Second, Jitter: 1}
-	// failureBackoff follows a failure. The other members do not wait for this one meanwhile.
+	// failureBackoff follows a run that failed or freed nothing. The other members do not wait for this one meanwhile.
 	failureBackoff = clock.Backoff{First: 30 * time.Second, Max: time.Hour}
 )
 
@@ -127,11 +127,8 @@ func (l *Loop) step(ctx context.Context, now func() time.Time) {
 // due records in wanted whether this member should defragment, and reports whether that has been so for Delay
 // or is urgent.
 func (l *Loop) due(now time.Time) bool {
-	storage, threshold := l.Member.Storage(), l.Threshold
-	if storage.Urgent {
-		threshold = threshold.urgent()
-	}
-	wanted := !storage.Damaged && !now.Before(l.restUntil) && threshold.reached(storage.Size, storage.InUse)
+	storage := l.Member.Storage()
+	wanted := !storage.Damaged && !now.Before(l.restUntil) && l.Threshold.reached(storage)
 	if was := l.wanted.Swap(wanted); !was {
 		l.wantedSince = now
 	}
@@ -169,20 +166,20 @@ func (l *Loop) defragment(ctx context.Context, now func() time.Time) time.Time {
 	before, began := l.Member.Storage(), now()
 	l.Log.Info("automatic defragmentation started", "bytes", before.Size, "bytes_in_use", before.InUse)
 	err := l.Member.Defragment(ctx)
-	var pause time.Duration
+	after, took, pause := l.Member.Storage(), now().Sub(began), failureBackoff.Delay(l.failures)
 	switch {
 	case err == nil:
 		l.succeeded.Add(1)
-		l.failures = 0
-		l.Log.Info("automatic defragmentation finished",
-			"bytes_before", before.Size, "bytes_after", l.Member.Storage().Size, "took", now().Sub(began).String())
-		// If the file is still above the threshold, spend at most half of the time defragmenting.
-		return now().Add(now().Sub(began))
+		l.Log.Info("automatic defragmentation finished", "bytes_before", before.Size, "bytes_after", after.Size, "took", took.String())
+		if after.Size < before.Size || !l.Threshold.reached(after) {
+			l.failures = 0
+			return now().Add(took) // spend at most half of the time defragmenting
+		}
+		// The run freed nothing, and another would be due at once.
 	case ctx.Err() == nil:
 		l.failed.Add(1)
-		pause = failureBackoff.Delay(l.failures)
-		l.failures++
 		l.Log.Warn("automatic defragmentation failed", "error", err, "retry_in", pause.String())
 	}
-	return now().Add(pause)
+	l.failures++
+	return now().Add(max(pause, took))
 }

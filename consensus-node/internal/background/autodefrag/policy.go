@@ -13,16 +13,15 @@ type Threshold struct {
 	Percent, Bytes int64
 }
 
-// reached reports whether a file of size bytes, of which inUse are not free, reaches the threshold.
-func (t Threshold) reached(size, inUse int64) bool {
-	free := size - inUse
-	return free > 0 && free >= t.Bytes && free*100 >= size*t.Percent
-}
-
-// urgent lowers the threshold for a member that cannot take writes until its file shrinks.
-func (t Threshold) urgent() Threshold {
-	const percent, bytes = 10, 1 << 20
-	return Threshold{Percent: min(t.Percent, percent), Bytes: min(t.Bytes, bytes)}
+// reached reports whether enough of the file is free. The threshold is lower for a member that cannot take writes
+// until its file shrinks.
+func (t Threshold) reached(s Storage) bool {
+	const urgentPercent, urgentBytes = 10, 1 << 20
+	if s.Urgent {
+		t = Threshold{Percent: min(t.Percent, urgentPercent), Bytes: min(t.Bytes, urgentBytes)}
+	}
+	free := s.Size - s.InUse
+	return free > 0 && free >= t.Bytes && free*100 >= s.Size*t.Percent
 }
 
 // reply is another member's answer.
