@@ -161,11 +161,11 @@ func TestResumesWhenTheMemberReturns(t *testing.T) {
 	require.Equal(t, Counts{Succeeded: 1}, c.member(2).loop.Counts())
 }
 
-func TestRunsThatFreeNothingBackOff(t *testing.T) {
+func TestRunsThatFreeNothingAreHalfAMinuteApart(t *testing.T) {
 	c := newCluster(1)
 	c.member(1).storage.Urgent, c.member(1).keepsFreePages = true, true
 	c.run(t, 4*time.Minute)
-	require.Equal(t, Counts{Succeeded: 4}, c.member(1).loop.Counts(), "at once, and after 30 s, 1 min and 2 min")
+	require.Equal(t, Counts{Succeeded: 8}, c.member(1).loop.Counts())
 }
 
 func TestDelayRestartsWhenPagesAreReused(t *testing.T) {

@@ -22,7 +22,7 @@ var (
 	// askBackoff separates the questions of a member that must wait. Two members that ask at the same moment see
 	// each other's claim and both wait. Without jitter, they would do so again at every attempt.
 	askBackoff = clock.Backoff{First: checkInterval, Max: 2 * time.Second, Jitter: 1}
-	// failureBackoff follows a run that failed or freed nothing. The other members do not wait for this one meanwhile.
+	// failureBackoff follows a failure. The other members do not wait for this one meanwhile.
 	failureBackoff = clock.Backoff{First: 30 * time.Second, Max: time.Hour}
 )
 
@@ -166,20 +166,23 @@ func (l *Loop) defragment(ctx context.Context, now func() time.Time) time.Time {
 	before, began := l.Member.Storage(), now()
 	l.Log.Info("automatic defragmentation started", "bytes", before.Size, "bytes_in_use", before.InUse)
 	err := l.Member.Defragment(ctx)
-	after, took, pause := l.Member.Storage(), now().Sub(began), failureBackoff.Delay(l.failures)
+	var pause time.Duration
 	switch {
 	case err == nil:
 		l.succeeded.Add(1)
+		l.failures = 0
+		after, took := l.Member.Storage(), now().Sub(began)
 		l.Log.Info("automatic defragmentation finished", "bytes_before", before.Size, "bytes_after", after.Size, "took", took.String())
-		if after.Size < before.Size || !l.Threshold.reached(after) {
-			l.failures = 0
-			return now().Add(took) // spend at most half of the time defragmenting
+		pause = took // if the file is still above the threshold, spend at most half of the time defragmenting
+		if after.Size >= before.Size && l.Threshold.reached(after) {
+			// The run freed nothing. This pause does not grow, because a compaction may free much at any time.
+			pause = max(pause, failureBackoff.First)
 		}
-		// The run freed nothing, and another would be due at once.
 	case ctx.Err() == nil:
 		l.failed.Add(1)
+		pause = failureBackoff.Delay(l.failures)
+		l.failures++
 		l.Log.Warn("automatic defragmentation failed", "error", err, "retry_in", pause.String())
 	}
-	l.failures++
-	return now().Add(max(pause, took))
+	return now().Add(pause)
 }
