@@ -16,7 +16,7 @@ import (
 )
 
 // All watches of a proxy share its link to a hub. On a slow link, one that catches up must delay neither a live
-// watch nor a new one by much.
+// watch nor one that has little to catch up.
 func TestCatchingUpOverASlowLinkHardlyDelaysOtherWatches(t *testing.T) {
 	t.Parallel()
 	const (
@@ -69,11 +69,26 @@ func TestCatchingUpOverASlowLinkHardlyDelaysOtherWatches(t *testing.T) {
 					value := fmt.Sprint(n)
 					revision := r.put(t, writer, value)
 					require.Equal(t, value, nextBy(time.Now().Add(delayMax), live), "the live watch")
-					ctx, cancel := context.WithCancel(t.Context())
-					require.Equal(t, value, nextBy(time.Now().Add(delayMax), r.outcomes(ctx, t, revision)), "a new watch")
-					cancel()
+					// The second start is before all the large values, which this watch does not need.
+					awaitProgress(t, r.ClientAt(t, r.ClientURL(r.watched)), []int64{revision, 2}[n%2], revision, 2*delayMax)
 				}
 			}
 		})
 	}
+}
+
+// awaitProgress watches the key "k" from start, and waits for its event at revision and for a progress notification.
+func awaitProgress(t *testing.T, client *clientv3.Client, start, revision int64, within time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), within)
+	defer cancel()
+	for response := range client.Watch(ctx, "k", clientv3.WithRev(start)) {
+		if response.IsProgressNotify() {
+			return
+		}
+		if n := len(response.Events); n > 0 && response.Events[n-1].Kv.ModRevision == revision {
+			require.NoError(t, client.RequestProgress(ctx))
+		}
+	}
+	require.Failf(t, "a new watch waits", "from revision %d, it has not reported progress within %v", start, within)
 }

@@ -1,33 +1,37 @@
 package egress
 
 import (
+	"container/heap"
 	"slices"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 )
 
-// backlog holds the entries of the registrations that are behind, which the queue's other entries overtake. A
-// registration is behind from its first entry here until its last one is taken. Meanwhile its live deliveries and its
-// end notice also wait here, and its join notice is postponed, so no watermark applies to it too early.
+// backlog holds the entries of the registrations that are behind. A registration is behind from its first catch-up
+// delivery until its last entry here is taken. Meanwhile its live deliveries and its end notice also wait here, and
+// its join notice is postponed, so no watermark applies to it too early.
+//
+// The registrations get equal shares of the link, by self-clocked fair queueing. An entry's turn is the turn of its
+// registrations' previous entry, or the current turn if there is none, plus its size. The lowest turn is taken first.
 type backlog struct {
-	// partBytes limits the entries in one response. A revision is never split, so it may exceed the limit.
+	// partBytes is about how much one response carries. A revision is never split, so it may be more.
 	partBytes int
-	entries   []backlogEntry
+	entries   backlogEntries
 	bytes     int
+	turn      int64             // of the last entry taken
 	behind    map[uint64]behind // by registration ID
 }
 
-// backlogEntry is a delivery or an end notice.
+// backlogEntry is a delivery or an end notice for the registrations ids.
 type backlogEntry struct {
 	entry
-	ids []uint64
-	// after is the number of the queue's other entries that precede this one, including those already taken.
-	after uint64
+	ids  []uint64
+	turn int64
 }
 
 // behind is the state of a registration that has entries in the backlog.
 type behind struct {
-	entries int
+	turn int64 // of its last entry
 	// joined is true if its join notice is postponed. The receiver then has at least revision from.
 	joined bool
 	from   int64
@@ -38,23 +42,36 @@ func (b *backlog) has(id uint64) bool {
 	return ok
 }
 
-// separate returns the ids that are behind, and the others.
-func (b *backlog) separate(ids []uint64) (late, others []uint64) {
-	if len(b.behind) == 0 || !slices.ContainsFunc(ids, b.has) {
-		return nil, ids
+// far reports whether the registration has more than one response's worth of entries.
+func (b *backlog) far(id uint64) bool { return b.behind[id].turn-b.turn > int64(b.partBytes) }
+
+// divert adds the live delivery d for those of its registrations that are behind, and returns the others.
+func (b *backlog) divert(d *watchv1.Delivery, bytes int) (others []uint64) {
+	if len(b.behind) == 0 || !slices.ContainsFunc(d.GetRegistrations(), b.has) {
+		return d.GetRegistrations()
 	}
-	for _, id := range ids {
-		if b.has(id) {
-			late = append(late, id)
-		} else {
+	// An entry waits for the last of its registrations, so those that are almost done get their own.
+	var near, far []uint64
+	for _, id := range d.GetRegistrations() {
+		switch {
+		case b.far(id):
+			far = append(far, id)
+		case b.has(id):
+			near = append(near, id)
+		default:
 			others = append(others, id)
 		}
 	}
-	return late, others
+	b.deliver(d, near, bytes)
+	b.deliver(d, far, bytes)
+	return others
 }
 
 // deliver adds d for the registrations ids, in parts of about partBytes. The size of the whole is bytes.
-func (b *backlog) deliver(d *watchv1.Delivery, ids []uint64, bytes int, after uint64) {
+func (b *backlog) deliver(d *watchv1.Delivery, ids []uint64, bytes int) {
+	if len(ids) == 0 {
+		return
+	}
 	from := d.GetFrom()
 	for _, id := range ids {
 		if r := b.behind[id]; r.joined {
@@ -63,7 +80,7 @@ func (b *backlog) deliver(d *watchv1.Delivery, ids []uint64, bytes int, after ui
 	}
 	add := func(part *watchv1.Delivery, bytes int) {
 		part.From, part.Registrations = from, ids
-		b.add(backlogEntry{entry{delivery: part, bytes: bytes}, ids, after})
+		b.add(entry{delivery: part, bytes: bytes}, ids)
 	}
 	revisions, first, size := d.GetRevisions(), 0, 0
 	for n := 0; n < len(revisions) && bytes > b.partBytes; n++ {
@@ -81,11 +98,11 @@ func (b *backlog) deliver(d *watchv1.Delivery, ids []uint64, bytes int, after ui
 }
 
 // end adds the end notice of a registration that is behind, and reports whether it is.
-func (b *backlog) end(e *watchv1.Ended, after uint64) bool {
+func (b *backlog) end(e *watchv1.Ended) bool {
 	r, ok := b.behind[e.GetId()]
 	if ok {
-		b.behind[e.GetId()] = behind{entries: r.entries}
-		b.add(backlogEntry{entry{ended: e}, []uint64{e.GetId()}, after})
+		b.behind[e.GetId()] = behind{turn: r.turn}
+		b.add(entry{ended: e}, []uint64{e.GetId()})
 	}
 	return ok
 }
@@ -94,21 +111,26 @@ func (b *backlog) end(e *watchv1.Ended, after uint64) bool {
 func (b *backlog) join(id uint64, from int64) bool {
 	r, ok := b.behind[id]
 	if ok {
-		b.behind[id] = behind{entries: r.entries, joined: true, from: from}
+		b.behind[id] = behind{turn: r.turn, joined: true, from: from}
 	}
 	return ok
 }
 
-func (b *backlog) add(e backlogEntry) {
+func (b *backlog) add(e entry, ids []uint64) {
 	if b.behind == nil {
 		b.behind = map[uint64]behind{}
 	}
-	for _, id := range e.ids {
+	turn := b.turn
+	for _, id := range ids {
+		turn = max(turn, b.behind[id].turn)
+	}
+	turn += int64(max(e.bytes, 1)) // a registration's turns must differ, because they keep its entries in order
+	for _, id := range ids {
 		r := b.behind[id]
-		r.entries++
+		r.turn = turn
 		b.behind[id] = r
 	}
-	b.entries = append(b.entries, e)
+	heap.Push(&b.entries, &backlogEntry{e, ids, turn})
 	b.bytes += e.bytes
 }
 
@@ -120,33 +142,47 @@ func (b *backlog) nextBytes() int {
 	return max(b.entries[0].bytes, min(b.bytes, b.partBytes))
 }
 
-// take moves up to entriesMax entries to response, with the join notices that waited for them. taken is the number
-// of the queue's other entries that have been taken; the backlog overtakes none of those.
-func (b *backlog) take(response *watchv1.HubResponse, entriesMax int, taken uint64) {
-	n, bytes := 0, 0
-	for ; n < len(b.entries) && n < entriesMax; n++ {
-		e := &b.entries[n]
-		if e.after > taken || bytes > 0 && bytes+e.bytes > b.partBytes {
-			break
+// take moves up to entriesMax entries to response, with the join notices that waited for them.
+func (b *backlog) take(response *watchv1.HubResponse, entriesMax int) {
+	for n, bytes := 0, 0; n < entriesMax && len(b.entries) > 0; n++ {
+		e := b.entries[0]
+		if bytes > b.partBytes/2 && bytes+e.bytes > b.partBytes { // a few small entries do not keep a large one out
+			return
 		}
-		bytes += e.bytes
-		put(response, &e.entry, 0)
+		heap.Pop(&b.entries)
+		bytes, b.bytes, b.turn = bytes+e.bytes, b.bytes-e.bytes, e.turn
+		put(response, &e.entry, e.delivery.GetFrom())
 		for _, id := range e.ids {
-			r := b.behind[id]
-			if r.entries--; r.entries > 0 {
-				b.behind[id] = r
-				continue
-			}
-			delete(b.behind, id)
-			if r.joined {
-				response.Joined = append(response.Joined, id)
+			if r := b.behind[id]; r.turn == e.turn {
+				delete(b.behind, id)
+				if r.joined {
+					response.Joined = append(response.Joined, id)
+				}
 			}
 		}
 	}
-	clear(b.entries[:n])
-	b.entries = b.entries[n:]
-	b.bytes -= bytes
 	if len(b.entries) == 0 {
 		b.entries, b.behind = nil, nil // maps do not shrink
 	}
+}
+
+// backlogEntries is a heap with the lowest turn first.
+type backlogEntries []*backlogEntry
+
+func (h backlogEntries) Len() int           { return len(h) }
+func (h backlogEntries) Less(i, j int) bool { return h[i].turn < h[j].turn }
+func (h backlogEntries) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+
+// Push implements heap.Interface.
+func (h *backlogEntries) Push(x any) {
+	*h = append(*h, x.(*backlogEntry)) //nolint:forcetypeassert // backlog pushes only *backlogEntry
+}
+
+// Pop implements heap.Interface.
+func (h *backlogEntries) Pop() any {
+	last := len(*h) - 1
+	e := (*h)[last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
+	return e
 }

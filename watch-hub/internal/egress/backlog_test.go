@@ -21,13 +21,13 @@ func backlogQueue() *egress.Queue {
 }
 
 // deliver queues the revisions in (from, to] for ids.
-func deliver(t *testing.T, q *egress.Queue, kind egress.Kind, from, to int64, ids ...uint64) {
+func deliver(t *testing.T, q *egress.Queue, live bool, from, to int64, ids ...uint64) {
 	t.Helper()
 	d := &watchv1.Delivery{From: from, To: to, Registrations: ids}
 	for revision := from + 1; revision <= to; revision++ {
 		d.Revisions = append(d.Revisions, &feedv1.Revision{Revision: revision, Events: []*feedv1.Event{{Kv: make([]byte, revisionBytes-6)}}})
 	}
-	require.True(t, q.Deliver(d, kind, len(d.Revisions)*revisionBytes))
+	require.True(t, q.Deliver(d, live, len(d.Revisions)*revisionBytes))
 }
 
 // takeAll empties the queue and returns a line for each response.
@@ -48,46 +48,63 @@ func takeAll(q *egress.Queue) (lines []string) {
 	return lines
 }
 
-func TestLiveAndRecentDeliveriesOvertakeTheBacklog(t *testing.T) {
+func TestLiveDeliveriesOvertakeTheBacklog(t *testing.T) {
 	q := backlogQueue()
-	deliver(t, q, egress.Past, 4, 10, 2)
+	deliver(t, q, false, 4, 10, 2)
 	q.Join(2, 4)
-	deliver(t, q, egress.Recent, 9, 10, 3)
+	deliver(t, q, false, 9, 10, 3)
 	q.Join(3, 9)
-	deliver(t, q, egress.Live, 10, 11, 1, 2)
+	deliver(t, q, true, 10, 11, 1, 2)
 	q.SetWatermark(11)
 	require.Equal(t, 9*revisionBytes/4, q.NextBacklogBytes())
 	require.Equal(t, []string{
-		"live 11, 1 of (9, 10] to [3], 1 of (9, 11] to [1], 2 of (4, 6] to [2], joined [3]",
+		"live 11, 1 of (10, 11] to [1], 1 of (9, 10] to [3], 2 of (4, 6] to [2], joined [3]",
 		"live 11, 2 of (4, 8] to [2]",
 		"live 11, 2 of (4, 10] to [2]",
 		"live 11, 1 of (4, 11] to [2], joined [2]",
 	}, takeAll(q))
 	require.Zero(t, q.Bytes())
 
-	deliver(t, q, egress.Live, 11, 12, 1, 2)
+	deliver(t, q, true, 11, 12, 1, 2)
 	require.Equal(t, []string{"live 11, 1 of (11, 12] to [1 2]"}, takeAll(q))
 }
 
 func TestRegistrationThatEndsInTheBacklogNeverJoins(t *testing.T) {
 	q := backlogQueue()
-	deliver(t, q, egress.Past, 6, 10, 2)
+	deliver(t, q, false, 6, 10, 2)
 	q.Join(2, 6)
 	q.End(&watchv1.Ended{Id: 2})
 	q.SetWatermark(11)
 	require.Equal(t, []string{"live 11, 2 of (6, 8] to [2]", "live 11, 2 of (6, 10] to [2], ended 2"}, takeAll(q))
 }
 
-// The backlog overtakes nothing, and moves on while live deliveries fill every response.
-func TestBacklogBesideFullResponses(t *testing.T) {
+// A short catch-up passes a long one of the same key, and both move on while live deliveries fill every response.
+func TestRegistrationsShareTheBacklog(t *testing.T) {
 	q := backlogQueue()
-	deliver(t, q, egress.Live, 10, 19, 1)
-	deliver(t, q, egress.Live, 19, 28, 1)
-	deliver(t, q, egress.Recent, 24, 28, 2)
-	deliver(t, q, egress.Live, 28, 37, 1)
+	deliver(t, q, false, 0, 10, 2)
+	q.Join(2, 0)
+	deliver(t, q, false, 9, 10, 3)
+	q.Join(3, 9)
+	deliver(t, q, true, 10, 11, 2, 3)
+	deliver(t, q, true, 10, 19, 1)
+	deliver(t, q, true, 19, 28, 1)
 	require.Equal(t, []string{
-		"live 10, 9 of (10, 19] to [1]",
-		"live 10, 9 of (10, 28] to [1], 2 of (24, 26] to [2]",
-		"live 10, 9 of (10, 37] to [1], 2 of (24, 28] to [2]",
+		"live 10, 9 of (10, 19] to [1], 1 of (9, 10] to [3], 2 of (0, 2] to [2]",
+		"live 10, 9 of (10, 28] to [1], 1 of (9, 11] to [3], 2 of (0, 4] to [2], joined [3]",
+		"live 10, 2 of (0, 6] to [2]",
+		"live 10, 2 of (0, 8] to [2]",
+		"live 10, 2 of (0, 10] to [2]",
+		"live 10, 1 of (0, 11] to [2], joined [2]",
 	}, takeAll(q))
+}
+
+func TestOnlyLongCatchUpPausesUntilTheQueueIsAlmostFull(t *testing.T) {
+	q := backlogQueue()
+	deliver(t, q, false, 9, 10, 3)
+	deliver(t, q, false, 0, 40, 2)
+	require.False(t, q.MustPause(2))
+	deliver(t, q, false, 40, 60, 2)
+	require.Equal(t, []bool{true, false, false}, []bool{q.MustPause(2), q.MustPause(3), q.MustPause(4)})
+	deliver(t, q, true, 60, 80, 1)
+	require.Equal(t, []bool{true, true, true}, []bool{q.MustPause(2), q.MustPause(3), q.MustPause(4)})
 }

@@ -7,8 +7,8 @@
 // receiver asked for it with Want. An idle receiver therefore costs almost nothing, whatever the write rate.
 //
 // A registration's entries keep their order, and a watermark is never sent ahead of the earlier entries
-// of a registration that has joined. Deliveries from the past wait in a backlog, which all other entries
-// overtake, so that a long catch-up does not delay live events on a slow link.
+// of a registration that has joined. Catch-up deliveries wait in a separate backlog, of which each response
+// carries a part, so that a long catch-up does not delay live events on a slow link.
 //
 // Memory is bounded: Deliver fails when the queue is full, and the caller then ends the
 // affected registrations. End notices, join notices and watermarks are always accepted because the
@@ -35,7 +35,7 @@ type Limits struct {
 	// is below the limit.
 	QueueBytes int
 	// ResponseBytes limits the deliveries in one response. A larger delivery is sent alone. The backlog
-	// may add a quarter of it.
+	// adds about a quarter of it.
 	ResponseBytes int
 	// ResponseEntries limits the number of entries in one response, and separately those of the backlog.
 	ResponseEntries int
@@ -46,19 +46,6 @@ func DefaultLimits() Limits {
 	return Limits{QueueBytes: 32 << 20, ResponseBytes: 1 << 20, ResponseEntries: 4096}
 }
 
-// Kind says how urgent a delivery is.
-type Kind uint8
-
-const (
-	// Live deliveries are for registrations that have caught up.
-	Live Kind = iota
-	// Recent deliveries complete a short catch-up, such as that of a new watch. They overtake the backlog, unless
-	// a full response is already ahead of it.
-	Recent
-	// Past deliveries belong to a longer catch-up, and wait in the backlog.
-	Past
-)
-
 // entry is one queued item. At most one of delivery, ended, joined and watermark is set; Leave queues an
 // empty entry.
 type entry struct {
@@ -67,7 +54,6 @@ type entry struct {
 	joined    []uint64
 	watermark int64
 
-	live  bool  // for delivery: its registrations are live, not catching up
 	from  int64 // for joined: the receiver had at least this revision for each of them
 	bytes int
 }
@@ -78,8 +64,7 @@ type Queue struct {
 
 	mu      sync.Mutex
 	entries []entry
-	bytes   int    // of entries
-	taken   uint64 // number of items that Take has removed from entries
+	bytes   int // of entries
 	backlog backlog
 	sent    int64 // LiveTo revision of the last response
 	marked  int64 // highest watermark queued
@@ -109,43 +94,35 @@ func (q *Queue) Start(position int64) {
 	}
 }
 
-// Deliver queues a delivery of the given size in bytes, and may modify it. If the queue is full, Deliver queues
-// nothing and returns false.
-func (q *Queue) Deliver(d *watchv1.Delivery, kind Kind, bytes int) bool {
+// Deliver queues a delivery of the given size in bytes, and may modify it. live must be true if Join was called for its
+// registrations, and false otherwise. If the queue is full, Deliver queues nothing and returns false.
+func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.size() >= q.limits.QueueBytes {
 		return false
 	}
-	late, others := d.GetRegistrations(), []uint64(nil)
-	if kind == Live || kind == Recent && q.bytes < q.limits.ResponseBytes {
-		late, others = q.backlog.separate(late)
-	}
-	if len(late) > 0 {
-		q.backlog.deliver(d, late, bytes, q.added())
-	}
-	if len(others) > 0 {
-		d.Registrations = others
+	if !live {
+		q.backlog.deliver(d, d.GetRegistrations(), bytes)
+	} else if d.Registrations = q.backlog.divert(d, bytes); len(d.GetRegistrations()) > 0 {
 		q.bytes += bytes
-		q.entries = append(q.entries, entry{delivery: d, live: kind == Live, bytes: bytes})
+		q.entries = append(q.entries, entry{delivery: d, bytes: bytes})
 	}
 	q.lagging = q.lagging || q.size() > q.limits.QueueBytes/2
 	return true
 }
 
-// size returns the size of all queued deliveries. The caller must hold q.mu, as for empty and added.
+// size returns the size of all queued deliveries. The caller must hold q.mu.
 func (q *Queue) size() int { return q.bytes + q.backlog.bytes }
 
+// empty reports whether nothing is queued. The caller must hold q.mu.
 func (q *Queue) empty() bool { return len(q.entries)+len(q.backlog.entries) == 0 }
-
-// added returns the number of items that were ever appended to q.entries.
-func (q *Queue) added() uint64 { return q.taken + uint64(len(q.entries)) }
 
 // End queues a notice that a registration has ended.
 func (q *Queue) End(e *watchv1.Ended) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if !q.backlog.end(e, q.added()) {
+	if !q.backlog.end(e) {
 		q.entries = append(q.entries, entry{ended: e})
 	}
 }
@@ -192,12 +169,21 @@ func (q *Queue) Leave() {
 	q.entries = append(q.entries, entry{})
 }
 
-// Lagging reports whether the receiver is so slow that only live deliveries should be queued. It
+// Lagging reports whether the receiver is so slow that some catch-up must pause; see MustPause. It
 // stays true until the queue has drained to a quarter of its limit.
 func (q *Queue) Lagging() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.lagging
+}
+
+// MustPause reports whether the catch-up of registration id must wait until the queue stops lagging. One that has
+// little in the backlog may continue until the queue is three quarters full, so a short catch-up does not wait
+// for a long one.
+func (q *Queue) MustPause(id uint64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.lagging && (q.backlog.far(id) || q.size() > q.limits.QueueBytes-q.limits.QueueBytes/4)
 }
 
 // Bytes returns the size of the queued deliveries.
@@ -280,7 +266,7 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	}
 	q.drop(n)
 	q.bytes -= bytes
-	q.backlog.take(response, q.limits.ResponseEntries, q.taken)
+	q.backlog.take(response, q.limits.ResponseEntries)
 	q.sent, q.throttled = response.LiveTo, true
 	if q.lagging && q.size() <= q.limits.QueueBytes/4 {
 		q.lagging, relieved = false, true
@@ -288,14 +274,12 @@ func (q *Queue) Take() (response *watchv1.HubResponse, relieved bool) {
 	return response, relieved
 }
 
-// put adds e to response. It extends a live delivery's interval down to low, the lowest revision that the
+// put adds e to response. It extends a delivery's interval down to low, the lowest revision that the
 // receiver can be at.
 func put(response *watchv1.HubResponse, e *entry, low int64) {
 	switch {
 	case e.delivery != nil:
-		if e.live {
-			e.delivery.From = min(e.delivery.From, low)
-		}
+		e.delivery.From = min(e.delivery.From, low)
 		response.Deliveries = append(response.Deliveries, e.delivery)
 	case e.ended != nil:
 		response.Ended = append(response.Ended, e.ended)
@@ -308,7 +292,6 @@ func put(response *watchv1.HubResponse, e *entry, low int64) {
 
 // drop removes the first n entries and moves the others to the front to reuse the array.
 func (q *Queue) drop(n int) {
-	q.taken += uint64(n) //nolint:gosec // a count is not negative
 	left := copy(q.entries, q.entries[n:])
 	clear(q.entries[left:])
 	q.entries = q.entries[:left]

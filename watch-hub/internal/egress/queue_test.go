@@ -30,9 +30,9 @@ func TestWatermarksFollowDeliveries(t *testing.T) {
 	r, _ := q.Take()
 	require.EqualValues(t, 10, r.GetLiveFrom())
 	require.EqualValues(t, 14, r.GetLiveTo())
-	require.True(t, q.Deliver(delivery(14, 15), egress.Live, 30))
+	require.True(t, q.Deliver(delivery(14, 15), true, 30))
 	q.SetWatermark(15)
-	require.True(t, q.Deliver(delivery(15, 16), egress.Live, 30))
+	require.True(t, q.Deliver(delivery(15, 16), true, 30))
 	q.SetWatermark(16)
 	r, _ = q.Take()
 	require.Len(t, r.GetDeliveries(), 1)
@@ -49,10 +49,10 @@ func TestWatermarksFollowDeliveries(t *testing.T) {
 func TestDeliveryReachesDownToWhereItsReceiversStand(t *testing.T) {
 	q := egress.New(limits())
 	q.Start(10)
-	require.True(t, q.Deliver(delivery(12, 13), egress.Live, 1))
+	require.True(t, q.Deliver(delivery(12, 13), true, 1))
 	q.Join(7, 4)
-	require.True(t, q.Deliver(delivery(13, 14), egress.Live, 1))
-	require.True(t, q.Deliver(delivery(2, 14), egress.Past, 1))
+	require.True(t, q.Deliver(delivery(13, 14), true, 1))
+	require.True(t, q.Deliver(&watchv1.Delivery{From: 2, To: 14, Registrations: []uint64{2}}, false, 1))
 	r, _ := q.Take()
 	require.EqualValues(t, 10, r.GetDeliveries()[0].GetFrom())
 	require.EqualValues(t, 4, r.GetDeliveries()[1].GetFrom())
@@ -62,7 +62,7 @@ func TestDeliveryReachesDownToWhereItsReceiversStand(t *testing.T) {
 
 func TestBoundAndRelief(t *testing.T) {
 	q := egress.New(limits())
-	for q.Deliver(delivery(0, 1), egress.Past, 30) {
+	for q.Deliver(delivery(0, 1), false, 30) {
 		require.LessOrEqual(t, q.Bytes(), 130)
 	}
 	require.Equal(t, 120, q.Bytes())

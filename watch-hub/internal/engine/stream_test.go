@@ -1,7 +1,7 @@
 package engine
 
 import (
-	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,37 +12,36 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
 
-// A distant proxy gets credit for many responses. Live deliveries may use all of it, and the backlog only a little.
-func TestLittleOfTheBacklogIsInFlightToADistantProxy(t *testing.T) {
-	const roundTrip = 200 * time.Millisecond
+// Live events cannot overtake what is in flight. So the backlog may use the credit of a distant link only as far as
+// the link carries it.
+func TestBacklogInFlightFollowsTheLink(t *testing.T) {
+	const roundTrip, partBytes = 200 * time.Millisecond, 256 << 10
 	for name, c := range map[string]struct {
-		kind     egress.Kind
-		inFlight uint64
-	}{"live": {egress.Live, 32}, "backlog": {egress.Past, 4}} {
+		bytesPerSecond time.Duration
+		inFlight       uint64
+	}{"slow": {1 << 20, 4}, "fast": {1 << 30, 32}} {
 		t.Run(name, func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
-				limits := egress.DefaultLimits()
-				s, sent := newStream(1, limits), uint64(0)
-				// send returns the number of responses that fit into the credit for one round trip.
-				send := func() uint64 {
-					ctx, cancel := context.WithTimeout(t.Context(), roundTrip)
-					defer cancel()
-					for before := sent; ; sent++ {
-						for !s.queue.Lagging() {
-							s.queue.Deliver(&watchv1.Delivery{Registrations: []uint64{1}}, c.kind, limits.ResponseBytes/4)
-						}
-						s.arm()
-						if _, err := s.sendQueue.Next(ctx); err != nil {
-							s.sendQueue.Taken(sent)
-							return sent - before
-						}
-						s.queue.Take()
+				s, idleAt := newStream(1, egress.DefaultLimits()), time.Now()
+				var acknowledged atomic.Uint64
+				var inFlight uint64
+				for sent := uint64(1); sent <= 200; sent++ {
+					for !s.queue.Lagging() {
+						s.queue.Deliver(&watchv1.Delivery{Registrations: []uint64{1}}, false, partBytes)
 					}
+					s.arm()
+					_, err := s.sendQueue.Next(t.Context())
+					require.NoError(t, err)
+					s.queue.Take()
+					inFlight = max(inFlight, sent-acknowledged.Load())
+
+					idleAt = time.Now().Add(max(time.Until(idleAt), 0) + partBytes*time.Second/c.bytesPerSecond)
+					time.AfterFunc(time.Until(idleAt)+roundTrip, func() {
+						acknowledged.Store(sent)
+						s.sendQueue.Taken(sent)
+					})
 				}
-				for range 20 { // the lane learns the round trip
-					send()
-				}
-				require.Equal(t, c.inFlight, send())
+				require.Equal(t, c.inFlight, inFlight)
 			})
 		})
 	}

@@ -1,7 +1,6 @@
 package hub
 
 import (
-	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
@@ -163,22 +162,10 @@ func (s *step) deliver(d *delivery, maxBytes int) {
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
 	case d.payload.size() > maxBytes:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, d.payload.end()})
-	case !d.stream.queue.Deliver(d.message(), d.charge(), d.size()):
+	case !d.stream.queue.Deliver(d.message(), false, d.size()):
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
 	}
 	s.lagging = s.lagging || d.stream.queue.Lagging()
-}
-
-// charge subtracts a catch-up delivery from the recentBytes of its registrations, and returns its kind.
-func (d *delivery) charge() egress.Kind {
-	kind := egress.Past
-	for _, id := range d.ids {
-		r := d.stream.regs[id]
-		if r.recentBytes -= d.payload.size(); r.recentBytes > 0 {
-			kind = egress.Recent
-		}
-	}
-	return kind
 }
 
 // below returns the ids of the registrations that still need revision to.
@@ -193,7 +180,7 @@ func (st *stream) below(ids []uint64, to int64) []uint64 {
 }
 
 // finishStep advances p past step s. It pauses (parks) registrations whose delivery overflowed a buffer or
-// whose send queue is lagging, and ends those whose delivery was too large for any message.
+// that have much in a lagging send queue, and ends those whose delivery was too large for any message.
 func (c *Core) finishStep(p *catchUpScan, s *step) {
 	p.step = nil
 	for _, refused := range s.refused {
@@ -212,7 +199,7 @@ func (c *Core) finishStep(p *catchUpScan, s *step) {
 		return
 	}
 	for r := range p.regs {
-		if r.mustPause() {
+		if r.stream.queue.MustPause(r.id) {
 			c.park(r)
 		}
 	}
@@ -250,9 +237,7 @@ func (c *Core) resume(d *delivery) {
 		if r == nil || r.place != placeHeld {
 			continue
 		}
-		if refused {
-			r.recentBytes = 0
-		} else {
+		if !refused {
 			r.covered = max(r.covered, d.to)
 		}
 		c.place(r)

@@ -208,10 +208,6 @@ func (c *Core) Register(streamID uint64, asked *watchv1.Registration) {
 		return
 	}
 	r := newRegistration(st, asked)
-	if r.covered >= c.window.Base() && r.covered < c.position &&
-		c.window.After(r.covered, c.position, c.limits.StepRevisions, c.limits.StepBytes).To == c.position {
-		r.recentBytes = c.limits.StepBytes
-	}
 	if st.regs == nil {
 		st.regs = map[uint64]*registration{}
 	}

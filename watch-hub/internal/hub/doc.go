@@ -22,8 +22,7 @@
 // scan is repeated for each registration. Both run in bounded steps so that live traffic continues
 // in between. A registration switches from scanning to live atomically between two intervals, so no
 // change is lost or duplicated. Steps are shorter when previous values are expected to be large. A
-// delivery that grows far beyond its estimate is dropped and retried in shorter steps. A registration that
-// needs only one step is not paused by the catch-up of others.
+// delivery that grows far beyond its estimate is dropped and retried in shorter steps.
 //
 // # Caller's responsibilities
 //

@@ -57,7 +57,7 @@ func (c *Core) collect(p *catchUpScan, upTo int64) {
 	for r := p.awaits.first(); r != nil && r.covered < upTo; r = p.awaits.first() {
 		p.awaits.remove(r)
 		r.place, r.catchUpScan = placeNone, nil
-		if r.stream.queue.Lagging() {
+		if r.stream.queue.MustPause(r.id) {
 			c.place(r)
 			continue
 		}
@@ -120,7 +120,7 @@ func (c *Core) board(p *catchUpScan) map[match.Range]struct{} {
 			}
 		}
 		l.behind.remove(r)
-		if r.stream.queue.Lagging() || r.covered >= c.window.Base() {
+		if r.stream.queue.MustPause(r.id) || r.covered >= c.window.Base() {
 			c.place(r)
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"
 )
@@ -106,7 +105,7 @@ func (c *Core) deliverLive(d *delivery) {
 	case d.payload.size() > c.limits.DeliveryBytes:
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
 	case d.payload.missing == 0 && st.heldGroups[d.spec] == 0:
-		if !st.queue.Deliver(d.message(), egress.Live, d.size()) {
+		if !st.queue.Deliver(d.message(), true, d.size()) {
 			c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
 		}
 	case st.heldBytes >= c.limits.HeldBytes:
@@ -156,7 +155,7 @@ func (c *Core) release(st *stream) {
 			if st.heldGroups[d.spec]--; st.heldGroups[d.spec] == 0 {
 				delete(st.heldGroups, d.spec)
 			}
-			if d.ids = st.present(d.ids); len(d.ids) > 0 && !st.queue.Deliver(d.message(), egress.Live, d.size()) {
+			if d.ids = st.present(d.ids); len(d.ids) > 0 && !st.queue.Deliver(d.message(), true, d.size()) {
 				c.giveUp(refusal{st, d.ids, 0})
 			}
 		}

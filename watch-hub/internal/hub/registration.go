@@ -42,13 +42,7 @@ type registration struct {
 	round uint64
 	// valueBytes is the estimated size of a previous value fetched from a node.
 	valueBytes int
-	// recentBytes is how much more it may receive ahead of the catch-up of others. It is positive only if the
-	// registration started within one step of the live position, as a new watch does.
-	recentBytes int
 }
-
-// mustPause reports whether r must wait until its proxy has taken more of the queue.
-func (r *registration) mustPause() bool { return r.recentBytes <= 0 && r.stream.queue.Lagging() }
 
 func newRegistration(st *stream, r *watchv1.Registration) *registration {
 	covered := max(0, r.GetNextRevision()-1)
@@ -120,9 +114,6 @@ func (h *registrations) Pop() any {
 // place schedules r according to the next revision that it needs: it makes r live or adds it to the queue in
 // which it must wait. r must not be in any queue or scan.
 func (c *Core) place(r *registration) {
-	if r.covered < c.window.Base() {
-		r.recentBytes = 0
-	}
 	switch {
 	case !c.follower.Started():
 		r.place = placeUnplaced
@@ -132,7 +123,7 @@ func (c *Core) place(r *registration) {
 		c.futures.add(r)
 	case r.covered == c.position:
 		c.join(r)
-	case r.mustPause():
+	case r.stream.queue.MustPause(r.id):
 		r.place = placeParked
 		r.stream.parked[r] = struct{}{}
 	case r.covered < c.window.Base()-c.limits.ScanSpan:

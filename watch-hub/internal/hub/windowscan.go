@@ -36,7 +36,7 @@ func (c *Core) windowScanStep() {
 		}
 		taken++
 		c.ready.remove(r)
-		if r.mustPause() {
+		if r.stream.queue.MustPause(r.id) {
 			c.place(r)
 			continue
 		}
