@@ -1,6 +1,7 @@
 package calls
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -89,7 +90,7 @@ func (a *attempts) await(r *round, table *routing.Table) (*consensusv1.Answer, r
 
 // land takes the result of one flight. last means that it ends the attempt.
 func (a *attempts) land(r *round, result result) (_ *consensusv1.Answer, _ routing.Outcome, last bool) {
-	if result.flight.ended {
+	if result.flight.landed = true; result.flight.ended {
 		return nil, routing.Lost, false
 	}
 	answer, outcome := a.judge(result)
@@ -135,20 +136,31 @@ func (a *attempts) leave(r *round, f *flight) routing.Outcome {
 	return routing.NotSent
 }
 
-// hedge sends a read to the next candidate too, and returns how long to wait before the next hedge, or 0. A read that
-// may be long runs on at most two members, and stays with one that answers other reads: repeating it would cost
-// another member, perhaps the leader, all the work.
+// hedge sends a read to the next candidate too, and returns how long to wait before the next hedge, or 0. A member whose
+// flight has ended is a candidate again, because it may have recovered while the others still hang.
 func (a *attempts) hedge(r *round, table *routing.Table) time.Duration {
+	r.flights = slices.DeleteFunc(r.flights, func(f *flight) bool { return f.landed })
 	waiting := r.live()
-	if len(r.flights) == flightsMax || a.call.Large && (len(r.flights) > 1 || a.client.answers.since(waiting.Endpoint, a.call, a.began)) {
-		return 0
+	if !a.mayHedge(r, waiting) {
+		return waiting.HedgeAfter
 	}
 	for _, to := range table.Rank(&a.query, nil) {
-		if !r.has(to.Endpoint) && a.launch(r, to) == nil {
-			return to.HedgeAfter
+		if !r.waitsFor(func(f *flight) bool { return f.Endpoint == to.Endpoint }) && a.launch(r, to) == nil {
+			return cmp.Or(to.HedgeAfter, waiting.HedgeAfter)
 		}
 	}
 	return waiting.HedgeAfter
+}
+
+// mayHedge reports whether a round, whose oldest live flight is given, may get another. A read that may be long runs on
+// at most two members, and stays with one that answers other reads: repeating it would cost another member, perhaps
+// the leader, all the work.
+func (a *attempts) mayHedge(r *round, oldest *flight) bool {
+	if len(r.flights) == flightsMax || r.waitsFor(func(f *flight) bool { return f.HedgeAfter == 0 }) {
+		return false
+	}
+	return !a.call.Large ||
+		!r.waitsFor(func(f *flight) bool { return f != oldest }) && !a.client.answers.since(oldest.Endpoint, a.call, a.began)
 }
 
 // judge returns the outcome of a flight.

@@ -26,6 +26,8 @@ type member struct {
 	id     uint64
 	leader atomic.Uint64
 	hangs  atomic.Bool
+	// refuses makes it refuse calls, as a member does that lags.
+	refuses atomic.Bool
 	// got and cancelled count the calls.
 	got, cancelled atomic.Int32
 }
@@ -58,7 +60,7 @@ func (m *member) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensu
 	takes, err := time.ParseDuration(string(call.GetRequest()))
 	time.AfterFunc(takes, func() {
 		if !m.hangs.Load() {
-			waiter.Done(&consensusv1.Answer{Id: m.id}, nil)
+			waiter.Done(&consensusv1.Answer{Id: m.id, NotProposed: m.refuses.Load()}, nil)
 		}
 	})
 	return 0, err
@@ -199,4 +201,33 @@ func TestABarrierSoonGoesToEveryVoter(t *testing.T) {
 		require.Equal(t, "follower 101ms", read(t, c, Call{Class: routing.Linearizable, Work: routing.Barrier}, "1ms"))
 		require.False(t, c.config.Topology.Table().Node("leader").Overtaken)
 	})
+}
+
+// A member that cannot send to the leader accepts reads and answers none. A read that waits there must still
+// reach the members that were of no use when it first asked them.
+func TestAHedgeReturnsToAMemberThatHasRecovered(t *testing.T) {
+	for name, fail := range map[string]func(follower *member, fails bool){
+		"it refused the read": func(m *member, fails bool) { m.refuses.Store(fails) },
+		"it had lost the leader": func(m *member, fails bool) {
+			m.leader.Store(map[bool]uint64{false: 1}[fails])
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				c, leader, follower := followed(t)
+				leader.leader.Store(1)
+				silent(c, "leader")
+				barrier := start(t, c, Call{Class: routing.Linearizable, Work: routing.Barrier}, "1.5s")
+				fail(follower, true)
+				time.Sleep(time.Minute)
+				fail(follower, false)
+				select {
+				case result := <-barrier:
+					require.Regexp(t, `^follower 1m`, result)
+				case <-time.After(5 * time.Second):
+					require.Fail(t, "the read still waits for the silent member")
+				}
+			})
+		})
+	}
 }

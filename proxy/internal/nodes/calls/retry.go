@@ -101,7 +101,7 @@ func (c *Client) begin(ctx context.Context, call *Call) attempts {
 
 // try makes one attempt.
 func (a *attempts) try(table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
-	var few [flightsMax]routing.Candidate
+	var few [8]routing.Candidate // avoids an allocation in most clusters
 	if candidates := a.rank(table, few[:0]); len(candidates) > 0 {
 		return a.ask(candidates[0], table)
 	}

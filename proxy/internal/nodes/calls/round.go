@@ -9,8 +9,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 )
 
-// flightsMax limits the nodes that one attempt is sent to.
-const flightsMax = 8
+// flightsMax limits the flights of one attempt whose results may still arrive, including abandoned ones.
+const flightsMax = 32
 
 // flight is a call that has been sent to one node.
 type flight struct {
@@ -20,8 +20,9 @@ type flight struct {
 	id        uint64
 	// known is how far the history reached when the call was sent.
 	known topology.Position
-	ended bool
-	done  chan<- result
+	// ended means that the call no longer waits for the flight, and landed that its result has been received.
+	ended, landed bool
+	done          chan<- result
 }
 
 type result struct {
@@ -68,9 +69,9 @@ func (r *round) live() *flight {
 	return nil
 }
 
-// has reports whether the round has a flight to the endpoint.
-func (r *round) has(endpoint string) bool {
-	return slices.ContainsFunc(r.flights, func(f *flight) bool { return f.Endpoint == endpoint })
+// waitsFor reports whether the round has a flight that has not ended and that matches.
+func (r *round) waitsFor(matches func(*flight) bool) bool {
+	return slices.ContainsFunc(r.flights, func(f *flight) bool { return !f.ended && matches(f) })
 }
 
 // abandon ends a flight whose result has not arrived, and reports whether its node may have received the call.
