@@ -2,7 +2,9 @@ package egress
 
 import (
 	"container/heap"
+	"math"
 	"slices"
+	"sort"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 )
@@ -35,6 +37,8 @@ type behind struct {
 	// joined is true if its join notice is postponed. The receiver then has at least revision from.
 	joined bool
 	from   int64
+	// bytesMax is how much of the backlog it may have once it has joined; see release.
+	bytesMax int64
 }
 
 func (b *backlog) has(id uint64) bool {
@@ -45,11 +49,45 @@ func (b *backlog) has(id uint64) bool {
 // far reports whether the registration has more than one response's worth of entries.
 func (b *backlog) far(id uint64) bool { return b.behind[id].turn-b.turn > int64(b.partBytes) }
 
+// release removes those of ids that have joined and fallen much further behind since. Their share of the link is
+// too small, perhaps because their live deliveries are sent twice, so they would never leave otherwise. It returns their
+// entries and their join notices, in order.
+func (b *backlog) release(ids []uint64) (entries []entry) {
+	released, notice := map[uint64]bool{}, entry{from: math.MaxInt64}
+	for _, id := range ids {
+		if r := b.behind[id]; r.joined && r.turn-b.turn > r.bytesMax {
+			delete(b.behind, id)
+			released[id], notice.joined, notice.from = true, append(notice.joined, id), min(notice.from, r.from)
+		}
+	}
+	if len(released) == 0 {
+		return nil
+	}
+	sort.Sort(b.entries) // a sorted slice is also a heap
+	for _, e := range b.entries {
+		var leave, stay []uint64
+		for _, id := range e.ids {
+			if released[id] {
+				leave = append(leave, id)
+			} else {
+				stay = append(stay, id)
+			}
+		}
+		if d := e.delivery; len(leave) > 0 {
+			own := &watchv1.Delivery{From: d.GetFrom(), To: d.GetTo(), Registrations: leave, Revisions: d.GetRevisions()}
+			entries = append(entries, entry{delivery: own, bytes: e.bytes})
+			e.ids, d.Registrations = stay, stay
+		}
+		if len(stay) == 0 {
+			b.bytes -= e.bytes
+		}
+	}
+	b.entries = slices.DeleteFunc(b.entries, func(e *backlogEntry) bool { return len(e.ids) == 0 })
+	return append(entries, notice)
+}
+
 // divert adds the live delivery d for those of its registrations that are behind, and returns the others.
 func (b *backlog) divert(d *watchv1.Delivery, bytes int) (others []uint64) {
-	if len(b.behind) == 0 || !slices.ContainsFunc(d.GetRegistrations(), b.has) {
-		return d.GetRegistrations()
-	}
 	// An entry waits for the last of its registrations, so those that are almost done get their own.
 	var near, far []uint64
 	for _, id := range d.GetRegistrations() {
@@ -111,7 +149,7 @@ func (b *backlog) end(e *watchv1.Ended) bool {
 func (b *backlog) join(id uint64, from int64) bool {
 	r, ok := b.behind[id]
 	if ok {
-		b.behind[id] = behind{turn: r.turn, joined: true, from: from}
+		b.behind[id] = behind{turn: r.turn, joined: true, from: from, bytesMax: (r.turn-b.turn)*3/2 + int64(b.partBytes)}
 	}
 	return ok
 }

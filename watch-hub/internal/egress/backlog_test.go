@@ -108,3 +108,21 @@ func TestOnlyLongCatchUpPausesUntilTheQueueIsAlmostFull(t *testing.T) {
 	deliver(t, q, true, 60, 80, 1)
 	require.Equal(t, []bool{true, true, true}, []bool{q.MustPause(2), q.MustPause(3), q.MustPause(4)})
 }
+
+// While a registration is behind, its live deliveries are sent twice. If the link cannot carry that, it would
+// never join, and the queue would overflow.
+func TestRegistrationThatFallsFurtherBehindLeavesTheBacklog(t *testing.T) {
+	q := backlogQueue()
+	deliver(t, q, false, 8, 10, 2, 3)
+	q.Join(2, 8)
+	for revision := int64(10); revision < 16; revision++ {
+		deliver(t, q, true, revision, revision+1, 1, 2)
+	}
+	q.SetWatermark(16)
+	require.Equal(t, []string{
+		"live 10, 1 of (10, 11] to [1], 1 of (10, 12] to [1], 1 of (10, 13] to [1], 1 of (10, 14] to [1], " +
+			"2 of (8, 10] to [2], 1 of (8, 11] to [2], 1 of (8, 12] to [2], 1 of (8, 13] to [2], 2 of (8, 10] to [3]",
+		"live 16, 1 of (8, 14] to [2], 1 of (8, 15] to [1 2], 1 of (8, 16] to [1 2], joined [2]",
+	}, takeAll(q))
+	require.Zero(t, q.Bytes())
+}

@@ -24,6 +24,7 @@
 package egress
 
 import (
+	"slices"
 	"sync"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
@@ -102,14 +103,27 @@ func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 	if q.size() >= q.limits.QueueBytes {
 		return false
 	}
-	if !live {
-		q.backlog.deliver(d, d.GetRegistrations(), bytes)
-	} else if d.Registrations = q.backlog.divert(d, bytes); len(d.GetRegistrations()) > 0 {
-		q.bytes += bytes
-		q.entries = append(q.entries, entry{delivery: d, bytes: bytes})
+	switch ids := d.GetRegistrations(); {
+	case !live:
+		q.backlog.deliver(d, ids, bytes)
+	case len(q.backlog.behind) == 0 || !slices.ContainsFunc(ids, q.backlog.has):
+		q.add(entry{delivery: d, bytes: bytes})
+	default:
+		q.add(q.backlog.release(ids)...)
+		if d.Registrations = q.backlog.divert(d, bytes); len(d.GetRegistrations()) > 0 {
+			q.add(entry{delivery: d, bytes: bytes})
+		}
 	}
 	q.lagging = q.lagging || q.size() > q.limits.QueueBytes/2
 	return true
+}
+
+// add appends entries that bypass the backlog. The caller must hold q.mu.
+func (q *Queue) add(entries ...entry) {
+	for _, e := range entries {
+		q.bytes += e.bytes
+	}
+	q.entries = append(q.entries, entries...)
 }
 
 // size returns the size of all queued deliveries. The caller must hold q.mu.
