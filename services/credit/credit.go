@@ -4,8 +4,8 @@
 // previous send would produce batches of one. Instead, at most Window batches with items may be
 // unacknowledged. An idle stream therefore sends immediately, and under load everything that queues
 // during one round trip forms the next batch. On a link with a long round trip, small batches get more
-// credit, so that a call does not wait for the acknowledgement of unrelated ones. Large batches get it too, as far
-// as the link delivers them without queueing.
+// credit, so that a call does not wait for the acknowledgement of unrelated ones. Large batches get it too, up to
+// the bytes that the link delivers in two round trips.
 //
 // A Lane handles one direction of a stream and the acknowledgements for the other direction:
 //

@@ -122,7 +122,7 @@ type callStream struct {
 }
 
 func (c *callStream) send(ctx context.Context) error {
-	var last, before int // sizes in the two batches that may be in transit; a large answer travels alone
+	var last, before int // sizes in the last two batches, which one acknowledgement covers; a large answer travels alone
 	for {
 		batch, err := c.queue.Next(ctx)
 		if err != nil {

@@ -153,8 +153,8 @@ func (a *attempts) hedge(r *round, table *routing.Table) time.Duration {
 }
 
 // mayHedge reports whether a round, whose oldest live flight is given, may get another. A read that may be long runs on
-// at most two members, and stays with one that answers other reads: repeating it would cost another member, perhaps
-// the leader, all the work.
+// at most two members at a time, and stays with one that answers other reads: repeating it would cost another
+// member, perhaps the leader, all the work.
 func (a *attempts) mayHedge(r *round, oldest *flight) bool {
 	if len(r.flights) == flightsMax || r.waitsFor(func(f *flight) bool { return f.HedgeAfter == 0 }) {
 		return false
