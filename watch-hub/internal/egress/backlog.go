@@ -37,8 +37,8 @@ type behind struct {
 	// joined is true if its join notice is postponed. The receiver then has at least revision from.
 	joined bool
 	from   int64
-	// bytesMax is how much of the backlog it may have once it has joined; see release.
-	bytesMax int64
+	// bytes is the size of its entries, and bytesAtJoin what it was when the registration joined.
+	bytes, bytesAtJoin int
 }
 
 func (b *backlog) has(id uint64) bool {
@@ -49,20 +49,31 @@ func (b *backlog) has(id uint64) bool {
 // far reports whether the registration has more than one response's worth of entries.
 func (b *backlog) far(id uint64) bool { return b.behind[id].turn-b.turn > int64(b.partBytes) }
 
-// release removes those of ids that have joined and fallen much further behind since. Their share of the link is
-// too small, perhaps because their live deliveries are sent twice, so they would never leave otherwise. It returns their
-// entries and their join notices, in order.
+// growth returns how much the registration's entries have grown since it joined, as a fraction of what is allowed.
+func (b *backlog) growth(id uint64) float64 {
+	r := b.behind[id]
+	if !r.joined {
+		return 0
+	}
+	return float64(r.bytes-r.bytesAtJoin) / float64(r.bytesAtJoin/2+b.partBytes)
+}
+
+// release removes registrations if one of ids has grown more than is allowed. Its share of the link is too small,
+// perhaps because its live deliveries are sent twice, so it would never leave otherwise. Each release scans the backlog
+// and copies shared entries, so all that have used half of their allowance leave with it. It returns their entries and
+// their join notices, in order.
 func (b *backlog) release(ids []uint64) (entries []entry) {
+	if !slices.ContainsFunc(ids, func(id uint64) bool { return b.growth(id) > 1 }) {
+		return nil
+	}
 	released, notice := map[uint64]bool{}, entry{from: math.MaxInt64}
-	for _, id := range ids {
-		if r := b.behind[id]; r.joined && r.turn-b.turn > r.bytesMax {
+	for id, r := range b.behind {
+		if b.growth(id) > 0.5 {
 			delete(b.behind, id)
 			released[id], notice.joined, notice.from = true, append(notice.joined, id), min(notice.from, r.from)
 		}
 	}
-	if len(released) == 0 {
-		return nil
-	}
+	slices.Sort(notice.joined)
 	sort.Sort(b.entries) // a sorted slice is also a heap
 	for _, e := range b.entries {
 		var leave, stay []uint64
@@ -73,14 +84,13 @@ func (b *backlog) release(ids []uint64) (entries []entry) {
 				stay = append(stay, id)
 			}
 		}
-		if d := e.delivery; len(leave) > 0 {
+		if d := e.delivery; len(stay) == 0 {
+			entries, b.bytes = append(entries, e.entry), b.bytes-e.bytes
+		} else if len(leave) > 0 {
 			own := &watchv1.Delivery{From: d.GetFrom(), To: d.GetTo(), Registrations: leave, Revisions: d.GetRevisions()}
-			entries = append(entries, entry{delivery: own, bytes: e.bytes})
-			e.ids, d.Registrations = stay, stay
+			entries, d.Registrations = append(entries, entry{delivery: own, bytes: e.bytes}), stay
 		}
-		if len(stay) == 0 {
-			b.bytes -= e.bytes
-		}
+		e.ids = stay
 	}
 	b.entries = slices.DeleteFunc(b.entries, func(e *backlogEntry) bool { return len(e.ids) == 0 })
 	return append(entries, notice)
@@ -139,7 +149,8 @@ func (b *backlog) deliver(d *watchv1.Delivery, ids []uint64, bytes int) {
 func (b *backlog) end(e *watchv1.Ended) bool {
 	r, ok := b.behind[e.GetId()]
 	if ok {
-		b.behind[e.GetId()] = behind{turn: r.turn}
+		r.joined = false
+		b.behind[e.GetId()] = r
 		b.add(entry{ended: e}, []uint64{e.GetId()})
 	}
 	return ok
@@ -149,7 +160,8 @@ func (b *backlog) end(e *watchv1.Ended) bool {
 func (b *backlog) join(id uint64, from int64) bool {
 	r, ok := b.behind[id]
 	if ok {
-		b.behind[id] = behind{turn: r.turn, joined: true, from: from, bytesMax: (r.turn-b.turn)*3/2 + int64(b.partBytes)}
+		r.joined, r.from, r.bytesAtJoin = true, from, r.bytes
+		b.behind[id] = r
 	}
 	return ok
 }
@@ -165,7 +177,7 @@ func (b *backlog) add(e entry, ids []uint64) {
 	turn += int64(max(e.bytes, 1)) // a registration's turns must differ, because they keep its entries in order
 	for _, id := range ids {
 		r := b.behind[id]
-		r.turn = turn
+		r.turn, r.bytes = turn, r.bytes+e.bytes
 		b.behind[id] = r
 	}
 	heap.Push(&b.entries, &backlogEntry{e, ids, turn})
@@ -191,11 +203,15 @@ func (b *backlog) take(response *watchv1.HubResponse, entriesMax int) {
 		bytes, b.bytes, b.turn = bytes+e.bytes, b.bytes-e.bytes, e.turn
 		put(response, &e.entry, e.delivery.GetFrom())
 		for _, id := range e.ids {
-			if r := b.behind[id]; r.turn == e.turn {
-				delete(b.behind, id)
-				if r.joined {
-					response.Joined = append(response.Joined, id)
-				}
+			r := b.behind[id]
+			if r.turn != e.turn {
+				r.bytes -= e.bytes
+				b.behind[id] = r
+				continue
+			}
+			delete(b.behind, id)
+			if r.joined {
+				response.Joined = append(response.Joined, id)
 			}
 		}
 	}

@@ -126,3 +126,64 @@ func TestRegistrationThatFallsFurtherBehindLeavesTheBacklog(t *testing.T) {
 	}, takeAll(q))
 	require.Zero(t, q.Bytes())
 }
+
+// offer queues one revision that is charged as the given size.
+func offer(t *testing.T, q *egress.Queue, live bool, revision int64, bytes int, ids ...uint64) {
+	t.Helper()
+	d := &watchv1.Delivery{From: revision - 1, To: revision, Registrations: ids, Revisions: []*feedv1.Revision{{Revision: revision}}}
+	require.True(t, q.Deliver(d, live, bytes), "the queue is full")
+}
+
+// catchUp queues the given KiB of catch-up for id, which then joins.
+func catchUp(t *testing.T, q *egress.Queue, id uint64, kib int) {
+	t.Helper()
+	for revision := int64(1); kib > 0; revision, kib = revision+1, kib-128 {
+		offer(t, q, false, revision, min(kib, 128)<<10, id)
+	}
+	q.Join(id, 0)
+}
+
+// A shared delivery waits for the longer catch-up, but that does not make the shorter one larger.
+func TestSmallSharedDeliveriesLeaveCatchUpsInTheBacklog(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	catchUp(t, q, 2, 9<<10)
+	catchUp(t, q, 3, 5<<10)
+	offer(t, q, true, 1001, 100, 2, 3)
+	offer(t, q, true, 1002, 100, 2, 3)
+	offer(t, q, true, 1003, 100, 1)
+	q.SetWatermark(1003)
+	first, _ := q.Take()
+	require.EqualValues(t, 1003, first.GetLiveTo())
+}
+
+// If the registrations left one at a time, each would take its own copy of the shared deliveries.
+func TestRegistrationsOfOneKeyLeaveTheBacklogTogether(t *testing.T) {
+	const events, eventBytes = 250, 2 << 10
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	var ids []uint64
+	for n := range 150 {
+		ids = append(ids, uint64(n+1))
+		catchUp(t, q, ids[n], 20+n)
+	}
+	before := q.Bytes()
+	for n := range int64(events) {
+		offer(t, q, true, 1001+n, eventBytes, ids...)
+	}
+	require.Zero(t, q.NextBacklogBytes())
+	require.Equal(t, events*eventBytes, q.Bytes()-before)
+}
+
+func TestEndNoticeOfAReusedIDLeavesTheBacklogInOrder(t *testing.T) {
+	q := backlogQueue()
+	deliver(t, q, false, 9, 10, 2)
+	q.End(&watchv1.Ended{Id: 2})
+	deliver(t, q, false, 9, 10, 2)
+	q.Join(2, 9)
+	deliver(t, q, true, 10, 14, 2)
+	deliver(t, q, true, 14, 15, 2)
+	require.Zero(t, q.NextBacklogBytes())
+	require.Equal(t, []string{"live 10, 1 of (9, 10] to [2], 1 of (9, 10] to [2], 2 of (9, 12] to [2], 2 of (9, 14] to [2], " +
+		"1 of (9, 15] to [2], ended 2, joined [2]"}, takeAll(q))
+}
