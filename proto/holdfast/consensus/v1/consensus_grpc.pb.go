@@ -45,7 +45,7 @@ const (
 // lease-services, never clients.
 type ConsensusClient interface {
 	// Calls carries one proxy's client calls in batches, with credit-based flow control both
-	// ways. At most two batches are unacknowledged, so an idle stream sends at once and a
+	// ways. Only a few batches are unacknowledged, so an idle stream sends at once and a
 	// loaded one fills a batch per round trip. Answers are sent as they complete, in any order.
 	Calls(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CallBatch, AnswerBatch], error)
 	// Stream carries one client call with a streamed response (Snapshot, RangeStream, or a large read in parts), on its
@@ -272,7 +272,7 @@ func (c *consensusClient) Single(ctx context.Context, in *Call, opts ...grpc.Cal
 // lease-services, never clients.
 type ConsensusServer interface {
 	// Calls carries one proxy's client calls in batches, with credit-based flow control both
-	// ways. At most two batches are unacknowledged, so an idle stream sends at once and a
+	// ways. Only a few batches are unacknowledged, so an idle stream sends at once and a
 	// loaded one fills a batch per round trip. Answers are sent as they complete, in any order.
 	Calls(grpc.BidiStreamingServer[CallBatch, AnswerBatch]) error
 	// Stream carries one client call with a streamed response (Snapshot, RangeStream, or a large read in parts), on its
