@@ -25,7 +25,9 @@ type member struct {
 	consensusv1.UnimplementedConsensusServer
 	id     uint64
 	leader atomic.Uint64
-	hangs  atomic.Bool
+	// elections is the number of terms after the first that it has seen.
+	elections atomic.Uint64
+	hangs     atomic.Bool
 	// refuses makes it refuse calls, as a member does that lags.
 	refuses atomic.Bool
 	// got and cancelled count the calls.
@@ -34,7 +36,7 @@ type member struct {
 
 func (m *member) Join(stream consensusv1.Consensus_JoinServer) error {
 	for !m.hangs.Load() {
-		if err := stream.Send(&consensusv1.Topology{ClusterId: 1, MemberId: m.id, Term: 1, Leader: m.leader.Load(), Busy: true, Members: []*consensusv1.Member{
+		if err := stream.Send(&consensusv1.Topology{ClusterId: 1, MemberId: m.id, Term: 1 + m.elections.Load(), Leader: m.leader.Load(), Busy: true, Members: []*consensusv1.Member{
 			{Id: 1, PeerUrls: []string{"leader"}}, {Id: 2, PeerUrls: []string{"follower"}},
 		}}); err != nil {
 			return err

@@ -33,11 +33,11 @@ func (c *Client) Stream(ctx context.Context, call *Call, sink Sink) error {
 		candidates := slices.DeleteFunc(a.rank(table, nil), func(c routing.Candidate) bool { return slices.Contains(faulty, c.Endpoint) })
 		untried := len(candidates) > 1 && !slices.Contains(a.query.Failed, candidates[1].Endpoint)
 		if len(candidates) > 0 {
-			to := candidates[0]
-			if !untried {
-				to.HedgeAfter = 0
+			to, giveUpAt := candidates[0], a.over
+			if untried {
+				giveUpAt = earlier(giveUpAt, after(to.HedgeAfter))
 			}
-			begun, err := a.stream(ctx, to, table.ClusterID, sink)
+			begun, err := a.stream(ctx, to, giveUpAt, table.ClusterID, sink)
 			switch {
 			case err == nil || begun:
 				return err
@@ -67,8 +67,9 @@ func storageFault(call *Call, err error) bool {
 	return call.Method == consensusv1.Method_METHOD_SNAPSHOT && (code == codes.DataLoss || code == codes.ResourceExhausted)
 }
 
-// stream makes one attempt. begun means that a part has arrived, so any error goes to the client.
-func (a *attempts) stream(parent context.Context, to routing.Candidate, clusterID uint64, sink Sink) (begun bool, err error) {
+// stream makes one attempt, which waits for its first part until giveUpAt, or until the node no longer serves the call.
+// begun means that a part has arrived, so any error goes to the client.
+func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt time.Time, clusterID uint64, sink Sink) (begun bool, err error) {
 	endpoint := to.Endpoint
 	if err := parent.Err(); err != nil {
 		return true, status.FromContextError(err).Err()
@@ -79,12 +80,14 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, clusterI
 	}
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	timeout := time.Until(earlier(a.over, after(to.HedgeAfter)))
+	timeout := time.Until(giveUpAt)
 	firstPart := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer firstPart.Stop()
-	if a.call.NoServerTimeout { // no timeout would end the wait for a node that has gone silent
-		go a.client.whileReachable(ctx, endpoint, func() { cancel(errSilent) })
-	}
+	class, work, unlimited := a.call.Class, a.call.Work, a.call.NoServerTimeout
+	go a.client.cancelWhen(ctx, cancel, func(table *routing.Table) bool {
+		return !table.Serves(class, work, to) && firstPart.Stop() ||
+			unlimited && endpoint != table.Own && !table.Node(endpoint).Up // no timeout would end the wait for a silent node
+	})
 	message := a.message()
 	message.TimeoutMs = uint32(min(max(timeout.Milliseconds(), 1), math.MaxUint32))
 	stream, err := consensusv1.NewConsensusClient(conn).Stream(ctx,
@@ -110,12 +113,12 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, clusterI
 	return begun, a.streamError(ctx, err)
 }
 
-// whileReachable calls lost if the endpoint becomes unreachable before ctx ends.
-func (c *Client) whileReachable(ctx context.Context, endpoint string, lost func()) {
+// cancelWhen cancels ctx with errSilent once lost is true of the topology.
+func (c *Client) cancelWhen(ctx context.Context, cancel context.CancelCauseFunc, lost func(*routing.Table) bool) {
 	for {
 		table, changed := c.config.Topology.Changed()
-		if endpoint != table.Own && !table.Node(endpoint).Up {
-			lost()
+		if lost(table) {
+			cancel(errSilent)
 			return
 		}
 		select {
