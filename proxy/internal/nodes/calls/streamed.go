@@ -16,6 +16,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Sink receives the parts of a streamed response in order, and blocks while the client is not
@@ -67,7 +68,7 @@ func storageFault(call *Call, err error) bool {
 	return call.Method == consensusv1.Method_METHOD_SNAPSHOT && (code == codes.DataLoss || code == codes.ResourceExhausted)
 }
 
-// stream makes one attempt, which waits for its first part until giveUpAt, or until the node no longer serves the call.
+// stream makes one attempt, which waits for its first part until giveUpAt, or for 2 T after the node stops serving the call.
 // begun means that a part has arrived, so any error goes to the client.
 func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt time.Time, clusterID uint64, sink Sink) (begun bool, err error) {
 	endpoint := to.Endpoint
@@ -83,10 +84,15 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt
 	timeout := time.Until(giveUpAt)
 	firstPart := time.AfterFunc(timeout, func() { cancel(errSilent) })
 	defer firstPart.Stop()
-	class, work, unlimited := a.call.Class, a.call.Work, a.call.NoServerTimeout
-	go a.client.cancelWhen(ctx, cancel, func(table *routing.Table) bool {
-		return !table.Serves(class, work, to) && firstPart.Stop() ||
-			unlimited && endpoint != table.Own && !table.Node(endpoint).Up // no timeout would end the wait for a silent node
+	if a.call.NoServerTimeout { // no timeout would end the wait for a node that has gone silent
+		go a.client.when(ctx, func(t *routing.Table) bool { return endpoint != t.Own && !t.Node(endpoint).Up }, 0, func() { cancel(errSilent) })
+	}
+	// A former leader may be healthy, so it gets as long as a follower would.
+	class, work := a.call.Class, a.call.Work
+	go a.client.when(ctx, func(t *routing.Table) bool { return !t.Serves(class, work, to) }, 2*timing.T, func() {
+		if firstPart.Stop() {
+			cancel(errSilent)
+		}
 	})
 	message := a.message()
 	message.TimeoutMs = uint32(min(max(timeout.Milliseconds(), 1), math.MaxUint32))
@@ -113,12 +119,16 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt
 	return begun, a.streamError(ctx, err)
 }
 
-// cancelWhen cancels ctx with errSilent once lost is true of the topology.
-func (c *Client) cancelWhen(ctx context.Context, cancel context.CancelCauseFunc, lost func(*routing.Table) bool) {
+// when waits until the topology meets a condition, then for delay, and calls do. It gives up when ctx ends.
+func (c *Client) when(ctx context.Context, condition func(*routing.Table) bool, delay timing.Wait, do func()) {
 	for {
 		table, changed := c.config.Topology.Changed()
-		if lost(table) {
-			cancel(errSilent)
+		if condition(table) {
+			select {
+			case <-time.After(table.Timing.Of(delay)):
+				do()
+			case <-ctx.Done():
+			}
 			return
 		}
 		select {

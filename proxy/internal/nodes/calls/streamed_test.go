@@ -2,7 +2,6 @@ package calls
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
@@ -13,10 +12,10 @@ import (
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
-// Stream sends two parts with the member's ID, 5 s apart. The first is sent once the member leads.
+// Stream sends two parts with the member's ID, 5 s apart. It waits with the first while the member refuses calls.
 func (m *member) Stream(_ *consensusv1.StreamCall, stream consensusv1.Consensus_StreamServer) error {
 	ctx := stream.Context()
-	for m.leader.Load() != m.id || m.refuses.Load() {
+	for m.refuses.Load() {
 		if time.Sleep(100 * time.Millisecond); ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -28,14 +27,16 @@ func (m *member) Stream(_ *consensusv1.StreamCall, stream consensusv1.Consensus_
 	return stream.Send(&consensusv1.StreamPart{Revision: int64(m.id)})
 }
 
-// A leader that is cut off from its followers still answers the proxy, but confirms no read.
-func TestAStreamedReadLeavesAFormerLeaderUntilItsFirstPart(t *testing.T) {
-	for cutOff, senders := range map[bool][]int64{true: {2, 2}, false: {1, 1}} {
-		t.Run(fmt.Sprint("cut off=", cutOff), func(t *testing.T) {
+// A leader that is cut off from its followers still answers the proxy, but confirms no read. One that has only
+// handed over the leadership keeps its reads. The proxy learns of the new leader after 2 s.
+func TestAStreamedReadLeavesAFormerLeaderThatSendsNothing(t *testing.T) {
+	for firstPartAfter, sender := range map[time.Duration]int64{time.Second: 1, 3 * time.Second: 1, time.Hour: 2} {
+		t.Run(firstPartAfter.String(), func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
 				c, former, next := followed(t)
 				former.leader.Store(1)
-				former.refuses.Store(cutOff)
+				former.refuses.Store(true)
+				defer time.AfterFunc(firstPartAfter, func() { former.refuses.Store(false) }).Stop()
 				time.AfterFunc(1500*time.Millisecond, func() { former.leader.Store(0); next.elections.Add(1); next.leader.Store(2) })
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
@@ -45,7 +46,7 @@ func TestAStreamedReadLeavesAFormerLeaderUntilItsFirstPart(t *testing.T) {
 					got = append(got, part.GetRevision())
 					return nil
 				}))
-				require.Equal(t, senders, got)
+				require.Equal(t, []int64{sender, sender}, got)
 			})
 		})
 	}
