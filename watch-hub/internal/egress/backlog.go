@@ -22,6 +22,8 @@ type backlog struct {
 	bytes     int
 	turn      int64             // of the last entry taken
 	behind    map[uint64]behind // by registration ID
+	// growth is by how many bytes live deliveries have recently been added faster than entries were taken.
+	growth int
 }
 
 // backlogEntry is a delivery or an end notice for the registrations ids.
@@ -49,29 +51,23 @@ func (b *backlog) has(id uint64) bool {
 // far reports whether the registration has more than one response's worth of entries.
 func (b *backlog) far(id uint64) bool { return b.behind[id].turn-b.turn > int64(b.partBytes) }
 
-// growth returns how much the registration's entries have grown since it joined, as a fraction of what is allowed.
-func (b *backlog) growth(id uint64) float64 {
-	r := b.behind[id]
-	if !r.joined {
-		return 0
-	}
-	return float64(r.bytes-r.bytesAtJoin) / float64(r.bytesAtJoin/2+b.partBytes)
-}
-
-// release removes registrations if one of ids has grown more than is allowed. Its share of the link is too small,
-// perhaps because its live deliveries are sent twice, so it would never leave otherwise. Each release scans the backlog
-// and copies shared entries, so all that have used half of their allowance leave with it. It returns their entries and
-// their join notices, in order.
-func (b *backlog) release(ids []uint64) (entries []entry) {
-	if !slices.ContainsFunc(ids, func(id uint64) bool { return b.growth(id) > 1 }) {
+// release does nothing unless live deliveries have made the backlog grow by half. The link then cannot carry them,
+// perhaps because they are sent twice, so their registrations would never leave. It removes all that have grown since
+// they joined, at once so that they still share deliveries, and returns their entries and their join notices, in order.
+func (b *backlog) release() (entries []entry) {
+	if b.growth <= (b.bytes-b.growth)/2+b.partBytes {
 		return nil
 	}
+	b.growth = 0
 	released, notice := map[uint64]bool{}, entry{from: math.MaxInt64}
 	for id, r := range b.behind {
-		if b.growth(id) > 0.5 {
+		if r.joined && r.bytes > r.bytesAtJoin {
 			delete(b.behind, id)
 			released[id], notice.joined, notice.from = true, append(notice.joined, id), min(notice.from, r.from)
 		}
+	}
+	if len(released) == 0 {
+		return nil
 	}
 	slices.Sort(notice.joined)
 	sort.Sort(b.entries) // a sorted slice is also a heap
@@ -110,8 +106,10 @@ func (b *backlog) divert(d *watchv1.Delivery, bytes int) (others []uint64) {
 			others = append(others, id)
 		}
 	}
+	before := b.bytes
 	b.deliver(d, near, bytes)
 	b.deliver(d, far, bytes)
+	b.growth += b.bytes - before
 	return others
 }
 
@@ -201,6 +199,7 @@ func (b *backlog) take(response *watchv1.HubResponse, entriesMax int) {
 		}
 		heap.Pop(&b.entries)
 		bytes, b.bytes, b.turn = bytes+e.bytes, b.bytes-e.bytes, e.turn
+		b.growth = max(b.growth-e.bytes, 0)
 		put(response, &e.entry, e.delivery.GetFrom())
 		for _, id := range e.ids {
 			r := b.behind[id]

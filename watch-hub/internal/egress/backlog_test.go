@@ -159,7 +159,7 @@ func TestSmallSharedDeliveriesLeaveCatchUpsInTheBacklog(t *testing.T) {
 
 // If the registrations left one at a time, each would take its own copy of the shared deliveries.
 func TestRegistrationsOfOneKeyLeaveTheBacklogTogether(t *testing.T) {
-	const events, eventBytes = 250, 2 << 10
+	const events, eventBytes = 250, 40 << 10
 	q := egress.New(egress.DefaultLimits())
 	q.Start(1000)
 	var ids []uint64
@@ -172,7 +172,42 @@ func TestRegistrationsOfOneKeyLeaveTheBacklogTogether(t *testing.T) {
 		offer(t, q, true, 1001+n, eventBytes, ids...)
 	}
 	require.Zero(t, q.NextBacklogBytes())
-	require.Equal(t, events*eventBytes, q.Bytes()-before)
+	require.Less(t, q.Bytes()-before, events*eventBytes+256<<10, "only the first events are queued twice, for near and far registrations")
+}
+
+// Each registration gets less of the link than its key's events need. But they share those events, so they all catch up.
+func TestBacklogThatShrinksDelaysNoLiveDelivery(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	ids := []uint64{1}
+	for n := range uint64(10) {
+		ids = append(ids, n+2)
+		catchUp(t, q, n+2, 1<<10)
+	}
+	var joined []uint64
+	for revision := int64(1001); revision < 1200; revision++ {
+		offer(t, q, true, revision, 100<<10, ids...)
+		q.SetWatermark(revision)
+		response, _ := q.Take()
+		require.Equal(t, revision, response.GetLiveTo())
+		joined = append(joined, response.GetJoined()...)
+	}
+	require.ElementsMatch(t, ids[1:], joined)
+}
+
+func TestCatchUpOfAQuietKeyStaysInTheBacklog(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	catchUp(t, q, 2, 2<<10)
+	catchUp(t, q, 3, 1)
+	for revision := int64(1001); revision < 1020; revision++ {
+		offer(t, q, true, revision, 100<<10, 1, 3)
+	}
+	var joined []uint64
+	for response, _ := q.Take(); response != nil; response, _ = q.Take() {
+		joined = append(joined, response.GetJoined()...)
+	}
+	require.Equal(t, []uint64{3, 2}, joined)
 }
 
 func TestEndNoticeOfAReusedIDLeavesTheBacklogInOrder(t *testing.T) {
