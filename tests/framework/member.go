@@ -237,5 +237,5 @@ func (c *Cluster) ExitCodeOf(tb testing.TB, name string) int {
 // EtcdCluster starts three etcd members, named s1, s2 and s3.
 func EtcdCluster(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
-	return members(tb, "etcd-cluster", "etcd", 3, append([]string{"--log-level", "error"}, options.Args...), options)
+	return members(tb, "etcd-cluster", "etcd", 3, etcdArgs(options), options)
 }

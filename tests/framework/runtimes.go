@@ -75,7 +75,12 @@ func StandaloneCluster(tb testing.TB, options Options) *Cluster {
 // Etcd starts one etcd member, named s1.
 func Etcd(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
-	return members(tb, "etcd", "etcd", 1, append([]string{"--log-level", "error"}, options.Args...), options)
+	return members(tb, "etcd", "etcd", 1, etcdArgs(options), options)
+}
+
+// etcdArgs returns the flags of an etcd member. Only its warnings say why a request timed out, such as a slow sync.
+func etcdArgs(options Options) []string {
+	return append([]string{"--log-level", "warn"}, options.Args...)
 }
 
 func ours(options Options) []string {
