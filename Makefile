@@ -30,6 +30,8 @@ SIMULATION_FLAGS := -tags=simulation -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
 # would starve the servers, whose timeouts are real.
 GO_TEST_FLAGS := -shuffle=on -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
+# The tests of `make ci` keep their data in memory, so that their results do not depend on the speed of the disk.
+GO_TEST = '$(CURDIR)/tools/in-memory.sh' go test
 
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
 skip = { echo 'cannot run $@: $(1)' >&2; [ -z "$${CI:-}" ] || exit 1; echo 'SKIPPED: $@' >&2; exit 0; }
@@ -222,7 +224,7 @@ RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfast
 # Page faults in the detector's shadow memory can take half of a test's CPU time. So the detector uses huge pages, and
 # clears up to 4 MiB by writing to them instead of mapping new ones.
 RACE_OPTIONS := atexit_sleep_ms=0 no_huge_pages_for_shadow=0 clear_shadow_mmap_threshold=4194304
-GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" go test -race
+GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" $(GO_TEST) -race
 
 # The quick set is these packages and a few tests of other suites. It must not need root, etcd or a released build.
 QUICK_RACED = tests/watchsim $(filter-out tests/% consensus-node/app,$(RACED))
@@ -242,9 +244,9 @@ RACE ?= $(filter test-all,$(MAKECMDGOALS))
 .PHONY: test
 test: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server
 	@failed=0; export TESTS_BIN="$${TESTS_BIN:-$(CURDIR)/bin}"; \
-	$(if $(RACE),$(GO_TEST_RACE),go test) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
-	go test $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_SUITES)) || failed=1; \
-	go test $(GO_TEST_FLAGS) -run '$(QUICK_PATTERN)' $(addprefix ./,$(QUICK_PATTERN_SUITES)) || failed=1; exit $$failed
+	$(if $(RACE),$(GO_TEST_RACE),$(GO_TEST)) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
+	$(GO_TEST) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_SUITES)) || failed=1; \
+	$(GO_TEST) $(GO_TEST_FLAGS) -run '$(QUICK_PATTERN)' $(addprefix ./,$(QUICK_PATTERN_SUITES)) || failed=1; exit $$failed
 
 # `make test test-all` also runs each test once.
 ## test-all: Run all tests of all modules: the quick ones with the race detector, and then the others
@@ -260,7 +262,7 @@ test-race: test-programs
 ## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
-	@go test $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
+	@$(GO_TEST) $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
 	$(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES)))
 
 # Packages that test-short leaves out: the suites in tests/, and those that start or simulate clusters.
@@ -269,8 +271,8 @@ LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
 ## test-short: Run the unit tests and tests/docs, which is the end-to-end smoke test, without the race detector
 .PHONY: test-short
 test-short: build bin/cluster bin/etcdctl bin/nats-server
-	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
-	go test -count=1 ./tests/docs/...
+	$(GO_TEST) $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
+	$(GO_TEST) -count=1 ./tests/docs/...
 
 DURATION ?= 10m
 FUZZ_DURATION ?= 1m
@@ -324,7 +326,7 @@ test-faults: test-programs
 ## test-sim: Play generated faults on clusters in simulated time for DURATION (10m), with new seeds or from SEED on
 .PHONY: test-sim
 test-sim: test-programs
-	go test -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
+	$(GO_TEST) -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
 	-run TestSimulatedAvailability -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
@@ -479,7 +481,7 @@ test-packages:
 	@command -v dpkg-deb >/dev/null || $(call skip,dpkg-deb is not installed); \
 	$(MAKE) --no-print-directory dist PLATFORMS="linux/$$(go env GOARCH)"; \
 	GOWORK=off go -C deploy mod download; \
-	cd tests && go test -count=1 -vet=off -timeout 30m ./packages -packages
+	cd tests && $(GO_TEST) -count=1 -vet=off -timeout 30m ./packages -packages
 
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
@@ -498,7 +500,7 @@ bin/promtool:
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
 manifests-check: build bin/certs bin/enable-auth
-	cd tools/manifests-check && GOWORK=off go test -count=1 -timeout 30m ./...
+	cd tools/manifests-check && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
 
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
 ## compose-ci: Run test-compose without Jaeger

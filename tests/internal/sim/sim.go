@@ -26,7 +26,6 @@ import (
 	"runtime/debug"
 	"runtime/pprof"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,8 +37,9 @@ import (
 const (
 	// testVariable holds the name of the test that a child process runs.
 	testVariable = "HOLDFAST_SIMULATED_TEST"
-	// scratchVariable holds the directory of the child's temporary files.
-	scratchVariable = "HOLDFAST_SIMULATED_SCRATCH"
+	// scratchVariable holds the directory of the child's temporary files, which t.TempDir also uses. The parent
+	// removes it, even if the child crashes.
+	scratchVariable = "GOTMPDIR"
 	// profileVariable names a file for a CPU profile of the child.
 	profileVariable = "HOLDFAST_SIMULATED_PROFILE"
 )
@@ -121,7 +121,7 @@ func runChild(t *testing.T, flags []string) {
 	// With one thread, the race detector also avoids https://go.dev/issue/78156.
 	// Without the post-quantum key exchange, a TLS handshake takes a third less CPU time. Stacks
 	// that a collection shrinks would soon grow again.
-	cmd.Env = append(os.Environ(), testVariable+"="+t.Name(), scratchVariable+"="+scratch(t), "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0,madvdontneed=0,gcshrinkstackoff=1")
+	cmd.Env = append(os.Environ(), testVariable+"="+t.Name(), scratchVariable+"="+t.TempDir(), "GOMAXPROCS=1", "GODEBUG=tlsmlkem=0,madvdontneed=0,gcshrinkstackoff=1")
 	output, err := cmd.CombinedOutput()
 	before, after, ran := bytes.Cut(output, []byte(passed))
 	if text := strings.TrimSpace(progressLines.ReplaceAllString(string(before)+string(after), "")); err != nil || !ran {
@@ -134,25 +134,9 @@ func runChild(t *testing.T, flags []string) {
 // progressLines match what package testing prints around the child's log.
 var progressLines = regexp.MustCompile(`(?m)^\s*(=== \w+ .*|--- (PASS|FAIL): .*|PASS|FAIL)\n`)
 
-// scratch returns a directory for a child's files. Simulated syncs take their time from the world, so it is in
-// memory if there is room.
-func scratch(t *testing.T) string {
-	t.Helper()
-	const memory, neededBytes = "/dev/shm", 4 << 30
-	var stat syscall.Statfs_t
-	if syscall.Statfs(memory, &stat) == nil && stat.Bavail*uint64(stat.Bsize) >= neededBytes {
-		if dir, err := os.MkdirTemp(memory, "holdfast-"); err == nil {
-			t.Cleanup(func() { _ = os.RemoveAll(dir) })
-			return dir
-		}
-	}
-	return t.TempDir()
-}
-
 func runWorld(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	dir, began := os.Getenv(scratchVariable), time.Now()
-	_ = os.Setenv("GOTMPDIR", dir) //nolint:usetesting // t.TempDir uses it; t.Setenv fails in a parallel test
 	useHugePages()
 	// A world allocates much and keeps little.
 	const gcPercent = 400
