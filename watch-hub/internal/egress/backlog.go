@@ -22,8 +22,9 @@ type backlog struct {
 	bytes     int
 	turn      int64             // of the last entry taken
 	behind    map[uint64]behind // by registration ID
-	// growth is by how many bytes live deliveries have recently been added faster than entries were taken.
-	growth int
+	// growth is by how many bytes entries of grown registrations have recently been added faster than they were taken.
+	// A shared entry counts once. allowance is half of the earlier size of those entries, as outgrown last measured it.
+	growth, allowance int
 }
 
 // backlogEntry is a delivery or an end notice for the registrations ids.
@@ -51,23 +52,46 @@ func (b *backlog) has(id uint64) bool {
 // far reports whether the registration has more than one response's worth of entries.
 func (b *backlog) far(id uint64) bool { return b.behind[id].turn-b.turn > int64(b.partBytes) }
 
-// release does nothing unless live deliveries have made the backlog grow by half. The link then cannot carry them,
-// perhaps because they are sent twice, so their registrations would never leave. It removes all that have grown since
-// they joined, at once so that they still share deliveries, and returns their entries and their join notices, in order.
-func (b *backlog) release() (entries []entry) {
-	if b.growth <= (b.bytes-b.growth)/2+b.partBytes {
-		return nil
+// grown reports whether the registration has more in the backlog than when it joined.
+func (b *backlog) grown(id uint64) bool {
+	r := b.behind[id]
+	return r.joined && r.bytes > r.bytesAtJoin
+}
+
+// outgrown reports whether the entries of the grown registrations have together grown by half. Their share of the link
+// then cannot carry their live deliveries, perhaps because those are sent twice, so they would never leave. If the queue
+// is nearly full, any growth beyond partBytes is too much.
+func (b *backlog) outgrown(nearlyFull bool) bool {
+	exceeded := func() bool { return b.growth > b.partBytes+b.allowance || nearlyFull && b.growth > b.partBytes }
+	if !exceeded() {
+		return false // the last measurement saves a scan for each delivery
 	}
-	b.growth = 0
+	bytes, gained := 0, 0
+	for _, e := range b.entries {
+		if slices.ContainsFunc(e.ids, b.grown) {
+			bytes += e.bytes
+		}
+	}
+	for id, r := range b.behind {
+		if b.grown(id) {
+			gained += r.bytes - r.bytesAtJoin
+		}
+	}
+	b.growth = min(b.growth, gained, bytes) // forget the registrations that have ended
+	b.allowance = (bytes - b.growth) / 2
+	return exceeded()
+}
+
+// release removes the grown registrations, at once so that they still share deliveries. It returns their entries and
+// their join notices, in order. At least one registration must have grown.
+func (b *backlog) release() (entries []entry) {
+	b.growth, b.allowance = 0, 0
 	released, notice := map[uint64]bool{}, entry{from: math.MaxInt64}
 	for id, r := range b.behind {
-		if r.joined && r.bytes > r.bytesAtJoin {
+		if b.grown(id) {
 			delete(b.behind, id)
 			released[id], notice.joined, notice.from = true, append(notice.joined, id), min(notice.from, r.from)
 		}
-	}
-	if len(released) == 0 {
-		return nil
 	}
 	slices.Sort(notice.joined)
 	sort.Sort(b.entries) // a sorted slice is also a heap
@@ -106,10 +130,8 @@ func (b *backlog) divert(d *watchv1.Delivery, bytes int) (others []uint64) {
 			others = append(others, id)
 		}
 	}
-	before := b.bytes
 	b.deliver(d, near, bytes)
 	b.deliver(d, far, bytes)
-	b.growth += b.bytes - before
 	return others
 }
 
@@ -180,6 +202,9 @@ func (b *backlog) add(e entry, ids []uint64) {
 	}
 	heap.Push(&b.entries, &backlogEntry{e, ids, turn})
 	b.bytes += e.bytes
+	if slices.ContainsFunc(ids, b.grown) {
+		b.growth += e.bytes
+	}
 }
 
 // nextBytes returns about how many bytes the next call to take will add to a response.
@@ -199,7 +224,11 @@ func (b *backlog) take(response *watchv1.HubResponse, entriesMax int) {
 		}
 		heap.Pop(&b.entries)
 		bytes, b.bytes, b.turn = bytes+e.bytes, b.bytes-e.bytes, e.turn
-		b.growth = max(b.growth-e.bytes, 0)
+		if slices.ContainsFunc(e.ids, b.grown) {
+			if b.growth -= e.bytes; b.growth <= 0 {
+				b.growth, b.allowance = 0, 0
+			}
+		}
 		put(response, &e.entry, e.delivery.GetFrom())
 		for _, id := range e.ids {
 			r := b.behind[id]
@@ -215,7 +244,7 @@ func (b *backlog) take(response *watchv1.HubResponse, entriesMax int) {
 		}
 	}
 	if len(b.entries) == 0 {
-		b.entries, b.behind = nil, nil // maps do not shrink
+		*b = backlog{partBytes: b.partBytes} // maps do not shrink
 	}
 }
 

@@ -222,3 +222,75 @@ func TestEndNoticeOfAReusedIDLeavesTheBacklogInOrder(t *testing.T) {
 	require.Equal(t, []string{"live 10, 1 of (9, 10] to [2], 1 of (9, 10] to [2], 2 of (9, 12] to [2], 2 of (9, 14] to [2], " +
 		"1 of (9, 15] to [2], ended 2, joined [2]"}, takeAll(q))
 }
+
+// play runs a link that carries 256 KiB in each of 300 steps. In each step it calls refill, and queues a revision of
+// eventKiB for ids, of which the first is live. It returns the largest number of steps for which a revision waited for
+// that registration, and the registrations that joined.
+func play(t *testing.T, q *egress.Queue, refill func(), eventKiB int, ids ...uint64) (lagMax int64, joined []uint64) {
+	t.Helper()
+	credit := 0
+	for revision := q.Sent() + 1; revision <= 1300; revision++ {
+		refill()
+		offer(t, q, true, revision, eventKiB<<10, ids...)
+		q.SetWatermark(revision)
+		for credit += 256 << 10; credit > 0 && q.Bytes() > 0; {
+			before := q.Bytes()
+			response, _ := q.Take()
+			credit, joined = credit-(before-q.Bytes()), append(joined, response.GetJoined()...)
+		}
+		credit, lagMax = min(credit, 0), max(lagMax, revision-q.Sent())
+	}
+	return lagMax, joined
+}
+
+// The catch-ups of other keys neither hide that a registration falls behind, nor raise how far it may.
+func TestShortCatchUpOfABusyKeyPassesLongOnes(t *testing.T) {
+	for _, c := range []struct{ eventKiB, endless, queuedMiB int }{
+		{160, 1, 0}, {160, 100, 0}, {64, 4, 0}, {16, 30, 0}, {160, 0, 20},
+	} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			q := egress.New(egress.DefaultLimits())
+			q.Start(1000)
+			catchUp(t, q, 2, 512)
+			catchUp(t, q, 3, c.queuedMiB<<10)
+			refill := func() {
+				for before := -1; q.Bytes() > before; {
+					before = q.Bytes()
+					for n := range uint64(c.endless) {
+						if !q.MustPause(10 + n) {
+							offer(t, q, false, 1, 128<<10, 10+n)
+						}
+					}
+				}
+			}
+			lagMax, joined := play(t, q, refill, c.eventKiB, 1, 2)
+			require.Contains(t, joined, uint64(2))
+			require.LessOrEqual(t, lagMax, int64(10))
+		})
+	}
+}
+
+// The queue has no room for these registrations to grow by half.
+func TestRegistrationsLeaveTheBacklogBeforeTheQueueOverflows(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	catchUp(t, q, 2, 12<<10)
+	catchUp(t, q, 3, 12<<10)
+	_, joined := play(t, q, func() {}, 200, 1, 2, 3)
+	require.ElementsMatch(t, []uint64{2, 3}, joined)
+}
+
+func TestGrowthOfAnEndedRegistrationDoesNotCountAgainstOthers(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	catchUp(t, q, 2, 8<<10)
+	catchUp(t, q, 3, 2<<10)
+	offer(t, q, true, 1001, 4<<20, 2)
+	q.End(&watchv1.Ended{Id: 2})
+	for revision := int64(1002); revision <= 1005; revision++ {
+		offer(t, q, true, revision, 100<<10, 3)
+	}
+	q.SetWatermark(1005)
+	first, _ := q.Take()
+	require.EqualValues(t, 1005, first.GetLiveTo())
+}
