@@ -30,7 +30,8 @@ SIMULATION_FLAGS := -tags=simulation -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
 # would starve the servers, whose timeouts are real.
 GO_TEST_FLAGS := -shuffle=on -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
-# The tests of `make ci` keep their data in memory, so that their results do not depend on the speed of the disk.
+# The tests of `make ci` keep their data in memory, so that their results do not depend on the speed of the disk. Each
+# run has a new TMPDIR, so Go does not reuse cached results.
 GO_TEST = '$(CURDIR)/tools/in-memory.sh' go test
 
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
@@ -271,7 +272,7 @@ LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
 ## test-short: Run the unit tests and tests/docs, which is the end-to-end smoke test, without the race detector
 .PHONY: test-short
 test-short: build bin/cluster bin/etcdctl bin/nats-server
-	$(GO_TEST) $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
+	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
 	$(GO_TEST) -count=1 ./tests/docs/...
 
 DURATION ?= 10m

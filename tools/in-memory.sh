@@ -2,7 +2,7 @@
 # Usage: tools/in-memory.sh COMMAND...
 # Runs a test command with its temporary files in memory. The servers in tests have real timeouts, so a disk that
 # stalls under other work would fail tests of correct code. The command keeps its usual temporary directory if TMPDIR
-# is set, or if /dev/shm is missing, is too small or does not allow running programs.
+# or GOTMPDIR is set, or if /dev/shm is missing, is too small or does not allow running programs.
 set -euo pipefail
 memory=/dev/shm needed_kib=$((4 << 20))
 
@@ -11,7 +11,7 @@ usable() {
 		[ "$(df -Pk $memory | awk 'NR == 2 {print $4}')" -ge $needed_kib ] &&
 		! grep -Eq "^[^ ]+ $memory [^ ]+ [^ ]*noexec" /proc/mounts
 }
-[ -z "${TMPDIR:-}" ] && usable || exec "$@"
+[ -z "${TMPDIR:-}${GOTMPDIR:-}" ] && usable || exec "$@"
 
 # A failed test prints the paths of its logs, so those stay.
 clean() {
@@ -19,5 +19,6 @@ clean() {
 	rmdir --ignore-fail-on-non-empty "$dir"
 }
 dir=$(mktemp -d $memory/holdfast-XXXX)
-trap clean EXIT
+trap 'clean || true' EXIT # keep the command's exit code
+chmod 711 "$dir"          # some tests start programs as another user
 TMPDIR=$dir "$@"
