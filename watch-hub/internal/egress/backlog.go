@@ -23,8 +23,8 @@ type backlog struct {
 	turn      int64             // of the last entry taken
 	behind    map[uint64]behind // by registration ID
 	// growth is by how many bytes entries of grown registrations have recently been added faster than they were taken.
-	// A shared entry counts once. allowance is half of the earlier size of those entries, as outgrown last measured it.
-	growth, allowance int
+	// A shared entry counts once. outgrown does not measure those entries until growth exceeds allowed plus partBytes.
+	growth, allowed int
 }
 
 // backlogEntry is a delivery or an end notice for the registrations ids.
@@ -40,6 +40,8 @@ type behind struct {
 	// joined is true if its join notice is postponed. The receiver then has at least revision from.
 	joined bool
 	from   int64
+	// ended is true if its last entry is an end notice.
+	ended bool
 	// bytes is the size of its entries, and bytesAtJoin what it was when the registration joined.
 	bytes, bytesAtJoin int
 }
@@ -62,9 +64,11 @@ func (b *backlog) grown(id uint64) bool {
 // then cannot carry their live deliveries, perhaps because those are sent twice, so they would never leave. If the queue
 // is nearly full, any growth beyond partBytes is too much.
 func (b *backlog) outgrown(nearlyFull bool) bool {
-	exceeded := func() bool { return b.growth > b.partBytes+b.allowance || nearlyFull && b.growth > b.partBytes }
-	if !exceeded() {
-		return false // the last measurement saves a scan for each delivery
+	if nearlyFull {
+		b.allowed = 0
+	}
+	if b.growth <= b.allowed+b.partBytes {
+		return false
 	}
 	bytes, gained := 0, 0
 	for _, e := range b.entries {
@@ -78,20 +82,42 @@ func (b *backlog) outgrown(nearlyFull bool) bool {
 		}
 	}
 	b.growth = min(b.growth, gained, bytes) // forget the registrations that have ended
-	b.allowance = (bytes - b.growth) / 2
-	return exceeded()
+	if !nearlyFull {
+		b.allowed = min((bytes-b.growth)/2, b.growth) // the entries change, so measure again after partBytes more
+	}
+	return b.growth > b.allowed+b.partBytes
 }
 
-// release removes the grown registrations, at once so that they still share deliveries. It returns their entries and
-// their join notices, in order. At least one registration must have grown.
-func (b *backlog) release() (entries []entry) {
-	b.growth, b.allowance = 0, 0
-	released, notice := map[uint64]bool{}, entry{from: math.MaxInt64}
-	for id, r := range b.behind {
-		if b.grown(id) {
-			delete(b.behind, id)
-			released[id], notice.joined, notice.from = true, append(notice.joined, id), min(notice.from, r.from)
+// leaving returns the registrations to release, which are the grown ones. An entry that they share with others must be
+// copied. If the copies exceed roomBytes, all that share an entry leave too, unless they await more catch-up deliveries.
+func (b *backlog) leaving(roomBytes int) map[uint64]bool {
+	stays := func(id uint64) bool { return !b.grown(id) }
+	for _, e := range b.entries {
+		if slices.ContainsFunc(e.ids, b.grown) && slices.ContainsFunc(e.ids, stays) {
+			roomBytes -= e.bytes
 		}
+	}
+	ids := map[uint64]bool{}
+	for _, e := range b.entries {
+		for _, id := range e.ids {
+			if r := b.behind[id]; b.grown(id) || roomBytes < 0 && len(e.ids) > 1 && (r.joined || r.ended) {
+				ids[id] = true
+			}
+		}
+	}
+	return ids
+}
+
+// release removes the leaving registrations, at once so that they still share deliveries. It returns their entries and
+// their join notices, in order. At least one registration must have grown.
+func (b *backlog) release(roomBytes int) (entries []entry) {
+	b.growth, b.allowed = 0, 0
+	released, notice := b.leaving(roomBytes), entry{from: math.MaxInt64}
+	for id := range released {
+		if r := b.behind[id]; r.joined {
+			notice.joined, notice.from = append(notice.joined, id), min(notice.from, r.from)
+		}
+		delete(b.behind, id)
 	}
 	slices.Sort(notice.joined)
 	sort.Sort(b.entries) // a sorted slice is also a heap
@@ -197,7 +223,7 @@ func (b *backlog) add(e entry, ids []uint64) {
 	turn += int64(max(e.bytes, 1)) // a registration's turns must differ, because they keep its entries in order
 	for _, id := range ids {
 		r := b.behind[id]
-		r.turn, r.bytes = turn, r.bytes+e.bytes
+		r.turn, r.bytes, r.ended = turn, r.bytes+e.bytes, e.ended != nil
 		b.behind[id] = r
 	}
 	heap.Push(&b.entries, &backlogEntry{e, ids, turn})
@@ -226,7 +252,7 @@ func (b *backlog) take(response *watchv1.HubResponse, entriesMax int) {
 		bytes, b.bytes, b.turn = bytes+e.bytes, b.bytes-e.bytes, e.turn
 		if slices.ContainsFunc(e.ids, b.grown) {
 			if b.growth -= e.bytes; b.growth <= 0 {
-				b.growth, b.allowance = 0, 0
+				b.growth, b.allowed = 0, 0
 			}
 		}
 		put(response, &e.entry, e.delivery.GetFrom())

@@ -2,6 +2,7 @@ package egress_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -293,4 +294,32 @@ func TestGrowthOfAnEndedRegistrationDoesNotCountAgainstOthers(t *testing.T) {
 	q.SetWatermark(1005)
 	first, _ := q.Take()
 	require.EqualValues(t, 1005, first.GetLiveTo())
+}
+
+func TestLongCatchUpThatStopsGrowingHoldsBackNoShortOne(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	catchUp(t, q, 2, 16<<10)
+	for range 5 {
+		offer(t, q, true, 1000, 100<<10, 2)
+	}
+	catchUp(t, q, 3, 256)
+	lagMax, joined := play(t, q, func() {}, 160, 1, 3)
+	require.Contains(t, joined, uint64(3))
+	require.LessOrEqual(t, lagMax, int64(10))
+}
+
+// If only one of these registrations left, it would take copies of their shared deliveries.
+func TestReleaseDoesNotOverflowANearlyFullQueue(t *testing.T) {
+	q := egress.New(egress.DefaultLimits())
+	q.Start(1000)
+	catchUp(t, q, 2, 12<<10)
+	catchUp(t, q, 3, 8<<10)
+	offer(t, q, true, 1001, 7<<20, 2, 3)
+	q.End(&watchv1.Ended{Id: 3})
+	for revision := int64(1002); revision <= 1010; revision++ {
+		offer(t, q, true, revision, 200<<10, 2)
+	}
+	require.Equal(t, 27<<20+9*200<<10, q.Bytes())
+	require.Contains(t, strings.Join(takeAll(q), "\n"), "ended 3, joined [2]")
 }

@@ -109,8 +109,8 @@ func (q *Queue) Deliver(d *watchv1.Delivery, live bool, bytes int) bool {
 	case len(q.backlog.behind) == 0 || !slices.ContainsFunc(ids, q.backlog.has):
 		q.add(entry{delivery: d, bytes: bytes})
 	default:
-		if q.backlog.outgrown(q.size() > q.limits.QueueBytes-q.limits.QueueBytes/8) {
-			q.add(q.backlog.release()...)
+		if freeBytes := q.limits.QueueBytes - q.size(); q.backlog.outgrown(freeBytes < q.limits.QueueBytes/8) {
+			q.add(q.backlog.release(freeBytes / 2)...) // the other half is for the next live deliveries
 		}
 		if d.Registrations = q.backlog.divert(d, bytes); len(d.GetRegistrations()) > 0 {
 			q.add(entry{delivery: d, bytes: bytes})
