@@ -40,6 +40,13 @@ func (c *connection) claim(mibs int) fair.Claim {
 	return fair.Claim{Client: fair.Client{Identity: c.id, Connection: c.id}, Cost: int64(mibs) * mib}
 }
 
+// pass sleeps for d, and then waits for the checks that are due at the same instant. They could otherwise run in
+// the middle of the test's next step.
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
 var onePart = make([]byte, mib)
 
 // send hands a response to the connection, in parts of 1 MiB, and reports how long it waited for the budget.
@@ -104,7 +111,7 @@ func TestStalledClientsDoNotBlockOthers(t *testing.T) {
 		defer alsoHeld.Free()
 		require.Equal(t, overdueAfter, waited)
 
-		time.Sleep(time.Minute)
+		pass(time.Minute)
 		require.False(t, first.evicted.Load() || second.evicted.Load(), "no client is closed while none waits")
 		parts, waited := third.send(t, b, 40)
 		require.LessOrEqual(t, waited, 2*checkInterval)
@@ -113,8 +120,7 @@ func TestStalledClientsDoNotBlockOthers(t *testing.T) {
 		parts.Free()
 
 		first.closed.Store(true)
-		time.Sleep(checkInterval)
-		synctest.Wait()
+		pass(checkInterval)
 		require.Zero(t, b.large.Used()+b.overdue.Used())
 	})
 }
@@ -134,7 +140,7 @@ func TestAConnectionThatReadsIsNotClosed(t *testing.T) {
 		require.Greater(t, waited, 2*pauseLeast)
 		require.False(t, slow.evicted.Load())
 		parts.Free()
-		time.Sleep(time.Minute)
+		pass(time.Minute)
 	})
 }
 
@@ -161,12 +167,12 @@ func TestOnlyAReaderThatHasStoppedIsClosed(t *testing.T) {
 					}
 				}()
 				for step, pauseS := range []int{4, 4, 7, 14, 28, 29, 1} {
-					time.Sleep(time.Duration(pauseS) * time.Second)
+					pass(time.Duration(pauseS) * time.Second)
 					read(slow, step, parts)
 				}
-				time.Sleep(pauseMost - time.Second)
+				pass(pauseMost - time.Second)
 				require.False(t, slow.evicted.Load())
-				time.Sleep(2 * time.Second)
+				pass(2 * time.Second)
 				require.True(t, slow.evicted.Load())
 			})
 		})
@@ -189,7 +195,7 @@ func TestASharedResponseIsReservedOnce(t *testing.T) {
 		require.EqualValues(t, 30*mib, b.large.Used())
 
 		gone.closed.Store(true)
-		time.Sleep(2 * checkInterval)
+		pass(2 * checkInterval)
 		never.Free() // a late Free must not count twice
 		require.EqualValues(t, 28*mib, b.large.Used())
 
@@ -212,14 +218,14 @@ func TestAdoptedResponses(t *testing.T) {
 		}
 		unread := send(stopped)
 		defer unread.Free()
-		time.Sleep(time.Minute)
+		pass(time.Minute)
 		require.False(t, stopped.evicted.Load(), "there is room for its response")
 
 		parts := send(reading)
 		require.Equal(t, 30*mib, parts.Len())
 		require.EqualValues(t, 60*mib, b.overdue.Used())
 		for _, part := range parts[:len(parts)-1] {
-			time.Sleep(time.Second)
+			pass(time.Second)
 			part.Free()
 		}
 		require.True(t, stopped.evicted.Load())
@@ -250,7 +256,7 @@ func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 		require.False(t, b.BeginUnreserved())
 		for readers[0].Remaining() > 0 {
 			for _, reader := range readers {
-				time.Sleep(2 * time.Second)
+				pass(2 * time.Second)
 				_, err := reader.Discard(stepBytes)
 				require.NoError(t, err)
 			}
@@ -269,7 +275,7 @@ func TestAStreamKeepsItsReservationUntilItsLastPageIsSent(t *testing.T) {
 		r.SendPage(c, onePart).Free()
 		require.EqualValues(t, 20*mib, b.large.Used())
 
-		time.Sleep(overdueAfter)
+		pass(overdueAfter)
 		last := r.SendPage(c, onePart)
 		require.Equal(t, []int64{0, 20 * mib}, []int64{b.large.Used(), b.overdue.Used()}, "a long stream makes room for others")
 		r.Release()
