@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -100,7 +101,8 @@ func (w *Workload) Past(ctx context.Context, c Client) {
 
 // Bare records watches over a plain gRPC stream, without clientv3. When the stream ends, a new
 // watch resumes after the last covered revision. ended, which may be nil, receives the error only
-// if the watch had been created, because connecting to a restarted process fails briefly.
+// if the watch had been created, because connecting to a restarted process fails briefly. It is not
+// called for a watch that ends as compacted, which the history checker compares with the compactions.
 func (w *Workload) Bare(ctx context.Context, c Client, prev bool, ended func(error)) {
 	next := int64(1)
 	for n := 0; ctx.Err() == nil; n++ {
@@ -109,7 +111,7 @@ func (w *Workload) Bare(ctx context.Context, c Client, prev bool, ended func(err
 		if ctx.Err() != nil {
 			return
 		}
-		if created && ended != nil {
+		if created && ended != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 			ended(err)
 		}
 		next = h.Next()
@@ -136,8 +138,11 @@ func (w *Workload) bare(ctx context.Context, c Client, h *history.Watch) (create
 		}
 		at := w.Now()
 		if r.Canceled {
-			h.Finish(errors.New(r.CancelReason), r.CompactRevision)
-			return created, errors.New(r.CancelReason)
+			if err = errors.New(r.CancelReason); r.CompactRevision != 0 {
+				err = rpctypes.ErrCompacted
+			}
+			h.Finish(err, r.CompactRevision)
+			return created, err
 		}
 		if r.Created {
 			w.AddWatch(h)
