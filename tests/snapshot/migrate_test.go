@@ -175,7 +175,7 @@ func TestMigrateMembersAtDifferentIndexes(t *testing.T) {
 	c.Start(t, leader)
 	require.Equal(t, ids, identityOf(t, c))
 	for _, name := range c.Processes() {
-		// A member is ready, and forwards reads, before the leader has connected to it and told it the new term.
+		// A member can be ready, and forward reads, before it receives the new term from the leader.
 		require.Eventually(t, func() bool { return statusOf(t, c, name).RaftTerm > term }, timeout, 10*time.Millisecond, name)
 		leases, err := client(t, c, c.ClientURL(name)).Leases(bounded(t))
 		require.NoError(t, err)
