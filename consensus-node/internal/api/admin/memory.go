@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -21,6 +22,8 @@ const (
 	unchargedBytesMax = 64 << 10
 	// Larger responses may hold 1/budgetShare of the memory budget.
 	budgetShare = 4
+	// dropCheckInterval is the interval at which a response that is not written yet is checked for having been dropped.
+	dropCheckInterval = 250 * time.Millisecond
 )
 
 // Memory charges the large responses of the admin port to the memory budget until gRPC has written them. The server
@@ -61,8 +64,15 @@ func releasedWhenWritten(response []byte, release func()) mem.BufferSlice {
 		release()
 		return mem.BufferSlice{mem.SliceBuffer(response)}
 	}
-	pool := &releaser{release: release}
-	runtime.AddCleanup(pool, func(release func()) { release() }, release) // gRPC may drop the response of a cancelled call
+	ended := new(atomic.Bool)
+	pool := &releaser{release: func() { release(); ended.Store(true) }}
+	runtime.AddCleanup(pool, func(ended *atomic.Bool) { ended.Store(true) }, ended) // gRPC may drop the response of a cancelled call
+	go func() {
+		for !ended.Load() {
+			time.Sleep(dropCheckInterval)
+		}
+		release()
+	}()
 	return mem.BufferSlice{mem.NewBuffer(&response, pool)}
 }
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/encoding"
@@ -33,8 +34,9 @@ func compress(original mem.BufferSlice, compressor encoding.Compressor, queue *f
 		out[i] = mem.NewBuffer(&step, p)
 	}
 	// gRPC may drop the buffers of a cancelled call or a closed connection without freeing them.
-	p.cleanup = runtime.AddCleanup(p, (*charge).releaseAll, w.charge)
-	w.charge.releaseOnClose(closed)
+	dropped := new(atomic.Bool)
+	runtime.AddCleanup(p, func(dropped *atomic.Bool) { dropped.Store(true) }, dropped)
+	w.charge.releaseWhen(func() bool { return closed() || dropped.Load() })
 	return out, true
 }
 
@@ -88,7 +90,6 @@ type progress struct {
 	mem.NopBufferPool
 
 	charge               *charge
-	cleanup              runtime.Cleanup
 	steps, originalBytes int64
 
 	mu                       sync.Mutex
@@ -101,9 +102,7 @@ func (p *progress) Put(*[]byte) {
 	p.charge.release(stepBytes)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.writtenSteps++; p.writtenSteps == p.steps {
-		p.cleanup.Stop()
-	}
+	p.writtenSteps++
 	due := p.originalBytes * p.writtenSteps / p.steps
 	for ; len(p.original) > 0 && p.freedBytes+int64(p.original[0].Len()) <= due; p.original = p.original[1:] {
 		p.freedBytes += int64(p.original[0].Len())
@@ -134,18 +133,18 @@ func (c *charge) release(bytes int64) {
 
 func (c *charge) releaseAll() { c.release(math.MaxInt64) }
 
-// releaseOnClose releases the charge soon after closed reports true.
-func (c *charge) releaseOnClose(closed func() bool) {
+// releaseWhen releases the charge soon after abandoned reports true.
+func (c *charge) releaseWhen(abandoned func() bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.bytes == 0 {
 		return
 	}
 	c.timer = time.AfterFunc(overdue.CheckInterval, func() {
-		if closed() {
+		if abandoned() {
 			c.releaseAll()
 		} else {
-			c.releaseOnClose(closed)
+			c.releaseWhen(abandoned)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package budget
 
 import (
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -282,5 +283,20 @@ func TestAStreamKeepsItsReservationUntilItsLastPageIsSent(t *testing.T) {
 		require.EqualValues(t, mib, b.overdue.Used())
 		last.Free()
 		require.Zero(t, b.overdue.Used())
+	})
+}
+
+func TestMemoryReturnsIfThePartsAreDropped(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		b, c := newBudget(), &connection{id: 1}
+		free := func() bool {
+			runtime.GC()
+			return b.large.Used()+b.overdue.Used() == 0
+		}
+		parts, _ := c.send(t, b, 20)
+		require.Never(t, free, 5*checkInterval/2, checkInterval)
+		runtime.KeepAlive(parts)
+		require.Eventually(t, free, time.Minute, checkInterval)
+		require.False(t, c.evicted.Load())
 	})
 }

@@ -2,6 +2,7 @@ package budget
 
 import (
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/mem"
@@ -26,6 +27,9 @@ type delivery struct {
 	conn     Connection
 	unsent   map[*part]struct{}
 	timer    *time.Timer
+	// dropped is set once the parts have been collected as garbage. gRPC may drop those of a cancelled call without
+	// freeing them.
+	dropped atomic.Bool
 	// sent and drained are the connection's highest counts so far. progressAt is when one last rose, as the time since
 	// the call's first message.
 	sent, drained int64
@@ -74,9 +78,9 @@ func (r *Response) deliver(conn Connection, parts []*part, began time.Time) mem.
 	if len(d.unsent) == 0 {
 		return out
 	}
-	runtime.AddCleanup(&pools[0], (*delivery).abandon, d) // gRPC may drop the parts of a cancelled call without freeing them
+	runtime.AddCleanup(&pools[0], func(d *delivery) { d.dropped.Store(true) }, d)
 	d.timer = time.AfterFunc(checkInterval, func() {
-		if conn.Closed() {
+		if conn.Closed() || d.dropped.Load() {
 			d.abandon()
 		} else if d.check(time.Since(began)) {
 			conn.Evict()
