@@ -7,6 +7,10 @@
 // packets: data is delayed, and arrives after the link is restored if both ends are still
 // connected. A Refused link closes its existing connections, and new ones immediately.
 //
+// Holding one direction is harder to detect than dropping its packets. Dropped packets include TCP's
+// acknowledgements, so the other direction soon stalls too. Here it continues, and a process that
+// still hears its peer may notice the fault only when the connection times out.
+//
 // A Fault instead affects the connections that one side dials, and can also delay, limit or misdirect them.
 //
 // The relay does not interpret the traffic. It identifies child processes of the current process by
