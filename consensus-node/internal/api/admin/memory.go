@@ -22,7 +22,7 @@ const (
 	unchargedBytesMax = 64 << 10
 	// Larger responses may hold 1/budgetShare of the memory budget.
 	budgetShare = 4
-	// dropCheckInterval is the interval at which a response that is not written yet is checked for having been dropped.
+	// dropCheckInterval is the interval between checks whether gRPC has dropped a response.
 	dropCheckInterval = 250 * time.Millisecond
 )
 
@@ -64,16 +64,21 @@ func releasedWhenWritten(response []byte, release func()) mem.BufferSlice {
 		release()
 		return mem.BufferSlice{mem.SliceBuffer(response)}
 	}
-	ended := new(atomic.Bool)
-	pool := &releaser{release: func() { release(); ended.Store(true) }}
-	runtime.AddCleanup(pool, func(ended *atomic.Bool) { ended.Store(true) }, ended) // gRPC may drop the response of a cancelled call
-	go func() {
-		for !ended.Load() {
-			time.Sleep(dropCheckInterval)
-		}
-		release()
-	}()
+	// gRPC may drop the response of a cancelled call without freeing it. The cleanup only sets a flag, because it
+	// runs outside simulated time.
+	pool, collected := &releaser{release: release}, new(atomic.Bool)
+	runtime.AddCleanup(pool, func(collected *atomic.Bool) { collected.Store(true) }, collected)
+	releaseOnceSet(collected, release)
 	return mem.BufferSlice{mem.NewBuffer(&response, pool)}
+}
+
+// releaseOnceSet calls release soon after the flag is set.
+func releaseOnceSet(flag *atomic.Bool, release func()) {
+	if flag.Load() {
+		release()
+	} else {
+		time.AfterFunc(dropCheckInterval, func() { releaseOnceSet(flag, release) })
+	}
 }
 
 // releaser is the mem.BufferPool of one response.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/mem"
 
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -18,19 +18,14 @@ func TestMemoryReturnsWhenAResponseIsWrittenOrDropped(t *testing.T) {
 		const bytes = 1 << 20
 		m := NewMemory(fair.NewBudget(budgetShare * bytes))
 		ctx := context.WithValue(t.Context(), connectionKey{}, &connection{open: t.Context()})
-		respond := func() mem.BufferSlice {
-			release, err := m.reserve(ctx, bytes)
-			require.NoError(t, err)
-			return releasedWhenWritten(make([]byte, bytes), release)
-		}
-		respond().Free()
-		require.Zero(t, m.Queue.Used())
-
-		response := respond()
-		waiting := make(chan error, 1)
+		release, err := m.reserve(ctx, bytes)
+		require.NoError(t, err)
+		response := releasedWhenWritten(make([]byte, bytes), release)
+		waiting := make(chan func(), 1)
 		go func() {
-			_, err := m.reserve(ctx, bytes)
-			waiting <- err
+			release, err := m.reserve(ctx, bytes)
+			assert.NoError(t, err)
+			waiting <- release
 		}()
 		answered := func() bool {
 			runtime.GC()
@@ -39,6 +34,8 @@ func TestMemoryReturnsWhenAResponseIsWrittenOrDropped(t *testing.T) {
 		require.Never(t, answered, 2500*time.Millisecond, time.Second)
 		runtime.KeepAlive(response)
 		require.Eventually(t, answered, time.Minute, time.Second)
-		require.NoError(t, <-waiting)
+
+		releasedWhenWritten(make([]byte, bytes), <-waiting).Free()
+		require.Zero(t, m.Queue.Used())
 	})
 }

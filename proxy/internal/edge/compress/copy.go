@@ -33,7 +33,8 @@ func compress(original mem.BufferSlice, compressor encoding.Compressor, queue *f
 	for i, step := range w.steps {
 		out[i] = mem.NewBuffer(&step, p)
 	}
-	// gRPC may drop the buffers of a cancelled call or a closed connection without freeing them.
+	// gRPC may drop the buffers of a cancelled call or a closed connection without freeing them. The cleanup
+	// only sets a flag, because it runs outside simulated time.
 	dropped := new(atomic.Bool)
 	runtime.AddCleanup(p, func(dropped *atomic.Bool) { dropped.Store(true) }, dropped)
 	w.charge.releaseWhen(func() bool { return closed() || dropped.Load() })

@@ -28,7 +28,7 @@ type delivery struct {
 	unsent   map[*part]struct{}
 	timer    *time.Timer
 	// dropped is set once the parts have been collected as garbage. gRPC may drop those of a cancelled call without
-	// freeing them.
+	// freeing them. The cleanup only sets this flag, because it runs outside simulated time.
 	dropped atomic.Bool
 	// sent and drained are the connection's highest counts so far. progressAt is when one last rose, as the time since
 	// the call's first message.
