@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding/gzip"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
@@ -17,11 +18,12 @@ import (
 // A client of a node's admin port makes many large reads at once, and does not read the responses at first.
 func TestUnreadAdminResponsesStayWithinTheBudget(t *testing.T) {
 	const calls, keys = 20, 10
-	for name, tc := range map[string]struct{ method, then string }{
-		"it reads":       {pb.KV_Range_FullMethodName, "read"},
-		"it cancels":     {pb.KV_Range_FullMethodName, "cancel"},
-		"it disconnects": {pb.KV_Range_FullMethodName, "close"},
-		"streams":        {pb.KV_RangeStream_FullMethodName, "read"},
+	for name, tc := range map[string]struct{ method, compressor, then string }{
+		"it reads":       {pb.KV_Range_FullMethodName, "", "read"},
+		"it cancels":     {pb.KV_Range_FullMethodName, "", "cancel"},
+		"it disconnects": {pb.KV_Range_FullMethodName, "", "close"},
+		"it compresses":  {pb.KV_Range_FullMethodName, gzip.Name, "read"},
+		"streams":        {pb.KV_RangeStream_FullMethodName, "", "read"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Parallel(t, func(t *testing.T) {
@@ -34,7 +36,7 @@ func TestUnreadAdminResponsesStayWithinTheBudget(t *testing.T) {
 				defer cancel()
 				before, streams := liveHeap(), make([]grpc.ClientStream, calls)
 				for n := range streams {
-					stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, tc.method)
+					stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, tc.method, grpc.UseCompressor(tc.compressor))
 					require.NoError(t, err)
 					require.NoError(t, stream.SendMsg(&pb.RangeRequest{Key: item(0), RangeEnd: item(keys), SortTarget: pb.RangeRequest_MOD}))
 					streams[n] = stream

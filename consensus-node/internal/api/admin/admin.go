@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -98,6 +99,8 @@ func (r rpc) unary(ctx context.Context, in any) (any, error) {
 	case err != nil:
 		return nil, err
 	case release != nil:
+		// gRPC would free the response as soon as it had compressed it, and not report when it has written the copy.
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // fails only if the call has ended
 		return releasedWhenWritten(answer.GetResponse(), release), nil
 	}
 	out := r.output.New().Interface()
