@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
+	_ "google.golang.org/grpc/encoding/gzip" // registers the compressor that clients use
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
