@@ -92,7 +92,8 @@ func txnRanges(t *testing.T, s *system) {
 	put(t, s, prefix+"a", "1")
 	put(t, s, prefix+"b", "1")
 	every := clientv3.Compare(clientv3.Value(prefix), "=", "1").WithPrefix()
-	r, err := s.client.Txn(bounded(t)).If(every).Commit()
+	// As in etcd, a transaction without operations is serializable, so another member may not have the writes yet.
+	r, err := s.client.Txn(bounded(t)).If(every).Then(clientv3.OpGet(prefix)).Commit()
 	require.NoError(t, err)
 	require.True(t, r.Succeeded)
 	put(t, s, prefix+"b", "2")
