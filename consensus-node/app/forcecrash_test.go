@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -40,10 +41,10 @@ func TestForceNewClusterAfterAnInstallationThatWasCutShort(t *testing.T) {
 	node := runNode(t, source)
 	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("k")}))[0])
 	require.NoError(t, node.disk.Store.Flush(t.Context()))
-	meta, err := node.disk.Store.Meta()
+	node.stop() // a running node applies entries of its own
+	meta, err := store.ReadMeta(source.dir().DatabasePath())
 	require.NoError(t, err)
 	record := wal.SnapshotRecord{Index: meta.Index, Term: meta.Term, ConfState: meta.ConfState}
-	node.stop()
 	database, err := os.ReadFile(source.dir().DatabasePath())
 	require.NoError(t, err)
 
