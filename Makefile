@@ -1,7 +1,7 @@
 # How Holdfast is built, run and checked. `make help` lists the targets.
 
 # The modules of go.work, in dependency order.
-MODULES := proto services proxy consensus-node watch-hub lease-service deploy tests
+MODULES := proto services internal proxy consensus-node watch-hub lease-service deploy tests
 # The modules that contain Go files.
 PACKAGED = $(foreach m,$(MODULES),$(if $(shell find $(m) -name '*.go' -print -quit),$(m)))
 PATTERNS = $(foreach m,$(PACKAGED),./$(m)/...)
@@ -388,7 +388,7 @@ gen-check: $(GEN_TOOLS)
 .PHONY: compat-check
 compat-check: bin/apidiff bin/buf $(RELEASES)
 	for r in $(RELEASES); do bin/buf breaking proto --against $$r/src/proto; done
-	tools/api-check.sh '$(MODULES)' $(addsuffix /src,$(RELEASES))
+	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(addsuffix /src,$(RELEASES))
 
 ## compose-check: Validate docker-compose.yml and its override
 .PHONY: compose-check

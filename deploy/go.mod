@@ -69,6 +69,7 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/gorilla/websocket v1.5.3 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.31.0 // indirect
+	github.com/holdfastdb/holdfast/internal v0.0.0
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/klauspost/compress v1.20.3
 	github.com/minio/highwayhash v1.0.4 // indirect
@@ -114,6 +115,7 @@ require (
 
 replace (
 	github.com/holdfastdb/holdfast/consensus-node => ../consensus-node
+	github.com/holdfastdb/holdfast/internal => ../internal
 	github.com/holdfastdb/holdfast/lease-service => ../lease-service
 	github.com/holdfastdb/holdfast/proto => ../proto
 	github.com/holdfastdb/holdfast/proxy => ../proxy

@@ -40,16 +40,17 @@ func modules(t *testing.T) []string {
 
 // may says which of our modules each may import.
 func may() map[string][]string {
-	service := []string{"services", "proto"}
-	everything := []string{"proto", "services", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy"}
+	service := []string{"internal", "services", "proto"}
+	everything := []string{"proto", "services", "internal", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy"}
 	return map[string][]string{
 		"proto":          nil,
 		"services":       {"proto"},
+		"internal":       {"services", "proto"},
 		"proxy":          service,
 		"consensus-node": service,
 		"watch-hub":      service,
 		"lease-service":  service,
-		"deploy":         {"services", "proto", "proxy/app", "consensus-node/app", "watch-hub/app", "lease-service/app"},
+		"deploy":         {"internal", "services", "proto", "proxy/app", "consensus-node/app", "watch-hub/app", "lease-service/app"},
 		"tests":          everything,
 	}
 }
@@ -60,6 +61,8 @@ func because(module string) string {
 		return "the contracts know nobody who speaks them"
 	case "services":
 		return "services is what every service is made of and knows none of them"
+	case "internal":
+		return "the services share the private module, so it depends on none of them"
 	case "deploy":
 		return "deploy puts services together by their app packages alone"
 	case "tests":
