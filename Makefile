@@ -16,13 +16,9 @@ LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD
 export CGO_ENABLED := 0
 export GOFLAGS := $(filter-out -trimpath -buildvcs=false,$(shell go env GOFLAGS)) -trimpath -buildvcs=false
 
-# The builds of the released commits, oldest first. Their data, flags, protocols and Go API must work with
-# every later commit. tests/framework has the same list.
-RELEASES := bin/released bin/released-8cfe286f bin/released-159de185 bin/released-d3c38e6b
-bin/released: COMMIT := a59a0669fdb09a10bc0c76ec1c1ba245af45ed63
-bin/released-8cfe286f: COMMIT := 8cfe286f1c59353370840c9411d1756364edf79a
-bin/released-159de185: COMMIT := 159de18512e33a7e8ad5252aeb8d39648a040fe6
-bin/released-d3c38e6b: COMMIT := d3c38e6bdb4346df786477049dded7ee6a4aaa06
+# The builds of the released commits, oldest first.
+RELEASE_LIST := tests/framework/releases.txt
+RELEASES := $(shell awk '/^[0-9]/ {print "bin/" $$4}' $(RELEASE_LIST) 2>/dev/null)
 # The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd $(RELEASES)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
@@ -104,6 +100,7 @@ $(eval $(call tool,kube-scheduler,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubern
 $(eval $(call tool,helm,kubernetes,helm.sh/helm/v4/cmd/helm))
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 
+$(RELEASES): COMMIT = $(shell awk '$$4 == "$(@F)" {print $$3}' $(RELEASE_LIST))
 $(RELEASES):
 	@tools/cached.sh $@ "$(COMMIT) $$(git hash-object tools/released.sh)" tools/released.sh $(COMMIT)
 

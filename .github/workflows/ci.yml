@@ -28,7 +28,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/holdfast
-          key: tools-${{ hashFiles('tools/*/go.sum', 'Makefile') }}
+          key: tools-${{ hashFiles('tools/*/go.sum', 'Makefile', 'tests/framework/releases.txt') }}
       - run: sudo apt-get update -qq # the runner's package index can name versions that are gone
       # The full-disk tests mount file systems, which needs root. The runner has Docker, Compose and dpkg-deb.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run

@@ -1,9 +1,11 @@
 package framework
 
 import (
+	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -17,11 +19,19 @@ type Release struct {
 	dir    string // in bin/, and the name of its make target
 }
 
+//go:embed releases.txt
+var releaseList string
+
 // Releases returns the released commits, oldest first.
 func Releases() []Release {
-	return []Release{
-		{"a59a066", "released"}, {"8cfe286f", "released-8cfe286f"}, {"159de185", "released-159de185"}, {"d3c38e6b", "released-d3c38e6b"},
+	var releases []Release
+	for line := range strings.Lines(releaseList) {
+		fields := strings.Fields(line)
+		if len(fields) > 0 && !strings.HasPrefix(line, "#") {
+			releases = append(releases, Release{Commit: fields[1], dir: fields[3]})
+		}
 	}
+	return releases
 }
 
 // building admits one build of a release at a time.

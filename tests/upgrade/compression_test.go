@@ -24,6 +24,8 @@ const compressFlag = "--compress-values"
 // releasesWithoutCompression returns the releases before d3c38e6b, which cannot read compressed data.
 func releasesWithoutCompression() []framework.Release { return framework.Releases()[:3] }
 
+func releasesWithCompression() []framework.Release { return framework.Releases()[3:] }
+
 func restartWithFlag(t *testing.T, c *framework.Cluster, name, flag string) {
 	t.Helper()
 	c.Kill(t, name, syscall.SIGKILL)
@@ -225,10 +227,13 @@ func requireCompressed(t *testing.T, pattern ...string) {
 	}
 }
 
-// The fourth release adds compression. It writes a database, a log, a snapshot and a backup with it, and is killed.
-func TestDataOfTheFourthRelease(t *testing.T) {
+// A release writes a database, a log, a snapshot and a backup with compression, and is killed.
+func TestCompressedDataOfARelease(t *testing.T) {
 	t.Parallel()
-	release := framework.Releases()[3]
+	eachOf(t, releasesWithCompression(), compressedDataOpens)
+}
+
+func compressedDataOpens(t *testing.T, release framework.Release) {
 	old, current, bucket := release.Program(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
 	c := framework.Standalone(t, framework.Options{Build: release.Program, Args: []string{compressFlag}})
 	awaitStatus(t, c, "Compression stores")

@@ -65,6 +65,10 @@ func flagsStillParse(t *testing.T, release framework.Release) {
 	for _, program := range []string{"holdfast", "consensus-node", "proxy", "watch-hub", "lease-service"} {
 		help, err := run(t, release.Program(t, program), "--help")
 		require.NoError(t, err)
+		if strings.Contains(help, "--help-all") { // --help lists only the common flags
+			help = must(t, release.Program(t, program), "--help-all")
+		}
+		require.Contains(t, help, "--enable-pprof", "the help must list the rare flags too")
 		flags := flagLine.FindAllStringSubmatch(help, -1)
 		require.Len(t, flags, len(regexp.MustCompile(`(?m)^ {2,6}-`).FindAllString(help, -1)), help)
 		require.NotEmpty(t, flags)
@@ -73,7 +77,7 @@ func flagsStillParse(t *testing.T, release framework.Release) {
 			name, kind := flag[2], flag[3]
 			value, known := values[kind]
 			switch choices := regexp.MustCompile(`[^|]+`).FindAllString(kind, -1); {
-			case name == "help" || name == "version":
+			case name == "help" || name == "help-all" || name == "version":
 				_, err := run(t, framework.Program(t, program), "--"+name)
 				require.NoError(t, err)
 			case known:
@@ -106,9 +110,15 @@ func TestReleasedSubcommandFlagsRemain(t *testing.T) {
 		}
 		if !slices.Contains(framework.Releases()[:2], release) {
 			commands = append(commands, "resize")
+			flagsRemain(t, release, "holdfast", "backup log")
 		}
 		if !slices.Contains(releasesWithoutCompression(), release) {
 			commands = append(commands, "snapshot export")
+		}
+		if slices.Contains(releasesWithTimes(), release) {
+			for _, command := range []string{"history", "diff", "undo"} {
+				flagsRemain(t, release, "holdfast", command)
+			}
 		}
 		for _, command := range commands {
 			flagsRemain(t, release, "holdfast", command)

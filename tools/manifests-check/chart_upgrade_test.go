@@ -1,8 +1,10 @@
 package manifests
 
 import (
+	"os"
 	"os/exec"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -101,7 +103,12 @@ func TestChartRejectsUnsafeChanges(t *testing.T) {
 }
 
 func TestChartWithReusedValues(t *testing.T) {
-	for _, commit := range []string{"8cfe286f", "159de185", "d3c38e6b"} { // the first release has no chart
+	list, err := os.ReadFile("../../tests/framework/releases.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	commits := regexp.MustCompile(`\b[0-9a-f]{40}\b`).FindAllString(string(list), -1)
+	for _, commit := range commits[1:] { // the first release has no chart
 		released, err := exec.Command("git", "show", commit+":deploy/helm/holdfast/values.yaml").Output()
 		if err != nil {
 			t.Fatal(err)
