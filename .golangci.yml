@@ -47,6 +47,8 @@ linters:
           deny:
             - pkg: github.com/holdfastdb/holdfast/services
               desc: contracts carry no logic and know no code of ours
+            - pkg: github.com/holdfastdb/holdfast/internal
+              desc: the private module imports proto, never the reverse
             - pkg: github.com/holdfastdb/holdfast/proxy
               desc: contracts know no service
             - pkg: github.com/holdfastdb/holdfast/consensus-node
@@ -63,6 +65,8 @@ linters:
           list-mode: lax
           files: ["${config-path}/services/**"]
           deny:
+            - pkg: github.com/holdfastdb/holdfast/internal
+              desc: the private module imports services, never the reverse
             - pkg: github.com/holdfastdb/holdfast/proxy
               desc: what every service is made of knows no service
             - pkg: github.com/holdfastdb/holdfast/consensus-node
@@ -73,6 +77,22 @@ linters:
               desc: what every service is made of knows no service
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: what every service is made of knows no way to run it
+            - pkg: github.com/holdfastdb/holdfast/tests
+              desc: no package imports the test suites
+        internal:
+          list-mode: lax
+          files: ["${config-path}/internal/**"]
+          deny:
+            - pkg: github.com/holdfastdb/holdfast/proxy
+              desc: the services share the private module, so it depends on none of them
+            - pkg: github.com/holdfastdb/holdfast/consensus-node
+              desc: the services share the private module, so it depends on none of them
+            - pkg: github.com/holdfastdb/holdfast/watch-hub
+              desc: the services share the private module, so it depends on none of them
+            - pkg: github.com/holdfastdb/holdfast/lease-service
+              desc: the services share the private module, so it depends on none of them
+            - pkg: github.com/holdfastdb/holdfast/deploy
+              desc: deploy imports the private module, never the reverse
             - pkg: github.com/holdfastdb/holdfast/tests
               desc: no package imports the test suites
         proxy:

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Fails if an exported Go package of a module is incompatible with a released version.
-# Usage: tools/api-check.sh 'MODULE...' RELEASED_SOURCE...
+# Fails if an exported Go package of a module is incompatible with a released version, or if
+# tools/new-api.txt does not list exactly the names that are new since the latest one.
+# Usage: tools/api-check.sh 'MODULE...' RELEASED_SOURCE..., with the latest release last.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 modules=$1
@@ -33,4 +34,20 @@ for released; do
 		fi
 	done
 done
+
+# $work/api now describes the latest release.
+export LC_ALL=C
+for module in $modules; do
+	"$apidiff" -m "$work/api/$module" "$work/current/$module" 2>/dev/null |
+		sed -nE -e "s|^- package $prefix/(.*): added$|\1|p" -e "s|^- (\./)?(.*): added$|$module/\2|p"
+done | sort -u >"$work/new"
+sed -E '/^(#|$)/d' tools/new-api.txt | sort -u >"$work/listed"
+if comm -23 "$work/new" "$work/listed" | grep .; then
+	echo 'the exported names above are new: unexport them, move them to internal/, or add them to tools/new-api.txt' >&2
+	failed=1
+fi
+if comm -13 "$work/new" "$work/listed" | grep .; then
+	echo 'the names above are released or do not exist: delete them from tools/new-api.txt' >&2
+	failed=1
+fi
 exit $failed
