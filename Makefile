@@ -33,15 +33,19 @@ GO_TEST = '$(CURDIR)/tools/in-memory.sh' go test
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
 skip = { echo 'cannot run $@: $(1)' >&2; [ -z "$${CI:-}" ] || exit 1; echo 'SKIPPED: $@' >&2; exit 0; }
 
+# $(call need,COMMAND,PACKAGE) notes a Debian package as missing if the command fails. $(needed) then names them all.
+need = $(1) >/dev/null 2>&1 || missing="$${missing:-} $(2)";
+needed = [ -z "$${missing:-}" ] || { echo "install these Debian packages or their equivalents first:$$missing" >&2; exit 1; }
+
 # A recipe line stops at its first failing command.
 .SHELLFLAGS := -eu -c
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 
-## help: List the targets
+# Lists these five targets, and then each other one with a "## " comment under the title of its section.
 .PHONY: help
 help:
-	@sed -n 's/^## //p' $(MAKEFILE_LIST) | awk '{i = index($$0, ": "); printf "  %-16s %s\n", substr($$0, 1, i-1), substr($$0, i+2)}'
+	@awk -v first='build run cluster test ci' -f tools/help.awk $(MAKEFILE_LIST)
 
 # ---- Building -----------------------------------------------------------------------------------
 
@@ -204,7 +208,7 @@ test-compose compose-ci test-chart: export HOLDFAST_TAG := test
 manifests:
 	cd tools/manifests-check && GOWORK=off go test -count=1 -run TestGeneratedFiles . -rewrite
 
-# ---- Checking -----------------------------------------------------------------------------------
+# ---- Tests ----------------------------------------------------------------------------------------
 
 .PHONY: test-programs
 test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
@@ -271,6 +275,8 @@ LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
 test-short: build bin/cluster bin/etcdctl bin/nats-server
 	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
 	$(GO_TEST) -count=1 ./tests/docs/...
+
+# ---- Long tests -----------------------------------------------------------------------------------
 
 DURATION ?= 10m
 FUZZ_DURATION ?= 1m
@@ -340,6 +346,8 @@ POWER_LOSS_ROUNDS ?= 20
 test-power-loss: test-programs
 	go test -count=1 -v -timeout 0 ./tests/robustness -run PowerLoss -power-loss-rounds $(POWER_LOSS_ROUNDS) -seed "$${HOLDFAST_SEED:-$$(date +%s)}"
 
+# ---- Checks and generated code --------------------------------------------------------------------
+
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
 lint: bin/golangci-lint bin/buf modules
@@ -396,6 +404,41 @@ compose-check:
 	$$compose -f docker-compose.yml config -q; $$compose -f docker-compose.yml -f docker-compose.secure.yml config -q; \
 	echo 'the Compose files are valid'
 
+## rules-check: Check the Prometheus configuration and alert rules with promtool
+.PHONY: rules-check
+rules-check:
+	@if [ ! -e bin/promtool ] && ! command -v promtool >/dev/null && ! command -v apt-get >/dev/null; then \
+	$(call skip,promtool is not installed); \
+	else $(MAKE) --no-print-directory bin/promtool && cd deploy/prometheus && ../../bin/promtool check config prometheus.yml && \
+	../../bin/promtool test rules ./*_test.yml; fi
+# Debian 12 has promtool in the package prometheus; later releases have a package of that name.
+bin/promtool:
+	@mkdir -p bin; if command -v promtool >/dev/null; then ln -s "$$(command -v promtool)" $@; exit; fi; \
+	work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; cd "$$work"; \
+	package=$$(apt-cache show promtool 2>/dev/null | grep -q '^Package:' && echo promtool || echo prometheus); \
+	apt-get download -qq -o APT::Sandbox::User=root $$package; dpkg-deb -x ./*.deb .; cp usr/bin/promtool '$(CURDIR)/bin/promtool'
+
+## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
+.PHONY: manifests-check
+manifests-check: build bin/certs bin/enable-auth
+	cd tools/manifests-check && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
+
+## ci: Run every check that a change must pass
+.PHONY: ci
+ci:
+	@tools/ci.sh
+
+## tidy: Tidy every go.mod and align dependency versions
+.PHONY: tidy
+tidy:
+	for m in $(MODULES); do (cd $$m && GOWORK=off go mod tidy); done
+	go work sync
+	for m in $(MODULES); do (cd $$m && GOWORK=off go mod tidy); done
+	@$(MAKE) --no-print-directory versions
+
+
+# ---- Benchmarks -----------------------------------------------------------------------------------
+
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
 bench: build bin/cluster bin/nats-server bin/etcd $(RELEASES)
@@ -413,6 +456,8 @@ bin/recording.jsonl:
 .PHONY: bench-large
 bench-large: build bin/nats-server $(if $(findstring -recording,$(BENCH_FLAGS)),,bin/recording.jsonl)
 	cd tests && go run ./bench -row=large-compressed -systems=standalone -runs=1 $(BENCH_FLAGS)
+
+# ---- Tests with other software --------------------------------------------------------------------
 
 ## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose
@@ -434,11 +479,11 @@ test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-man
 	cd tools/kubernetes && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 3 -timeout 45m ./chart -run 'TestChart/$(STEPS)'
 
-## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; installs both from Debian if they are missing
-.PHONY: test-patroni
-test-patroni: build bin/cluster bin/etcdctl bin/nats-server
-	@command -v patroni >/dev/null && ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || \
-	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql; }
+## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
+.PHONY: test-patroni patroni-installed
+patroni-installed:
+	@$(call need,command -v patroni,patroni python3-etcd) $(call need,ls /usr/lib/postgresql/*/bin/initdb,postgresql) $(needed)
+test-patroni: patroni-installed build bin/cluster bin/etcdctl bin/nats-server
 	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
 
 ## test-kubernetes: Test client-go's informers on a real kube-apiserver through kills, an upgrade, a migration and a restore
@@ -447,11 +492,11 @@ test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(lastword $(
 	GOWORK=off go build -C tools/kubernetes -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
 	cd tests && go test -count=1 -v -timeout 20m ./kubernetes -kubernetes
 
-## test-console: Test the web console in Chromium, which it installs from Debian if it is missing; SCREENSHOTS=DIR saves pictures
-.PHONY: test-console
-test-console: build bin/nats-server
-	@command -v chromium >/dev/null && command -v tsc >/dev/null || \
-	{ apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core node-typescript; }
+## test-console: Test the web console; needs Chromium and TypeScript; SCREENSHOTS=DIR saves pictures
+.PHONY: test-console browser-installed
+browser-installed:
+	@$(call need,command -v chromium,chromium fonts-dejavu-core) $(call need,command -v tsc,node-typescript) $(needed)
+test-console: browser-installed build bin/nats-server
 	tsc --allowJs --checkJs --strict --noEmit --target es2022 --moduleResolution node --lib es2022,dom,dom.iterable proxy/internal/web/console/static/main.js
 	cd tests && go test -count=1 -timeout 10m -tags browser ./console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
 
@@ -481,25 +526,6 @@ test-packages:
 	GOWORK=off go -C deploy mod download; \
 	cd tests && $(GO_TEST) -count=1 -vet=off -timeout 30m ./packages -packages
 
-## rules-check: Check the Prometheus configuration and alert rules with promtool
-.PHONY: rules-check
-rules-check:
-	@if [ ! -e bin/promtool ] && ! command -v promtool >/dev/null && ! command -v apt-get >/dev/null; then \
-	$(call skip,promtool is not installed); \
-	else $(MAKE) --no-print-directory bin/promtool && cd deploy/prometheus && ../../bin/promtool check config prometheus.yml && \
-	../../bin/promtool test rules ./*_test.yml; fi
-# Debian 12 has promtool in the package prometheus; later releases have a package of that name.
-bin/promtool:
-	@mkdir -p bin; if command -v promtool >/dev/null; then ln -s "$$(command -v promtool)" $@; exit; fi; \
-	work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; cd "$$work"; \
-	package=$$(apt-cache show promtool 2>/dev/null | grep -q '^Package:' && echo promtool || echo prometheus); \
-	apt-get download -qq -o APT::Sandbox::User=root $$package; dpkg-deb -x ./*.deb .; cp usr/bin/promtool '$(CURDIR)/bin/promtool'
-
-## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
-.PHONY: manifests-check
-manifests-check: build bin/certs bin/enable-auth
-	cd tools/manifests-check && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
-
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
 ## compose-ci: Run test-compose without Jaeger
 .PHONY: compose-ci
@@ -507,17 +533,3 @@ compose-ci:
 	@if ! docker version >/dev/null 2>&1; then $(call skip,Docker is not available); \
 	else $(MAKE) --no-print-directory images bin/certs && $(THIRD_PARTY_IMAGES) nats haproxy && \
 	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false; fi
-
-## ci: Run every check that a change must pass
-.PHONY: ci
-ci:
-	@tools/ci.sh
-
-## tidy: Tidy every go.mod and align dependency versions
-.PHONY: tidy
-tidy:
-	for m in $(MODULES); do (cd $$m && GOWORK=off go mod tidy); done
-	go work sync
-	for m in $(MODULES); do (cd $$m && GOWORK=off go mod tidy); done
-	@$(MAKE) --no-print-directory versions
-

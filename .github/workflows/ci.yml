@@ -44,6 +44,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core node-typescript
+        env: {DEBIAN_FRONTEND: noninteractive}
       - run: make test-console
 
   # Builds the images in containers, as users do, and also checks traces in Jaeger.

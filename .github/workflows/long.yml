@@ -60,6 +60,9 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD" # the checkout belongs to the runner's user
       - run: apt-get update -qq
+      - run: apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql
+        if: matrix.target == 'test-patroni'
+        env: {DEBIAN_FRONTEND: noninteractive}
       - run: make ${{ matrix.target }}
 
   vulnerabilities:

@@ -138,7 +138,7 @@ func (s *server) awaitResult(t *testing.T, statement, want string) {
 
 func TestFailover(t *testing.T) {
 	if !*enabled {
-		t.Skip("needs the packages that `make test-patroni` installs")
+		t.Skip("needs Patroni and PostgreSQL; run `make test-patroni`")
 	}
 	for name, system := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
 		"standalone": framework.StandaloneCluster, "split": framework.Split,
