@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/internal/fenceid"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -17,25 +18,24 @@ import (
 // transactions that write, compactions, lease grants and revocations, including those of expired leases.
 // It still serves reads, watches, keepalives, snapshots and changes of users and members.
 //
-// The ID of an alarm that a cutover raised is fenceMark, followed by fenceBits of the import's ID and
+// The ID of an alarm that a cutover raised is fenceid.Mark, followed by fenceBits of the import's ID and
 // fenceBits of the claim's generation (a counter that grows each time a command takes over the target).
 type fence uint64
 
 const (
-	fenceMark = 0x48464d // "HFM"
-	fenceBits = 20
+	fenceBits = fenceid.Bits / 2
 	fenceMask = 1<<fenceBits - 1
 )
 
 func fenceOf(state *migrationv1.State, generation uint64) fence {
-	return fence(fenceMark<<(2*fenceBits) | state.GetId()&fenceMask<<fenceBits | generation&fenceMask)
+	return fence(fenceid.Mark<<fenceid.Bits | state.GetId()&fenceMask<<fenceBits | generation&fenceMask)
 }
 
 // fence returns the member ID of the alarm with which this claim's holder stops writes to the source.
 func (c *claim) fence() fence { return fenceOf(c.last.GetState(), c.own.GetGeneration()) }
 
 // ofMigration reports whether a cutover raised the alarm, and not etcd or an operator.
-func (f fence) ofMigration() bool { return f>>(2*fenceBits) == fenceMark }
+func (f fence) ofMigration() bool { return fenceid.Is(uint64(f)) }
 
 // sameImport reports whether both fences are for the same target.
 func (f fence) sameImport(other fence) bool { return f>>fenceBits == other>>fenceBits }

@@ -99,8 +99,7 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 	noSpace, fullest := leader.reports("NOSPACE"), slices.Concat(c.voters(), alarmed).closestToQuota()
 	switch {
 	case leader.reports("CORRUPT"):
-		return finding(failed, "Find the member with `holdfast ctl alarm list`, replace it, and run `holdfast ctl alarm disarm`.",
-			WritesRefused+"a CORRUPT alarm says that the members' data differs")
+		return corruptAlarm(leader)
 	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareHigh:
 		return finding(failed, "Run `holdfast ctl alarm disarm`.",
 			WritesRefused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())

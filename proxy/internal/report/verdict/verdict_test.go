@@ -259,3 +259,21 @@ func TestVotersOfAnotherGenerationAreNotToBeStarted(t *testing.T) {
 	require.Contains(t, findings[1].GetText(), "there is no quorum")
 	require.Contains(t, findings[1].GetNextStep(), "Choose a generation")
 }
+
+// `alarm disarm` clears all alarms, and without its fence both sides of a migration accept writes.
+func TestEachCauseOfACorruptAlarmHasItsOwnStep(t *testing.T) {
+	t.Parallel()
+	const fence = "alarm:CORRUPT on 48464d1234500001"
+	for alarms, want := range map[string]string{
+		fence:                           "^Do not disarm",
+		"alarm:CORRUPT on n2; " + fence: "^Do not disarm",
+		"alarm:NOSPACE on n2; " + fence: "^Do not disarm",
+		"alarm:CORRUPT on n2":           "replace it",
+		"alarm:CORRUPT on 48464d12":     "replace it",
+		"alarm:CORRUPT":                 "^The alarm names no member",
+	} {
+		c := split()
+		c.complain(alarms, n1, n2, n3)
+		require.Regexp(t, want, c.verdict().GetFindings()[0].GetNextStep(), alarms)
+	}
+}
