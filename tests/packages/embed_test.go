@@ -25,7 +25,8 @@ func TestPut(t *testing.T) {
 }
 `
 
-// Another module follows the first commands of docs/embedding.md, and runs a member.
+// Another module follows the first commands of docs/embedding.md, and then has every package and
+// checksum that it needs. Compiling them would repeat TestRelease, which takes minutes.
 func TestEmbeddingFromAClone(t *testing.T) {
 	block := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(read(t, checkout(t), "docs/embedding.md"))
 	require.NotNil(t, block)
@@ -42,5 +43,7 @@ func TestEmbeddingFromAClone(t *testing.T) {
 	for range 2 { // the page says to repeat the commands after an update
 		run(t, user, "sh", "-euc", block[1])
 	}
-	require.Contains(t, run(t, user, "go", "test", "-v", "-vet=off", "."), "--- PASS: TestPut")
+	sources := run(t, user, "go", "list", "-mod=readonly", "-deps", "-test", "-f", "{{.Dir}}", ".")
+	require.Contains(t, sources, filepath.Join("holdfast", "deploy", "embed"))
+	require.Contains(t, sources, filepath.Join("holdfast", "internal")+"/")
 }
