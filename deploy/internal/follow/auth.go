@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"os"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -75,11 +74,11 @@ func (f *Follower) pollAuth(ctx context.Context, thorough bool) error {
 	if _, err := f.head(ctx); err != nil {
 		return err
 	}
-	snapshot, err := f.source.Download(ctx, "", nil)
+	snapshot, err := f.source.Download(ctx, nil)
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(snapshot.Path); err != nil {
+	if err := snapshot.File.Close(); err != nil {
 		return err
 	}
 	if err := f.checkCluster(snapshot.ClusterID); err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"slices"
 
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
@@ -72,14 +74,14 @@ func EventKey(sub int, event *mvccpb.Event) []byte {
 
 // ViewDatabase calls read with a transaction on a snapshot file that has schema.Key. It returns an
 // error, instead of panicking, if a page is damaged.
-func ViewDatabase(path string, read func(*bbolt.Tx) error) (err error) {
+func ViewDatabase(file *os.File, read func(*bbolt.Tx) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if problem := recover(); problem != nil {
 			err = fmt.Errorf("the snapshot's database is damaged: %v", problem)
 		}
 	}()
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
+	db, err := bbolt.Open(file.Name(), 0o600, &bbolt.Options{ReadOnly: true, OpenFile: scratch.Duplicate(file)})
 	if err != nil {
 		return fmt.Errorf("cannot open the snapshot's database: %w", err)
 	}
@@ -93,8 +95,8 @@ func ViewDatabase(path string, read func(*bbolt.Tx) error) (err error) {
 }
 
 // ReadState returns the state in a snapshot file, without a cluster ID. It does not check the hash.
-func ReadState(path string) (State, error) {
-	snapshot := &Snapshot{Path: path}
+func ReadState(file *os.File) (State, error) {
+	snapshot := &Snapshot{File: file}
 	err := snapshot.read()
 	return snapshot.State, err
 }
@@ -102,7 +104,7 @@ func ReadState(path string) (State, error) {
 // read fills in what the file says about the snapshot.
 func (s *Snapshot) read() error {
 	state := &s.State
-	return ViewDatabase(s.Path, func(tx *bbolt.Tx) error {
+	return ViewDatabase(s.File, func(tx *bbolt.Tx) error {
 		state.Auth = &Auth{Settings: readRows(tx, schema.Auth), Users: readRows(tx, schema.AuthUsers), Roles: readRows(tx, schema.AuthRoles)}
 		state.Leases = map[int64]int64{}
 		for _, row := range readRows(tx, schema.Lease) {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -47,7 +48,8 @@ func (s *Source) Head(ctx context.Context) (*pb.ResponseHeader, error) {
 // Snapshot is a verified snapshot file, as "etcdctl snapshot save" writes it.
 type Snapshot struct {
 	State
-	Path string
+	// File has no name, so closing it frees its space.
+	File *os.File
 	// Size is the size of the file in bytes.
 	Size int64
 	// Time is when the first bytes arrived. Every change in the snapshot is older.
@@ -56,26 +58,21 @@ type Snapshot struct {
 	Bumped bool
 }
 
-// Download saves a snapshot at path, or in a new file in TempDir if path is empty. The caller removes
-// the file; after an error there is none. reporter may be nil.
-func (s *Source) Download(ctx context.Context, path string, reporter *progress.Reporter) (_ *Snapshot, err error) {
-	var file *os.File
-	if path == "" {
-		file, err = os.CreateTemp(s.TempDir, TempPattern)
-	} else {
-		file, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	}
+// Download saves a snapshot in TempDir. Unless it fails, the caller closes the snapshot's file.
+// reporter may be nil.
+func (s *Source) Download(ctx context.Context, reporter *progress.Reporter) (_ *Snapshot, err error) {
+	file, err := scratch.Create(s.TempDir)
 	if err != nil {
 		return nil, fmt.Errorf("cannot save a snapshot: %w", err)
 	}
 	defer func() {
-		if err = errors.Join(err, file.Close()); err != nil {
-			_ = os.Remove(file.Name()) // best effort; the error that caused the removal is returned
+		if err != nil {
+			_ = file.Close() // the contents are not needed
 		}
 	}()
 	task := reporter.Start("downloading a snapshot", progress.Bytes, 0)
 	defer task.End()
-	snapshot := &Snapshot{Path: file.Name()}
+	snapshot := &Snapshot{File: file}
 	var clusterID uint64
 	var generation *uint64
 	err = connect.Retry(ctx, s.Logger, "download a snapshot", func() error {
@@ -109,16 +106,16 @@ func (s *Source) Download(ctx context.Context, path string, reporter *progress.R
 	return snapshot, err
 }
 
-// TempPattern is the pattern of the names of downloads in TempDir.
-const TempPattern = "holdfast-snapshot-*.tmp"
+// tempPattern matches the downloads that an earlier release leaves in TempDir if it is killed.
+const tempPattern = "holdfast-snapshot-*.tmp"
 
-// RemoveDownloads removes the downloads in TempDir that last changed before cutoff. It ignores errors,
+// RemoveDownloads removes such downloads in TempDir that last changed before cutoff. It ignores errors,
 // because the directory may be shared with other users.
 func (s *Source) RemoveDownloads(cutoff time.Time) {
 	dir := cmp.Or(s.TempDir, os.TempDir())
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {
-		if ours, _ := filepath.Match(TempPattern, entry.Name()); !ours {
+		if ours, _ := filepath.Match(tempPattern, entry.Name()); !ours {
 			continue
 		}
 		if info, err := entry.Info(); err == nil && info.ModTime().Before(cutoff) {

@@ -3,7 +3,6 @@ package migrate
 import (
 	"context"
 	"errors"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -52,12 +51,12 @@ func (c *copier) start(ctx context.Context, snapshot *follow.Snapshot, compacted
 	target := c.writer.state()
 	empty, incomplete := target.GetRevision() == 1, target.GetRevision() < target.GetState().GetBaseRevision()
 	if snapshot == nil && (compacted || empty || incomplete) {
-		if snapshot, err = c.source.Download(ctx, "", c.progress); err != nil {
+		if snapshot, err = c.source.Download(ctx, c.progress); err != nil {
 			return follow.State{}, err
 		}
 	}
 	if snapshot != nil {
-		defer func() { _ = os.Remove(snapshot.Path) }() // a temporary file
+		defer snapshot.File.Close()
 		return snapshot.State, c.load(ctx, snapshot)
 	}
 	leases, err := c.source.Leases(ctx)

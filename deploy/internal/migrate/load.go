@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	"go.etcd.io/bbolt"
@@ -40,8 +39,7 @@ func (c *copier) load(ctx context.Context, snapshot *follow.Snapshot) error {
 	for id, ttl := range snapshot.Leases {
 		c.writer.setLease(id, ttl)
 	}
-	err := follow.ViewDatabase(snapshot.Path, func(tx *bbolt.Tx) error {
-		_ = os.Remove(snapshot.Path) // it stays open, and a kill during the copy leaves no file
+	err := follow.ViewDatabase(snapshot.File, func(tx *bbolt.Tx) error {
 		l := loader{copier: c, rows: follow.RevisionsOf(tx), head: head, base: max(compactRevision(tx), target.GetState().GetBaseRevision())}
 		l.task = c.progress.Start("copying the snapshot", progress.Revisions, snapshot.Revision-head)
 		defer l.task.End()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -79,7 +78,7 @@ func (m *migrator) claimAndCopy(ctx context.Context, source *pb.ResponseHeader, 
 		err = m.awaitCutover(ctx, state)
 	}
 	if snapshot != nil {
-		defer func() { _ = os.Remove(snapshot.Path) }() // unless the copier has done so
+		defer snapshot.File.Close() // unless the copier has done so
 	}
 	if err != nil {
 		return err
@@ -109,7 +108,7 @@ func (m *migrator) prepare(ctx context.Context, source *pb.ResponseHeader, targe
 	if err := m.checkDistinct(ctx, source); err != nil {
 		return nil, err
 	}
-	snapshot, err := m.source.Download(ctx, "", m.progress)
+	snapshot, err := m.source.Download(ctx, m.progress)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("cannot download a snapshot of the source: %w", plain(err))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -59,11 +58,11 @@ func (e *Exporter) confirmContents(ctx context.Context, last segment.Header) err
 		if _, err := e.Source.Check(ctx, follow.State{ClusterID: last.ClusterID, Revision: last.LastRevision}); err != nil {
 			return err
 		}
-		snapshot, err := e.Source.Download(ctx, "", e.Reporter)
+		snapshot, err := e.Source.Download(ctx, e.Reporter)
 		if err != nil {
 			return err
 		}
-		defer func() { _ = os.Remove(snapshot.Path) }() // a sweep removes it otherwise
+		defer snapshot.File.Close()
 		if snapshot.Revision < last.LastRevision {
 			e.Source.Client.Reset()
 			return status.Error(codes.Aborted, "the snapshot came from a member that lags")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
 	"sync"
 	"time"
 
@@ -94,7 +93,7 @@ func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
 		}
 		return nil, nil
 	}
-	first, err := s.Source.Download(ctx, "", s.Reporter)
+	first, err := s.Source.Download(ctx, s.Reporter)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +101,7 @@ func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
 		reason, at.broken = segment.Diverged, segment.Diverged
 	}
 	if err := s.log.begin(ctx, first); err != nil {
-		return nil, errors.Join(err, os.Remove(first.Path))
+		return nil, errors.Join(err, first.File.Close())
 	}
 	if reason != segment.First {
 		s.Metrics.lastGap.SetToCurrentTime()

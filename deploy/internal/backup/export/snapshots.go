@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -86,12 +87,12 @@ func (s *session) takeSnapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	snapshot, err := s.Source.Download(ctx, "", s.Reporter)
+	snapshot, err := s.Source.Download(ctx, s.Reporter)
 	if err != nil {
 		return err
 	}
 	if err := s.checkSnapshot(ctx, snapshot, before); err != nil {
-		return errors.Join(err, os.Remove(snapshot.Path))
+		return errors.Join(err, snapshot.File.Close())
 	}
 	return s.storeSnapshot(ctx, snapshot, before)
 }
@@ -145,24 +146,17 @@ func (s *session) storeSnapshot(ctx context.Context, snapshot *follow.Snapshot, 
 	return nil
 }
 
-// encodeSnapshot returns a temporary file with the compressed, and possibly encrypted, snapshot. It unlinks
-// that file and the downloaded one immediately, so that a crash leaves neither behind.
+// encodeSnapshot returns a temporary file with the compressed, and possibly encrypted, snapshot. It frees
+// the downloaded one.
 func (s *session) encodeSnapshot(snapshot *follow.Snapshot) (*os.File, error) {
-	file, err := os.Open(snapshot.Path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	if err := os.Remove(snapshot.Path); err != nil {
-		return nil, err
-	}
-	encoded, err := os.CreateTemp(s.Source.TempDir, follow.TempPattern)
+	defer snapshot.File.Close()
+	encoded, err := scratch.Create(s.Source.TempDir)
 	if err != nil {
 		return nil, err
 	}
 	task := s.Reporter.Start("compressing the snapshot", progress.Bytes, snapshot.Size)
 	defer task.End()
-	if err := errors.Join(os.Remove(encoded.Name()), segment.EncodeSnapshot(encoded, io.TeeReader(file, task), s.Archive.Keys)); err != nil {
+	if err := segment.EncodeSnapshot(encoded, io.TeeReader(snapshot.File, task), s.Archive.Keys); err != nil {
 		return nil, errors.Join(err, encoded.Close())
 	}
 	return encoded, nil

@@ -8,13 +8,13 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
@@ -46,8 +46,8 @@ func liveRows(tx *bbolt.Tx, revision int64) (map[keyID][]byte, error) {
 }
 
 // countKeys returns the number of keys that a database has at a revision.
-func countKeys(path string, revision int64) (count int, err error) {
-	err = follow.ViewDatabase(path, func(tx *bbolt.Tx) error {
+func countKeys(file *os.File, revision int64) (count int, err error) {
+	err = follow.ViewDatabase(file, func(tx *bbolt.Tx) error {
 		rows, err := liveRows(tx, revision)
 		count = len(rows)
 		return err
@@ -56,18 +56,18 @@ func countKeys(path string, revision int64) (count int, err error) {
 }
 
 // compact replaces the database in file with one that is compacted at a revision and has no free pages, because
-// a quota limits the size of the file. Revision 0 keeps all history. It needs room for the result beside the file.
-func compact(file *os.File, revision int64) error {
-	compacted, err := os.CreateTemp(filepath.Dir(file.Name()), filepath.Base(file.Name())+".*")
+// a quota limits the size of the file. Revision 0 keeps all history. It needs room for the result in dir.
+func compact(file *os.File, dir string, revision int64) error {
+	compacted, err := scratch.Create(dir)
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = compacted.Close(), os.Remove(compacted.Name()) }() // a temporary file
-	to, err := openDatabase(compacted.Name())
+	defer compacted.Close()
+	to, err := openDatabase(compacted)
 	if err != nil {
 		return err
 	}
-	err = follow.ViewDatabase(file.Name(), func(from *bbolt.Tx) error { return copyCompacted(to, from, revision) })
+	err = follow.ViewDatabase(file, func(from *bbolt.Tx) error { return copyCompacted(to, from, revision) })
 	if err := errors.Join(err, to.close(), file.Truncate(0)); err != nil {
 		return err
 	}

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 )
 
 // Comparison is a comparison of a timeline with a snapshot of its source.
@@ -29,7 +29,7 @@ type Comparison struct {
 // or roles contradict the source's snapshot, and ErrEmpty if the timeline has no snapshot yet.
 func (r *Replayer) CompareSnapshot(ctx context.Context, c Comparison) error {
 	compacted := c.Snapshot.CompactRevision > c.Revision
-	source, err := readKeyspace(c.Snapshot.Path, max(c.Revision, c.Snapshot.CompactRevision))
+	source, err := readKeyspace(c.Snapshot.File, max(c.Revision, c.Snapshot.CompactRevision))
 	if err != nil {
 		return err
 	}
@@ -82,15 +82,15 @@ func (r *Replayer) newestKeys(ctx context.Context, c Comparison) (base archive.S
 	if len(snapshots) == 0 {
 		return base, nil, ErrEmpty
 	}
-	file, err := os.CreateTemp(c.TempDir, follow.TempPattern)
+	file, err := scratch.Create(c.TempDir)
 	if err != nil {
 		return base, nil, err
 	}
-	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // a temporary file
+	defer file.Close()
 	base = snapshots[len(snapshots)-1]
 	if _, err := r.fetch(ctx, base, file); err != nil {
 		return base, nil, err
 	}
-	keys, err := readKeyspace(file.Name(), math.MaxInt64)
+	keys, err := readKeyspace(file, math.MaxInt64)
 	return base, keys, err
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
@@ -28,7 +29,8 @@ const (
 
 // database appends revisions to the database of a snapshot.
 type database struct {
-	db *bbolt.DB
+	file *os.File
+	db   *bbolt.DB
 	// rows wait for the next transaction, which adds them to bucket; bytes estimates their size.
 	bucket  string
 	rows    []follow.Row
@@ -38,14 +40,16 @@ type database struct {
 	replayed, compressedSource bool
 }
 
-func openDatabase(path string) (*database, error) {
-	d := &database{bucket: schema.Key}
-	return d, d.open(path)
+func openDatabase(file *os.File) (*database, error) {
+	d := &database{file: file, bucket: schema.Key}
+	return d, d.open()
 }
 
-func (d *database) open(path string) error {
+func (d *database) open() error {
 	// Commits need no fsync, because appendHash syncs the finished file.
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true, FreelistType: bbolt.FreelistMapType})
+	db, err := bbolt.Open(d.file.Name(), 0o600, &bbolt.Options{
+		NoSync: true, NoGrowSync: true, FreelistType: bbolt.FreelistMapType, OpenFile: scratch.Duplicate(d.file),
+	})
 	if err == nil {
 		d.db = db
 	}
@@ -59,11 +63,10 @@ func (d *database) commit() error {
 	if d.commits++; d.commits%reopenEvery != 0 {
 		return nil
 	}
-	path := d.db.Path()
 	if err := d.close(); err != nil {
 		return err
 	}
-	return d.open(path)
+	return d.open()
 }
 
 func (d *database) close() error { return d.db.Close() }

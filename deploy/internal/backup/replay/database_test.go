@@ -3,6 +3,7 @@ package replay
 import (
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -17,7 +18,10 @@ import (
 
 func TestRevisionsSurviveCommitsAndReopening(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	d, err := openDatabase(path)
+	file, err := os.Create(path)
+	require.NoError(t, err)
+	defer file.Close()
+	d, err := openDatabase(file)
 	require.NoError(t, err)
 	require.NoError(t, d.db.Update(func(tx *bbolt.Tx) error { return replaceBucket(tx, schema.Key, nil) }))
 	want := newKeyspace()
@@ -29,7 +33,7 @@ func TestRevisionsSurviveCommitsAndReopening(t *testing.T) {
 	}
 	require.NoError(t, d.finish(follow.State{Auth: &follow.Auth{}}))
 	require.NoError(t, d.close())
-	got, err := readKeyspace(path, math.MaxInt64)
+	got, err := readKeyspace(file, math.MaxInt64)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"os"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -27,9 +28,9 @@ type keySummary struct {
 func newKeyspace() *keyspace { return &keyspace{keys: map[keyID]keySummary{}} }
 
 // readKeyspace summarizes a snapshot's database as of a revision, which must not be compacted.
-func readKeyspace(path string, revision int64) (*keyspace, error) {
+func readKeyspace(file *os.File, revision int64) (*keyspace, error) {
 	k := newKeyspace()
-	return k, follow.ViewDatabase(path, func(tx *bbolt.Tx) error {
+	return k, follow.ViewDatabase(file, func(tx *bbolt.Tx) error {
 		revisions := follow.RevisionsOf(tx)
 		return revisions.ForEach(func(key, value []byte) error {
 			event, err := revisions.Event(key, value)

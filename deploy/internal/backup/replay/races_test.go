@@ -43,7 +43,10 @@ func (b *racingBucket) Open(ctx context.Context, name string) (io.ReadCloser, er
 func newRacing(t *testing.T, prefix string, race func(*archive.Archive)) *Replayer {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
-	d, err := openDatabase(path)
+	file, err := os.Create(path)
+	require.NoError(t, err)
+	defer file.Close()
+	d, err := openDatabase(file)
 	require.NoError(t, err)
 	require.NoError(t, d.db.Update(func(tx *bbolt.Tx) error { return replaceBucket(tx, schema.Key, nil) }))
 	require.NoError(t, d.close())

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 )
 
 // Result describes a restored state.
@@ -40,11 +42,11 @@ func (r *Replayer) Restore(ctx context.Context, t Target, path string) (Result, 
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return Result{}, unusable(path)
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.part")
+	file, err := scratch.Create(filepath.Dir(path))
 	if err != nil {
 		return Result{}, err
 	}
-	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // published, or useless
+	defer file.Close()
 	result, err := r.build(ctx, t, file)
 	if err != nil {
 		return Result{}, err
@@ -56,23 +58,37 @@ func (r *Replayer) Restore(ctx context.Context, t Target, path string) (Result, 
 			"if the file exceeds the cluster's quota, restore it again with --compact")
 	}
 	if result.compactAt > 0 || result.sparse {
-		if err := compact(file, result.compactAt); err != nil {
+		if err := compact(file, filepath.Dir(path), result.compactAt); err != nil {
 			return Result{}, err
 		}
 	}
 	if err := appendHash(file); err != nil {
 		return Result{}, err
 	}
-	return result, publish(file.Name(), path)
+	return result, publish(file, path)
 }
 
 func unusable(path string) error {
 	return fmt.Errorf("%s already exists or cannot be used: choose another --output", path)
 }
 
-// publish durably gives a file a name, unless the name is taken.
-func publish(from, to string) error {
-	err := os.Link(from, to)
+// publish durably gives a file a name, unless the name is taken. It makes a copy where the system
+// cannot link a file without a name.
+func publish(file *os.File, to string) error {
+	if scratch.Link(file, to) == nil {
+		return bucket.SyncDir(filepath.Dir(to))
+	}
+	named, err := os.CreateTemp(filepath.Dir(to), filepath.Base(to)+".*.part")
+	if err != nil {
+		return err
+	}
+	from := named.Name()
+	defer func() { _ = os.Remove(from) }() // published, or useless
+	_, err = io.Copy(named, io.NewSectionReader(file, 0, math.MaxInt64))
+	if err := errors.Join(err, named.Sync(), named.Close()); err != nil {
+		return err
+	}
+	err = os.Link(from, to)
 	if err != nil && !errors.Is(err, fs.ErrExist) { // without hard links, an empty file reserves the name
 		var reserved *os.File
 		if reserved, err = os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600); err == nil {
@@ -114,7 +130,7 @@ func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, 
 		}
 		var result Result
 		if result, err = r.buildFrom(ctx, t, timeline, base, file); err == nil {
-			result.Keys, err = countKeys(file.Name(), result.Revision)
+			result.Keys, err = countKeys(file, result.Revision)
 			return result, cmp.Or(err, endErr)
 		}
 		if problems = append(problems, err); !archive.IsFault(err) {
@@ -146,7 +162,7 @@ func (r *Replayer) fetch(ctx context.Context, s archive.Snapshot, file *os.File)
 	if err := r.Archive.ReadSnapshot(ctx, s, io.NewOffsetWriter(file, 0), task); err != nil {
 		return follow.State{}, err
 	}
-	state, err := follow.ReadState(file.Name())
+	state, err := follow.ReadState(file)
 	if err != nil {
 		return state, archive.Damaged(s.Name(), "%v", err)
 	} else if state.Revision != s.Revision {
@@ -160,7 +176,7 @@ func (r *Replayer) buildFrom(ctx context.Context, t Target, timeline archive.Tim
 	if err != nil {
 		return Result{}, err
 	}
-	db, err := openDatabase(file.Name())
+	db, err := openDatabase(file)
 	if err != nil {
 		return Result{}, err
 	}

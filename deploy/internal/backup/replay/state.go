@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -28,16 +28,16 @@ type State struct {
 // View restores the target to a file in tempDir, and calls use with a range of its keys. It keeps those keys in
 // memory, but not their values. An empty tempDir means the system's directory.
 func (r *Replayer) View(ctx context.Context, t Target, keys access.Range, tempDir string, use func(*State) error) error {
-	file, err := os.CreateTemp(tempDir, "holdfast-restore-*.tmp")
+	file, err := scratch.Create(tempDir)
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // a temporary file
+	defer file.Close()
 	s := &State{asked: t.Time, index: map[string][]byte{}}
 	if s.Result, err = r.build(ctx, t, file); err != nil {
 		return err
 	}
-	return follow.ViewDatabase(file.Name(), func(tx *bbolt.Tx) error {
+	return follow.ViewDatabase(file, func(tx *bbolt.Tx) error {
 		s.rows = follow.RevisionsOf(tx)
 		err := s.rows.ForEach(func(row, value []byte) error {
 			event, err := s.rows.Event(row, value)

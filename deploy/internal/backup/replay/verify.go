@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/scratch"
 )
 
 // Verified is the result of replaying from one snapshot as far as possible.
@@ -62,11 +63,11 @@ func (r *Replayer) verify(ctx context.Context, tempDir string) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	file, err := os.CreateTemp(tempDir, "holdfast-verify-*.tmp")
+	file, err := scratch.Create(tempDir)
 	if err != nil {
 		return Report{}, err
 	}
-	defer func() { _, _ = file.Close(), os.Remove(file.Name()) }() // a temporary file
+	defer file.Close()
 	v := &verifier{Replayer: Replayer{Archive: r.Archive}, file: file, task: r.Reporter.Start("verifying", progress.Revisions, 0)}
 	defer v.task.End()
 	if err := r.checkEnd(ctx, timelines[len(timelines)-1], Target{}); errors.Is(err, errNoSnapshot) {
@@ -130,7 +131,7 @@ func (v *verifier) nextSnapshot(ctx context.Context) (*keyspace, error) {
 		return nil, err
 	}
 	v.read, v.readAuth = s, state.Auth
-	return readKeyspace(v.file.Name(), math.MaxInt64)
+	return readKeyspace(v.file, math.MaxInt64)
 }
 
 func (v *verifier) verifyRange(ctx context.Context) (err error) {
