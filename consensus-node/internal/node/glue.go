@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -93,7 +94,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err := n.RunningHash.load(n.cfg.Store, machine.View()); err != nil {
 		return err
 	}
-	if err := n.Times.load(n.cfg.Store); err != nil {
+	if err := errors.Join(n.Times.load(n.cfg.Store), n.Undos.load(n.cfg.Store)); err != nil {
 		return err
 	}
 	n.attach(machine) //nolint:contextcheck // its hooks outlive this call

@@ -81,6 +81,7 @@ type Node struct {
 	Changelog   changelog.Log
 	RunningHash RunningHash
 	Times       Times
+	Undos       Undos
 
 	cfg Config
 
@@ -131,7 +132,7 @@ func New(cfg Config) (*Node, error) {
 	if err := n.RunningHash.load(cfg.Store, n.machine.View()); err != nil {
 		return nil, err
 	}
-	if err := n.Times.load(cfg.Store); err != nil {
+	if err := errors.Join(n.Times.load(cfg.Store), n.Undos.load(cfg.Store)); err != nil {
 		return nil, err
 	}
 	if err := n.publish(); err != nil {
@@ -331,6 +332,7 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 	result, err := machine.Apply(entry.GetIndex(), entry.GetTerm(), commands, values)
 	if err == nil {
 		r.node.Times.add(commands, before, machine.Revision(), machine.CompactRevision(), &result.Batch)
+		r.node.Undos.add(commands, before, machine.CompactRevision(), &result)
 	}
 	return result, err
 }

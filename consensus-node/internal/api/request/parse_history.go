@@ -1,7 +1,6 @@
 package request
 
 import (
-	"cmp"
 	"context"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -51,11 +50,15 @@ func (d *Dispatcher) listChanges(call *consensusv1.Call, request *historyv1.List
 
 func (d *Dispatcher) pageOfChanges(view *node.View, turn *longread.Read, request *historyv1.ListChangesRequest) (proto.Message, error) {
 	page := &historyv1.ListChangesResponse{Revision: view.KV.Revision(), CompactRevision: max(0, view.KV.CompactRevision())}
-	summaries, more := view.KV.Paced(turn.Step).Summaries(request.GetKey(), request.GetRangeEnd(),
-		request.GetMinRevision(), cmp.Or(request.GetMaxRevision(), page.GetRevision()), int(min(cmp.Or(request.GetLimit(), changesDefault), changesMax)))
+	var undos map[int64]*historyv1.Undo
+	if request.GetGroupUndos() {
+		page.UndosGrouped = true
+		undos = d.backend.Node.Undos.Log().Undos(page.GetCompactRevision())
+	}
+	changes, more := findChanges(view.KV.Paced(turn.Step), undos, request)
 	times := d.backend.Node.Times.View()
 	var keyBytes, valueBytes int64
-	for _, s := range summaries {
+	for _, s := range changes {
 		if keyBytes >= pageKeyBytes || valueBytes >= pageValueBytes {
 			more = true
 			break
@@ -64,9 +67,12 @@ func (d *Dispatcher) pageOfChanges(view *node.View, turn *longread.Read, request
 		if err != nil {
 			return nil, err
 		}
+		if sample := int64(len(s.Puts)); sample < s.Created+s.Updated {
+			size = size * (s.Created + s.Updated) / sample
+		}
 		page.Changes = append(page.Changes, &historyv1.Change{
 			Revision: s.Revision, Time: times.TimeOf(s.Revision), Created: s.Created, Updated: s.Updated, Deleted: s.Deleted,
-			Key: []byte(s.Prefix), ValueBytes: size,
+			Key: []byte(s.Prefix), ValueBytes: size, Undo: s.undo,
 		})
 		keyBytes, valueBytes = keyBytes+int64(len(s.Prefix)), valueBytes+size
 	}
@@ -98,6 +104,7 @@ func (p *parser) resolveTime(_ *consensusv1.Call, request *historyv1.ResolveTime
 		times := p.backend.Node.Times.View()
 		response := &historyv1.ResolveTimeResponse{
 			UnixMs: request.GetUnixMs(), NowUnixMs: times.NowMs(), CompactRevision: max(0, view.KV.CompactRevision()),
+			Generation: view.Generation(),
 		}
 		if _, relative := request.GetTime().(*historyv1.ResolveTimeRequest_AgoMs); relative {
 			response.UnixMs = times.NowMs() - request.GetAgoMs()

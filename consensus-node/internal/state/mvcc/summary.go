@@ -16,21 +16,43 @@ type Summary struct {
 }
 
 // Summaries returns the newest revisions in [from, to] that changed a key of the range, newest first and at most limit
-// of them. more reports whether there are older ones. It leaves out those at or below the compact revision.
+// of them. more reports whether there are older ones. It leaves out those at or below the compact revision, and
+// those for which skip, if it is not nil, returns true.
 //
 // It reads no values, and visits each index entry of the range once, however old its changes are. Its memory is
 // proportional to limit.
-func (v *View) Summaries(key, end []byte, from, to int64, limit int) (summaries []Summary, more bool) {
+func (v *View) Summaries(
+	key, end []byte, from, to int64, limit int, skip func(revision int64) bool,
+) (summaries []Summary, more bool) {
 	n := newest{from: max(from, v.compact+1), keep: limit + 1}
-	to = min(to, v.rev)
-	v.scan(span{key, end}, func(e entry, h *history) bool {
-		if e.key != "" { // an empty key marks a revision bump; see Loader.Add
-			n.addKey(e.key, h, to)
+	v.eachChange(span{key, end}, min(to, v.rev), func(key string, r record) bool {
+		if r.rev.Main < n.from {
+			return false
+		}
+		if skip == nil || !skip(r.rev.Main) {
+			n.add(key, r)
 		}
 		return true
 	})
 	slices.Reverse(n.summaries)
 	return n.summaries[:min(limit, len(n.summaries))], len(n.summaries) > limit
+}
+
+// eachChange visits the changes of each key up to revision to, newest first. It moves on to the next key
+// once visit returns false.
+func (v *View) eachChange(keys span, to int64, visit func(key string, r record) bool) {
+	v.scan(keys, func(e entry, h *history) bool {
+		// An empty key marks a revision bump; see Loader.Add.
+		if e.key == "" || h.last.rev.Main <= to && !visit(e.key, h.last) {
+			return true
+		}
+		for _, r := range slices.Backward(h.older[:firstAfter(h.older, to)]) {
+			if !visit(e.key, r) {
+				break
+			}
+		}
+		return true
+	})
 }
 
 // newest collects the summaries of the newest revisions from changes in any order.
@@ -40,19 +62,6 @@ type newest struct {
 	// from is the oldest revision that can still be among the newest. It only rises, so the summaries from it on
 	// are complete.
 	from int64
-}
-
-// addKey adds the changes of one key up to revision to.
-func (n *newest) addKey(key string, h *history, to int64) {
-	if h.last.rev.Main < n.from {
-		return
-	}
-	if h.last.rev.Main <= to {
-		n.add(key, h.last)
-	}
-	for i := firstAfter(h.older, to) - 1; i >= 0 && h.older[i].rev.Main >= n.from; i-- {
-		n.add(key, h.older[i])
-	}
 }
 
 func (n *newest) add(key string, r record) {

@@ -76,7 +76,7 @@ func TestPagesOfSummariesEqualTheStoredChanges(t *testing.T) {
 			var got []Summary
 			for to, more := int64(math.MaxInt64), true; more; {
 				var page []Summary
-				if page, more = view.Summaries([]byte(prefix), end, from, to, limit); more {
+				if page, more = view.Summaries([]byte(prefix), end, from, to, limit, nil); more {
 					require.Len(t, page, limit)
 					to = page[limit-1].Revision - 1
 				}
@@ -103,7 +103,7 @@ func BenchmarkSummaries(b *testing.B) {
 		b.Run(order, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				page, _ := view.Summaries([]byte("/"), []byte("0"), 0, math.MaxInt64, 20)
+				page, _ := view.Summaries([]byte("/"), []byte("0"), 0, math.MaxInt64, 20, nil)
 				require.Len(b, page, 20)
 			}
 		})

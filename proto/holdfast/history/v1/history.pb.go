@@ -33,9 +33,13 @@ type ListChangesRequest struct {
 	// The oldest revision to list; 0 means all.
 	MinRevision int64 `protobuf:"varint,4,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// The most changes to return; 0 means 20. A response has at most 1,000, and fewer if the keys are long.
-	Limit         int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Limit int64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Lists all revisions of an undo as one change, at the newest one that changed a requested key.
+	GroupUndos bool `protobuf:"varint,6,opt,name=group_undos,json=groupUndos,proto3" json:"group_undos,omitempty"`
+	// With group_undos, lists an undo if any of its revisions is requested. Do not page with it.
+	OverlappingUndos bool `protobuf:"varint,7,opt,name=overlapping_undos,json=overlappingUndos,proto3" json:"overlapping_undos,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListChangesRequest) Reset() {
@@ -103,6 +107,20 @@ func (x *ListChangesRequest) GetLimit() int64 {
 	return 0
 }
 
+func (x *ListChangesRequest) GetGroupUndos() bool {
+	if x != nil {
+		return x.GroupUndos
+	}
+	return false
+}
+
+func (x *ListChangesRequest) GetOverlappingUndos() bool {
+	if x != nil {
+		return x.OverlappingUndos
+	}
+	return false
+}
+
 type ListChangesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster's current revision.
@@ -112,7 +130,9 @@ type ListChangesResponse struct {
 	CompactRevision int64     `protobuf:"varint,2,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
 	Changes         []*Change `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The max_revision of the next page, or 0 if there are no older changes.
-	NextRevision  int64 `protobuf:"varint,4,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
+	NextRevision int64 `protobuf:"varint,4,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
+	// The request had group_undos, and the member's release supports it.
+	UndosGrouped  bool `protobuf:"varint,5,opt,name=undos_grouped,json=undosGrouped,proto3" json:"undos_grouped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +195,13 @@ func (x *ListChangesResponse) GetNextRevision() int64 {
 	return 0
 }
 
+func (x *ListChangesResponse) GetUndosGrouped() bool {
+	if x != nil {
+		return x.UndosGrouped
+	}
+	return false
+}
+
 // Change summarizes what one revision did to the requested keys.
 type Change struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -187,7 +214,10 @@ type Change struct {
 	// The key if there is only one, and otherwise the longest common prefix of the keys.
 	Key []byte `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
 	// The total size of the values that were written. A deletion adds nothing.
-	ValueBytes    int64 `protobuf:"varint,7,opt,name=value_bytes,json=valueBytes,proto3" json:"value_bytes,omitempty"`
+	// It is an estimate for an undo that wrote more than 10,000 values.
+	ValueBytes int64 `protobuf:"varint,7,opt,name=value_bytes,json=valueBytes,proto3" json:"value_bytes,omitempty"`
+	// Set if the change is an undo and the request had group_undos.
+	Undo          *Undo `protobuf:"bytes,8,opt,name=undo,proto3" json:"undo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +301,213 @@ func (x *Change) GetValueBytes() int64 {
 	return 0
 }
 
+func (x *Change) GetUndo() *Undo {
+	if x != nil {
+		return x.Undo
+	}
+	return nil
+}
+
+// Undo describes the transactions that had one UndoLabel.id.
+type Undo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its oldest known revision, whichever keys that changed. It identifies the undo.
+	FirstRevision int64 `protobuf:"varint,1,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
+	// Those of its revisions that changed a requested key, oldest first.
+	Revisions []int64 `protobuf:"varint,2,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	// As in UndoLabel.
+	Reverts   int64 `protobuf:"varint,3,opt,name=reverts,proto3" json:"reverts,omitempty"`
+	ReturnsTo int64 `protobuf:"varint,4,opt,name=returns_to,json=returnsTo,proto3" json:"returns_to,omitempty"`
+	// It had further revisions, which are compacted or which the member has not recorded.
+	Incomplete    bool `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Undo) Reset() {
+	*x = Undo{}
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Undo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Undo) ProtoMessage() {}
+
+func (x *Undo) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Undo.ProtoReflect.Descriptor instead.
+func (*Undo) Descriptor() ([]byte, []int) {
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Undo) GetFirstRevision() int64 {
+	if x != nil {
+		return x.FirstRevision
+	}
+	return 0
+}
+
+func (x *Undo) GetRevisions() []int64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
+func (x *Undo) GetReverts() int64 {
+	if x != nil {
+		return x.Reverts
+	}
+	return 0
+}
+
+func (x *Undo) GetReturnsTo() int64 {
+	if x != nil {
+		return x.ReturnsTo
+	}
+	return 0
+}
+
+func (x *Undo) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+// TxnLabel is appended to the encoding of etcd's TxnRequest. To etcd and to earlier releases it is an
+// unknown field, which they ignore.
+type TxnLabel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Undo          *UndoLabel             `protobuf:"bytes,18502,opt,name=undo,proto3" json:"undo,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnLabel) Reset() {
+	*x = TxnLabel{}
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnLabel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnLabel) ProtoMessage() {}
+
+func (x *TxnLabel) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnLabel.ProtoReflect.Descriptor instead.
+func (*TxnLabel) Descriptor() ([]byte, []int) {
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TxnLabel) GetUndo() *UndoLabel {
+	if x != nil {
+		return x.Undo
+	}
+	return nil
+}
+
+// UndoLabel marks a transaction as a part of an undo.
+type UndoLabel struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random number other than 0, the same for all parts. No call returns it, so that no other client
+	// can add a part.
+	Id uint64 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The number of parts that are known to have been committed before this one.
+	EarlierParts int64 `protobuf:"varint,2,opt,name=earlier_parts,json=earlierParts,proto3" json:"earlier_parts,omitempty"`
+	// Either the revision that the undo reverts, or the one to whose state it returns keys.
+	Reverts       int64 `protobuf:"varint,3,opt,name=reverts,proto3" json:"reverts,omitempty"`
+	ReturnsTo     int64 `protobuf:"varint,4,opt,name=returns_to,json=returnsTo,proto3" json:"returns_to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndoLabel) Reset() {
+	*x = UndoLabel{}
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndoLabel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndoLabel) ProtoMessage() {}
+
+func (x *UndoLabel) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndoLabel.ProtoReflect.Descriptor instead.
+func (*UndoLabel) Descriptor() ([]byte, []int) {
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *UndoLabel) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *UndoLabel) GetEarlierParts() int64 {
+	if x != nil {
+		return x.EarlierParts
+	}
+	return 0
+}
+
+func (x *UndoLabel) GetReverts() int64 {
+	if x != nil {
+		return x.Reverts
+	}
+	return 0
+}
+
+func (x *UndoLabel) GetReturnsTo() int64 {
+	if x != nil {
+		return x.ReturnsTo
+	}
+	return 0
+}
+
 // Time says when a revision was written. All times are Unix times in milliseconds.
 type Time struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -287,7 +524,7 @@ type Time struct {
 
 func (x *Time) Reset() {
 	*x = Time{}
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[3]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +536,7 @@ func (x *Time) String() string {
 func (*Time) ProtoMessage() {}
 
 func (x *Time) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[3]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +549,7 @@ func (x *Time) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Time.ProtoReflect.Descriptor instead.
 func (*Time) Descriptor() ([]byte, []int) {
-	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Time) GetUnixMs() int64 {
@@ -356,7 +593,7 @@ type ResolveTimeRequest struct {
 
 func (x *ResolveTimeRequest) Reset() {
 	*x = ResolveTimeRequest{}
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[4]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -368,7 +605,7 @@ func (x *ResolveTimeRequest) String() string {
 func (*ResolveTimeRequest) ProtoMessage() {}
 
 func (x *ResolveTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[4]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -381,7 +618,7 @@ func (x *ResolveTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTimeRequest.ProtoReflect.Descriptor instead.
 func (*ResolveTimeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ResolveTimeRequest) GetTime() isResolveTimeRequest_Time {
@@ -439,13 +676,16 @@ type ResolveTimeResponse struct {
 	// As in ListChangesResponse. If max_revision is lower, the state at that time has been compacted,
 	// and revision is only a lower bound.
 	CompactRevision int64 `protobuf:"varint,6,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The cluster's generation: the Unix time in nanoseconds at which it was bootstrapped, restored or
+	// recreated. It is 0 if it is unknown.
+	Generation    uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResolveTimeResponse) Reset() {
 	*x = ResolveTimeResponse{}
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[5]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +697,7 @@ func (x *ResolveTimeResponse) String() string {
 func (*ResolveTimeResponse) ProtoMessage() {}
 
 func (x *ResolveTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[5]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +710,7 @@ func (x *ResolveTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTimeResponse.ProtoReflect.Descriptor instead.
 func (*ResolveTimeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResolveTimeResponse) GetUnixMs() int64 {
@@ -515,22 +755,33 @@ func (x *ResolveTimeResponse) GetCompactRevision() int64 {
 	return 0
 }
 
+func (x *ResolveTimeResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 var File_holdfast_history_v1_history_proto protoreflect.FileDescriptor
 
 const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"!holdfast/history/v1/history.proto\x12\x13holdfast.history.v1\"\x9f\x01\n" +
+	"!holdfast/history/v1/history.proto\x12\x13holdfast.history.v1\"\xed\x01\n" +
 	"\x12ListChangesRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12!\n" +
 	"\fmax_revision\x18\x03 \x01(\x03R\vmaxRevision\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x03R\vminRevision\x12\x14\n" +
-	"\x05limit\x18\x05 \x01(\x03R\x05limit\"\xb8\x01\n" +
+	"\x05limit\x18\x05 \x01(\x03R\x05limit\x12\x1f\n" +
+	"\vgroup_undos\x18\x06 \x01(\bR\n" +
+	"groupUndos\x12+\n" +
+	"\x11overlapping_undos\x18\a \x01(\bR\x10overlappingUndos\"\xdd\x01\n" +
 	"\x13ListChangesResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12)\n" +
 	"\x10compact_revision\x18\x02 \x01(\x03R\x0fcompactRevision\x125\n" +
 	"\achanges\x18\x03 \x03(\v2\x1b.holdfast.history.v1.ChangeR\achanges\x12#\n" +
-	"\rnext_revision\x18\x04 \x01(\x03R\fnextRevision\"\xd4\x01\n" +
+	"\rnext_revision\x18\x04 \x01(\x03R\fnextRevision\x12#\n" +
+	"\rundos_grouped\x18\x05 \x01(\bR\fundosGrouped\"\x83\x02\n" +
 	"\x06Change\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12-\n" +
 	"\x04time\x18\x02 \x01(\v2\x19.holdfast.history.v1.TimeR\x04time\x12\x18\n" +
@@ -539,7 +790,25 @@ const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"\adeleted\x18\x05 \x01(\x03R\adeleted\x12\x10\n" +
 	"\x03key\x18\x06 \x01(\fR\x03key\x12\x1f\n" +
 	"\vvalue_bytes\x18\a \x01(\x03R\n" +
-	"valueBytes\"\x8d\x01\n" +
+	"valueBytes\x12-\n" +
+	"\x04undo\x18\b \x01(\v2\x19.holdfast.history.v1.UndoR\x04undo\"\xa4\x01\n" +
+	"\x04Undo\x12%\n" +
+	"\x0efirst_revision\x18\x01 \x01(\x03R\rfirstRevision\x12\x1c\n" +
+	"\trevisions\x18\x02 \x03(\x03R\trevisions\x12\x18\n" +
+	"\areverts\x18\x03 \x01(\x03R\areverts\x12\x1d\n" +
+	"\n" +
+	"returns_to\x18\x04 \x01(\x03R\treturnsTo\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x05 \x01(\bR\n" +
+	"incomplete\"@\n" +
+	"\bTxnLabel\x124\n" +
+	"\x04undo\x18Ɛ\x01 \x01(\v2\x1e.holdfast.history.v1.UndoLabelR\x04undo\"y\n" +
+	"\tUndoLabel\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12#\n" +
+	"\rearlier_parts\x18\x02 \x01(\x03R\fearlierParts\x12\x18\n" +
+	"\areverts\x18\x03 \x01(\x03R\areverts\x12\x1d\n" +
+	"\n" +
+	"returns_to\x18\x04 \x01(\x03R\treturnsTo\"\x8d\x01\n" +
 	"\x04Time\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x1c\n" +
 	"\tuncertain\x18\x02 \x01(\bR\tuncertain\x12(\n" +
@@ -548,14 +817,17 @@ const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"\x12ResolveTimeRequest\x12\x19\n" +
 	"\aunix_ms\x18\x01 \x01(\x03H\x00R\x06unixMs\x12\x17\n" +
 	"\x06ago_ms\x18\x02 \x01(\x03H\x00R\x05agoMsB\x06\n" +
-	"\x04time\"\xd6\x01\n" +
+	"\x04time\"\xf6\x01\n" +
 	"\x13ResolveTimeResponse\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x02 \x01(\x03R\tnowUnixMs\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12!\n" +
 	"\fmax_revision\x18\x04 \x01(\x03R\vmaxRevision\x12\x1c\n" +
 	"\tuncertain\x18\x05 \x01(\bR\tuncertain\x12)\n" +
-	"\x10compact_revision\x18\x06 \x01(\x03R\x0fcompactRevision2\xcd\x01\n" +
+	"\x10compact_revision\x18\x06 \x01(\x03R\x0fcompactRevision\x12\x1e\n" +
+	"\n" +
+	"generation\x18\a \x01(\x04R\n" +
+	"generation2\xcd\x01\n" +
 	"\aHistory\x12`\n" +
 	"\vListChanges\x12'.holdfast.history.v1.ListChangesRequest\x1a(.holdfast.history.v1.ListChangesResponse\x12`\n" +
 	"\vResolveTime\x12'.holdfast.history.v1.ResolveTimeRequest\x1a(.holdfast.history.v1.ResolveTimeResponseBDZBgithub.com/holdfastdb/holdfast/proto/holdfast/history/v1;historyv1b\x06proto3"
@@ -572,27 +844,32 @@ func file_holdfast_history_v1_history_proto_rawDescGZIP() []byte {
 	return file_holdfast_history_v1_history_proto_rawDescData
 }
 
-var file_holdfast_history_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_holdfast_history_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_holdfast_history_v1_history_proto_goTypes = []any{
 	(*ListChangesRequest)(nil),  // 0: holdfast.history.v1.ListChangesRequest
 	(*ListChangesResponse)(nil), // 1: holdfast.history.v1.ListChangesResponse
 	(*Change)(nil),              // 2: holdfast.history.v1.Change
-	(*Time)(nil),                // 3: holdfast.history.v1.Time
-	(*ResolveTimeRequest)(nil),  // 4: holdfast.history.v1.ResolveTimeRequest
-	(*ResolveTimeResponse)(nil), // 5: holdfast.history.v1.ResolveTimeResponse
+	(*Undo)(nil),                // 3: holdfast.history.v1.Undo
+	(*TxnLabel)(nil),            // 4: holdfast.history.v1.TxnLabel
+	(*UndoLabel)(nil),           // 5: holdfast.history.v1.UndoLabel
+	(*Time)(nil),                // 6: holdfast.history.v1.Time
+	(*ResolveTimeRequest)(nil),  // 7: holdfast.history.v1.ResolveTimeRequest
+	(*ResolveTimeResponse)(nil), // 8: holdfast.history.v1.ResolveTimeResponse
 }
 var file_holdfast_history_v1_history_proto_depIdxs = []int32{
 	2, // 0: holdfast.history.v1.ListChangesResponse.changes:type_name -> holdfast.history.v1.Change
-	3, // 1: holdfast.history.v1.Change.time:type_name -> holdfast.history.v1.Time
-	0, // 2: holdfast.history.v1.History.ListChanges:input_type -> holdfast.history.v1.ListChangesRequest
-	4, // 3: holdfast.history.v1.History.ResolveTime:input_type -> holdfast.history.v1.ResolveTimeRequest
-	1, // 4: holdfast.history.v1.History.ListChanges:output_type -> holdfast.history.v1.ListChangesResponse
-	5, // 5: holdfast.history.v1.History.ResolveTime:output_type -> holdfast.history.v1.ResolveTimeResponse
-	4, // [4:6] is the sub-list for method output_type
-	2, // [2:4] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 1: holdfast.history.v1.Change.time:type_name -> holdfast.history.v1.Time
+	3, // 2: holdfast.history.v1.Change.undo:type_name -> holdfast.history.v1.Undo
+	5, // 3: holdfast.history.v1.TxnLabel.undo:type_name -> holdfast.history.v1.UndoLabel
+	0, // 4: holdfast.history.v1.History.ListChanges:input_type -> holdfast.history.v1.ListChangesRequest
+	7, // 5: holdfast.history.v1.History.ResolveTime:input_type -> holdfast.history.v1.ResolveTimeRequest
+	1, // 6: holdfast.history.v1.History.ListChanges:output_type -> holdfast.history.v1.ListChangesResponse
+	8, // 7: holdfast.history.v1.History.ResolveTime:output_type -> holdfast.history.v1.ResolveTimeResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_history_v1_history_proto_init() }
@@ -600,7 +877,7 @@ func file_holdfast_history_v1_history_proto_init() {
 	if File_holdfast_history_v1_history_proto != nil {
 		return
 	}
-	file_holdfast_history_v1_history_proto_msgTypes[4].OneofWrappers = []any{
+	file_holdfast_history_v1_history_proto_msgTypes[7].OneofWrappers = []any{
 		(*ResolveTimeRequest_UnixMs)(nil),
 		(*ResolveTimeRequest_AgoMs)(nil),
 	}
@@ -610,7 +887,7 @@ func file_holdfast_history_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_history_v1_history_proto_rawDesc), len(file_holdfast_history_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
