@@ -86,6 +86,8 @@ endef
 $(eval $(call tool,etcdctl,etcdctl,go.etcd.io/etcd/etcdctl/v3))
 $(eval $(call tool,etcdutl,etcdutl,go.etcd.io/etcd/etcdutl/v3))
 $(eval $(call tool,etcd,etcd,go.etcd.io/etcd/server/v3))
+$(eval $(call tool,etcd-3.5,etcd-3.5,go.etcd.io/etcd/server/v3))
+$(eval $(call tool,etcd-3.6,etcd-3.6,go.etcd.io/etcd/server/v3))
 $(eval $(call tool,etcd-benchmark,etcd-benchmark,go.etcd.io/etcd/v3/tools/benchmark))
 $(eval $(call tool,nats-server,nats-server,github.com/nats-io/nats-server/v2))
 $(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
@@ -478,6 +480,14 @@ test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-man
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tools/kubernetes && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 3 -timeout 45m ./chart -run 'TestChart/$(STEPS)'
+
+## test-old-etcd: Test history, diff and undo on etcd 3.5 to 3.7, and on OLD_ETCD (the etcd in PATH, such as Debian's 3.4)
+.PHONY: test-old-etcd
+OLD_ETCD ?= $(shell command -v etcd)
+test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdutl bin/nats-server
+	@$(call need,test -x '$(OLD_ETCD)',etcd-server) $(needed)
+	cd tests && go test -count=1 -v -timeout 10m ./undo -run TestOtherVersionsOfEtcd \
+		-etcd '$(abspath $(OLD_ETCD)),$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6,$(CURDIR)/bin/etcd'
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed

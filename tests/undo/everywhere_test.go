@@ -33,18 +33,25 @@ func TestByRevision(t *testing.T) {
 		sim.RunIf(t, kind.knowsTimes && kind.options.Build == nil, name, func(t *testing.T) {
 			c := kind.start(t, kind.options)
 			s := newStore(t, c)
-			listsAndPages(t, s)
-			revertsARevision(t, s)
-			restoresAPrefix(t, s)
-			followsTheRulesOfLeases(t, s)
-			stopsAtACompaction(t, s)
-			if !kind.knowsTimes {
-				require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=10m", "--yes"), "does not record times")
-				require.Regexp(t, `\n\d+ +unknown `, s.run(success, "history"))
-			}
+			worksByRevision(t, s, kind.knowsTimes)
 			respectsPermissions(t, c, s)
 		})
 	}
+}
+
+func worksByRevision(t *testing.T, s store, knowsTimes bool) {
+	listsAndPages(t, s)
+	revertsARevision(t, s)
+	restoresAPrefix(t, s)
+	followsTheRulesOfLeases(t, s)
+	aSecondUndoChangesNothing(t, s)
+	stepsBackwards(t, s)
+	if !knowsTimes {
+		findsTheLastChange(t, s)
+		require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=10m", "--yes"), "does not record times")
+		require.Regexp(t, `\n\d+ +unknown `, s.run(success, "history"))
+	}
+	stopsAtACompaction(t, s)
 }
 
 func listsAndPages(t *testing.T, s store) {
@@ -82,23 +89,23 @@ func revertsARevision(t *testing.T, s store) {
 	s.put("/app/0002", "newer, and deleted again")
 	last := s.do(clientv3.OpDelete("/app/0002"))
 	want["/app/0001"] = "newer"
-	delete(want, "/app/0002")
 
-	require.Contains(t, s.run(skipped, "undo", deleted, "--dry-run"), "  restore  /app/0299\nThe undo would restore 298 keys and skip 2 keys.\n")
+	require.Contains(t, s.run(skipped, "undo", deleted, "--dry-run"),
+		"  restore  /app/0299\nThe undo would restore 299 keys and skip 1 key.\n")
 	require.Contains(t, s.run(failed, "undo", deleted), "confirm the undo with --yes")
 	require.Equal(t, last, s.revision())
 	for range 2 {
 		require.Contains(t, s.run(skipped, "undo", deleted, "--yes"),
-			"  skip     /app/0001 (a later revision changed it)\n  skip     /app/0002 (a later revision changed it)\n")
+			"  skip     /app/0001 (a later revision changed it)\n")
 		require.Equal(t, want, s.contents())
-		require.Equal(t, last+3, s.revision(), "298 keys need three transactions, and a repetition none")
+		require.Equal(t, last+3, s.revision(), "299 keys need three transactions, and a repetition none")
 	}
 
 	mixed := s.do(clientv3.OpPut("/a", "new"), clientv3.OpPut("/app/0003", "changed"), clientv3.OpDelete("/other"))
 	changed := s.contents()
 	require.Contains(t, s.run(success, "undo", mixed, "--yes"), fmt.Sprintf("Changed 3 keys in revision %d.", mixed+1))
 	require.Equal(t, want, s.contents())
-	s.run(success, "undo", "last", "--yes")
+	s.run(success, "undo", mixed+1, "--yes")
 	require.Equal(t, changed, s.contents(), "an undo can be undone")
 }
 
@@ -147,7 +154,9 @@ func followsTheRulesOfLeases(t *testing.T, s store) {
 	s.deletePrefix("/l/")
 	s.must(s.client.Revoke(s.ctx(), ended))
 	s.put("/l/registered", "", clientv3.WithLease(current))
-	output := s.run(skipped, "undo", "--prefix=/l/", "--since", then, "--yes")
+	s.run(skipped, "undo", "--prefix=/l/", "--since", then, "--yes")
+	require.Len(t, s.get("/l/", clientv3.WithPrefix()).Kvs, 1)
+	output := s.run(skipped, "undo", "--prefix=/l/", "--since", then, "--yes", "--include-leased")
 	require.Contains(t, output, "skip     /l/registered (it has a new lease")
 	require.Contains(t, output, "Granted 1 ended lease again for 60 s")
 	for key, lease := range map[string]clientv3.LeaseID{"/l/ended": ended, "/l/alive": alive, "/l/registered": current} {

@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd")...))
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdutl")...))
 }
 
 const timeout = 90 * time.Second
@@ -62,6 +62,13 @@ func (s store) command(args ...string) *exec.Cmd {
 // run requires that a command exits with the code, and returns its standard output followed by its standard error.
 func (s store) run(code int, args ...any) string {
 	s.t.Helper()
+	got, output := s.try(args...)
+	require.Equal(s.t, code, got, "%v:\n%s", args, output)
+	return output
+}
+
+// try is run for any exit code.
+func (s store) try(args ...any) (code int, output string) {
 	var stdout, stderr strings.Builder
 	words := make([]string, len(args))
 	for i, arg := range args {
@@ -69,9 +76,8 @@ func (s store) run(code int, args ...any) string {
 	}
 	cmd := s.command(words...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	got := launch.ExitCode(launch.Run(bounded(s.t), cmd))
-	require.Equal(s.t, code, got, "%v:\n%s%s", args, &stdout, &stderr)
-	return stdout.String() + stderr.String()
+	code = launch.ExitCode(launch.Run(bounded(s.t), cmd))
+	return code, stdout.String() + stderr.String()
 }
 
 // do commits one transaction, and returns its revision.

@@ -53,18 +53,17 @@ func TestAnUndoThatFillsTheQuota(t *testing.T) {
 	})
 }
 
-func TestALargeUndoCanBeTakenBack(t *testing.T) {
-	sim.Parallel(t, func(t *testing.T) {
-		s := standalone(t)
-		s.fill("/app/a", 100, 10)
-		s.fill("/app/b", 100, 10)
-		deleted := s.deletePrefix("/app/")
-		output := s.run(success, "undo", deleted, "--yes")
-		require.Contains(t, output, fmt.Sprintf("\n  holdfast undo --prefix /app/ --since %d\n", deleted))
-		require.NotContains(t, output, "Warning")
-		s.run(success, "undo", "--prefix", "/app/", "--since", deleted, "--yes")
-		require.Empty(t, s.contents())
-	})
+func TestALargeUndoCanBeTakenBackOnEtcd(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, framework.Etcd(t, framework.Options{}))
+	s.fill("/app/a", 100, 10)
+	s.fill("/app/b", 100, 10)
+	deleted := s.deletePrefix("/app/")
+	output := s.run(success, "undo", deleted, "--yes")
+	require.Contains(t, output, fmt.Sprintf("\n  holdfast undo --prefix /app/ --since %d\n", deleted))
+	require.NotContains(t, output, "Warning")
+	s.run(success, "undo", "--prefix", "/app/", "--since", deleted, "--yes")
+	require.Empty(t, s.contents())
 }
 
 func TestOneKey(t *testing.T) {
@@ -186,7 +185,8 @@ func TestFromABackup(t *testing.T) {
 			`The list ends here because timeline 1 of the backup begins at revision 2`, from.run(success, "history", "--prefix=/app/"))
 		require.Contains(t, from.run(differs, "diff", "--prefix=/app/", "--since", before.Format(time.RFC3339)), "-1\n+2\n")
 		require.Contains(t, from.run(failed, "undo", last+1, "--yes"), "is not in the backup")
-		require.Contains(t, from.run(skipped, "undo", deleted, "--yes"), "The undo will restore 1 key and skip 2 keys.")
+		require.Contains(t, from.run(skipped, "undo", deleted, "--yes", "--include-leased"),
+			"will restore 2 keys and skip 1 key.")
 		ttl, err := s.client.TimeToLive(s.ctx(), lease, clientv3.WithAttachedKeys())
 		require.NoError(t, err)
 		require.Equal(t, []any{int64(900), 1}, []any{ttl.GrantedTTL, len(ttl.Keys)})

@@ -9,9 +9,9 @@ import (
 	"io"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // putBack runs "backup restore --prefix". That is "undo --prefix --from" with other defaults and other output.
@@ -24,7 +24,11 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if err := client.Check(ctx); err != nil {
 		return err
 	}
-	plan := history.NewPlan(&history.Cluster{Client: client, Logger: c.Logger}, c.Reporter, *r.tempDir)
+	options := history.Options{Leases: history.RestoreLeases, TempDir: *r.tempDir, Progress: c.Reporter.StartKeys}
+	if r.includeLeased {
+		options.Leases = history.IncludeLeases
+	}
+	plan := history.NewPlan(client.History(c.Logger, 0), options)
 	defer plan.Close()
 	var result replay.Result
 	var now history.Point
@@ -115,5 +119,9 @@ func (r *restoreFlags) summarize(w io.Writer, result replay.Result, counts histo
 		"At that revision the cluster had %s.\n",
 		verb, r.prefix, place, describe(result), counts[history.Recreate]+counts[history.Revert], counts[history.Unchanged],
 		counts[history.Delete]+counts[history.Kept], extra, counts[history.SkipLease], contents(result))
+	if leased := counts[history.SkipLeased]; leased > 0 && err == nil {
+		_, err = fmt.Fprintf(w, "Skipped %d keys that may be locks, elections or registrations; "+
+			"--include-leased changes them too.\n", leased)
+	}
 	return err
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/host"
 )
 
@@ -23,6 +23,7 @@ type restoreFlags struct {
 	target                         replay.Target
 	time, output, prefix, toPrefix string
 	deleteExtra, dryRun, yes       bool
+	includeLeased                  bool
 }
 
 func declareRestore(f *pflag.FlagSet) subcommand.Action {
@@ -34,6 +35,8 @@ func declareRestore(f *pflag.FlagSet) subcommand.Action {
 	f.BoolVar(&r.target.Compact, "compact", false, "With --output, drop the history before the restored revision, which gives the smallest file.")
 	f.StringVar(&r.prefix, "prefix", "", "Instead of writing a file, put the keys with this prefix back into the cluster at --endpoints.")
 	f.BoolVar(&r.deleteExtra, "delete-extra", false, "With --prefix, also delete its keys that did not exist at the restored revision.")
+	f.BoolVar(&r.includeLeased, "include-leased", false,
+		"With --prefix, also restore the keys of locks and elections, and take keys from their leases.")
 	f.BoolVar(&r.dryRun, "dry-run", false, "With --prefix, list the keys that would be written or deleted, and change nothing.")
 	f.StringVar(&r.toPrefix, "to-prefix", "", "With --prefix, write its keys under this prefix instead, without their leases.")
 	f.BoolVar(&r.yes, "yes", false, "Do not ask before --delete-extra deletes keys in another cluster than the one that was backed up.")

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // Kind is the kind of a Record. Backups store these values.
@@ -55,7 +57,7 @@ type Lease struct {
 }
 
 // EstimatedTTL is the TTL in seconds of a lease whose real TTL is unknown.
-const EstimatedTTL = 60
+const EstimatedTTL = history.EstimatedTTL
 
 // State is the revision that a follower has reached, with the leases and users at that point.
 type State struct {

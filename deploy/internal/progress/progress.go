@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // Unit is what a task counts. Any plural noun works; Bytes is printed in MiB.
@@ -119,4 +121,9 @@ func (t *Task) line() string {
 	share := min(max(float64(done)/float64(total), 0), 1)
 	bar := strings.Repeat("=", int(share*barCells))
 	return fmt.Sprintf("%s [%-*s] %3d%% %s/%s %s", t.name, barCells, bar, int(share*100), amount(done), amount(total), unit)
+}
+
+// StartKeys is Start for history.Options.Progress.
+func (r *Reporter) StartKeys(name string, total int64) history.Task {
+	return r.Start(name, Keys, total)
 }

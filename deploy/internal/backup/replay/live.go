@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -24,7 +24,7 @@ func (r *Replayer) Compare(ctx context.Context, client *connect.Client, v Verifi
 	task := r.Reporter.Start("reading the cluster", progress.Keys, int64(v.Keys))
 	defer task.End()
 	live := newKeyspace()
-	cluster := &history.Cluster{Client: client, Logger: r.Logger}
+	cluster := client.History(r.Logger, 0)
 	err := cluster.Scan(ctx, history.Prefix(""), v.LastRevision, func(kv *mvccpb.KeyValue) bool {
 		live.set(&mvccpb.Event{Kv: kv})
 		task.Add(1)

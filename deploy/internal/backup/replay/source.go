@@ -8,12 +8,13 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -24,18 +25,56 @@ type Source struct {
 	Timeline uint32
 	// TempDir is as in Replayer.View.
 	TempDir string
+
+	// lastTime is the end of the timeline in the result of Open.
+	lastTime time.Time
+}
+
+// Open returns the timeline that has a point, or for the present the last one. It returns
+// history.ErrBeforeStart, wrapped, for a time before the first snapshot.
+func (s Source) Open(ctx context.Context, at history.When) (history.Timeline, error) {
+	timeline, err := s.timeline(ctx, Target{Revision: at.Revision, Time: at.End()})
+	if err != nil {
+		return history.Timeline{}, err
+	}
+	newest := timeline.From(len(timeline.Snapshots) - 1)
+	ranges, err := s.Replayer.Archive.Ranges(ctx, newest)
+	if err != nil {
+		return history.Timeline{}, err
+	}
+	end := ranges[0]
+	s.Timeline = timeline.ID
+	s.lastTime = end.LastTime
+	t := history.Timeline{
+		Source: s, ID: timeline.ID, ClusterID: end.ClusterID, Last: end.LastRevision,
+		LastTime: end.LastTime,
+	}
+	segment, err := s.Replayer.Archive.Segment(ctx, newest.Snapshots[0].Sequence)
+	if archive.IsFault(err) { // the generation stays unknown
+		return t, nil
+	}
+	if err == nil && segment.Generation != nil {
+		t.Generation = *segment.Generation
+	}
+	return t, err
 }
 
 // View implements history.Source.
 func (s Source) View(ctx context.Context, at history.When, keys access.Range, use func(history.State) error) error {
-	target := Target{Revision: at.Revision, Time: at.Time, Timeline: s.Timeline}
-	return s.Replayer.View(ctx, target, keys, s.TempDir, func(state *State) error { return use(state) })
+	target := Target{Revision: at.Revision, Time: at.End(), Timeline: s.Timeline}
+	if !at.Time.After(s.lastTime) && at.End().After(s.lastTime) { // the timeline ends within that second
+		target.Time = s.lastTime
+	}
+	return s.Replayer.View(ctx, target, keys, s.TempDir, func(state *State) error {
+		state.asked = at
+		return use(state)
+	})
 }
 
 // Changes implements history.Source. It reads the segments between two snapshots at a time, the newest first.
 func (s Source) Changes(ctx context.Context, q history.Query) iter.Seq2[history.Change, error] {
 	return history.Sequence(func(emit func(history.Change) bool) error {
-		timeline, err := s.timeline(ctx, q.Until)
+		timeline, err := s.timeline(ctx, Target{Revision: q.Until})
 		if err != nil {
 			return err
 		}
@@ -69,7 +108,7 @@ func stampOf(r follow.Record) history.Stamp {
 // Events implements history.Source.
 func (s Source) Events(ctx context.Context, q history.Query) iter.Seq2[*mvccpb.Event, error] {
 	return history.Sequence(func(emit func(*mvccpb.Event) bool) error {
-		timeline, err := s.timeline(ctx, max(q.Since, q.Until, 1))
+		timeline, err := s.timeline(ctx, Target{Revision: q.Until})
 		if err != nil {
 			return err
 		}
@@ -82,13 +121,20 @@ func (s Source) Events(ctx context.Context, q history.Query) iter.Seq2[*mvccpb.E
 	})
 }
 
-// timeline returns the timeline that has a revision, or for 0 the end of the backup.
-func (s Source) timeline(ctx context.Context, revision int64) (archive.Timeline, error) {
+// timeline returns the timeline that has a target, among those that the source may read.
+func (s Source) timeline(ctx context.Context, target Target) (archive.Timeline, error) {
 	all, err := s.Replayer.Archive.Timelines(ctx)
 	if err != nil || len(all) == 0 {
 		return archive.Timeline{}, cmp.Or(err, ErrEmpty)
 	}
-	return s.Replayer.choose(ctx, all, Target{Revision: revision, Timeline: s.Timeline})
+	target.Timeline = s.Timeline
+	first := slices.IndexFunc(all, func(t archive.Timeline) bool { return s.Timeline == 0 || t.ID == s.Timeline })
+	if first >= 0 && !target.Time.IsZero() && !target.follows(all[first].Snapshots[0]) {
+		return archive.Timeline{},
+			fmt.Errorf("%w: %s is before the backup's first snapshot at %s", history.ErrBeforeStart,
+				history.FormatTime(target.Time), history.FormatTime(all[first].Snapshots[0].Time))
+	}
+	return s.Replayer.choose(ctx, all, target)
 }
 
 // errEnough ends the reading of segments early.
@@ -100,7 +146,7 @@ func (s Source) read(ctx context.Context, t archive.Timeline, base archive.Snaps
 	_, err := s.Replayer.changesFrom(ctx, t, base, func(r follow.Record) error {
 		reached = r.Revision
 		for _, event := range r.Events {
-			wanted := r.Revision > q.Since && history.Contains(q.Keys, event.GetKv().GetKey()) && (!q.OnlyDeletions || event.GetType() == mvccpb.Event_DELETE)
+			wanted := r.Revision > q.Since && history.Contains(q.Keys, event.GetKv().GetKey())
 			if wanted && !visit(r, event) {
 				return errEnough
 			}

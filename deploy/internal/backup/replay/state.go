@@ -5,13 +5,12 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"time"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/access"
 )
@@ -19,7 +18,7 @@ import (
 // State is a range of keys in a restored database. It implements history.State.
 type State struct {
 	Result Result
-	asked  time.Time
+	asked  history.When
 	rows   *follow.Revisions
 	// index maps each key that exists to its row.
 	index map[string][]byte
@@ -33,7 +32,7 @@ func (r *Replayer) View(ctx context.Context, t Target, keys access.Range, tempDi
 		return err
 	}
 	defer file.Close()
-	s := &State{asked: t.Time, index: map[string][]byte{}}
+	s := &State{asked: history.When{Time: t.Time}, index: map[string][]byte{}}
 	if s.Result, err = r.build(ctx, t, file); err != nil {
 		return err
 	}
@@ -59,7 +58,10 @@ func (r *Replayer) View(ctx context.Context, t Target, keys access.Range, tempDi
 
 // Point implements history.State.
 func (s *State) Point() history.Point {
-	return history.Point{ClusterID: s.Result.ClusterID, Revision: s.Result.Revision, Time: s.asked}
+	return history.Point{
+		ClusterID: s.Result.ClusterID, Revision: s.Result.Revision, Time: s.asked.Time,
+		WholeSecond: s.asked.WholeSecond,
+	}
 }
 
 // LeaseTTL implements history.State.

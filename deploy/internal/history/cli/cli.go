@@ -18,8 +18,8 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/host"
@@ -127,8 +127,10 @@ func (o *options) hintAtPrefix(c subcommand.Console) {
 type session struct {
 	subcommand.Console
 
-	source  history.Source
+	// backup is nil if the past comes from the cluster.
+	backup  *replay.Source
 	cluster *history.Cluster
+	client  *connect.Client
 }
 
 // open calls use with a session. Unless needsCluster is set, a command that reads a backup does not connect.
@@ -142,11 +144,11 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		if err != nil {
 			return err
 		}
-		s.source = replay.Source{Replayer: replayer, Timeline: o.timeline, TempDir: o.tempDir}
+		s.backup = &replay.Source{Replayer: replayer, Timeline: o.timeline, TempDir: o.tempDir}
 	case o.set.Changed("timeline"), o.set.Changed("encryption-key-file"):
 		return subcommand.BadInput("--timeline and --encryption-key-file need --from")
 	}
-	if s.source == nil || needsCluster {
+	if s.backup == nil || needsCluster {
 		client, err := o.connection.Connect(c.Logger)
 		if err != nil {
 			return err
@@ -157,10 +159,8 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		if err := client.Check(checking); err != nil {
 			return err
 		}
-		s.cluster = &history.Cluster{Client: client, Logger: c.Logger, Timeout: o.timeout}
-	}
-	if s.source == nil {
-		s.source = s.cluster
+		s.client = client
+		s.cluster = client.History(c.Logger, o.timeout)
 	}
 	err := use(s)
 	if errors.Is(err, replay.ErrEmpty) {
@@ -169,8 +169,21 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 	return advise(err)
 }
 
-// readsBackup reports whether the past comes from a backup.
-func (s session) readsBackup() bool { return s.source != history.Source(s.cluster) }
+// source returns the cluster, or the history.Timeline of the backup that has a point.
+func (s session) source(ctx context.Context, at history.When) (history.Source, error) {
+	if s.backup == nil {
+		return s.cluster, nil
+	}
+	return s.backup.Open(ctx, at)
+}
+
+// prove returns a *history.ForeignError unless a revision of a source belongs to the cluster's history.
+func (s session) prove(ctx context.Context, source history.Source, keys access.Range, revision int64) error {
+	if timeline, ok := source.(history.Timeline); ok {
+		return s.cluster.Prove(ctx, timeline, keys, revision)
+	}
+	return nil
+}
 
 // explainRevision prints the time of a point that is a revision, if that is known, because 10 may be a mistyped
 // 10m. It ignores errors, which the command's own reads report.
@@ -178,10 +191,14 @@ func (s session) explainRevision(ctx context.Context, at history.When, keys acce
 	if at.Revision == 0 {
 		return
 	}
+	source, err := s.source(ctx, at)
+	if err != nil {
+		return
+	}
 	// The user may not be allowed to read all keys, so the selected ones come first.
 	for _, keys := range []access.Range{keys, history.Prefix("")} {
 		q := history.Query{Keys: keys, Since: at.Revision - 1, Until: at.Revision, Limit: 1, NeedsTimes: true}
-		for change, err := range s.source.Changes(ctx, q) {
+		for change, err := range source.Changes(ctx, q) {
 			if err == nil && !change.Time.At.IsZero() {
 				fmt.Fprintf(s.Stderr, "Revision %d was written at %s.\n", at.Revision, history.FormatTime(change.Time.At))
 			}
@@ -190,13 +207,22 @@ func (s session) explainRevision(ctx context.Context, at history.When, keys acce
 	}
 }
 
-// view is Source.View, and says what a time was understood to mean.
-func (s session) view(ctx context.Context, at history.When, keys access.Range, use func(history.State) error) error {
-	return s.source.View(ctx, at, keys, func(state history.State) error {
+// view calls use with the state at a point and its source, and says what a time was understood to mean.
+func (s session) view(
+	ctx context.Context, at history.When, keys access.Range, use func(history.Source, history.State) error,
+) error {
+	if at.Yesterday {
+		fmt.Fprintln(s.Stderr, "That time of day is still ahead today, so it means yesterday.")
+	}
+	source, err := s.source(ctx, at)
+	if err != nil {
+		return err
+	}
+	return source.View(ctx, at, keys, func(state history.State) error {
 		if text := state.Point().Explain(); text != "" {
 			fmt.Fprintln(s.Stderr, text)
 		}
-		return use(state)
+		return use(source, state)
 	})
 }
 
@@ -205,7 +231,13 @@ func advise(err error) error {
 	if cut, ok := errors.AsType[*history.CutError](err); ok {
 		return fmt.Errorf("%w; %s", err, remedy(cut))
 	}
+	if foreign, ok := errors.AsType[*history.ForeignError](err); ok {
+		return fmt.Errorf(`nothing was changed: %w; to copy keys from it all the same, `+
+			`use "holdfast backup restore --prefix"`, foreign)
+	}
 	switch {
+	case errors.Is(err, history.ErrSpool):
+		return fmt.Errorf("%w; choose another --temp-dir", err)
 	case denied(err):
 		return fmt.Errorf("%w; name only keys that this user has permission for, with a key or --prefix", plain(err))
 	case errors.Is(err, context.Canceled):

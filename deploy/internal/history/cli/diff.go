@@ -5,12 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -66,15 +67,20 @@ func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
 	}
 	withPresent := until == history.When{}
 	return d.open(ctx, c, withPresent, func(s session) error {
-		viewLater := s.view
+		later := s
 		if withPresent {
-			viewLater = s.cluster.View
+			later.backup = nil
 		}
 		s.explainRevision(ctx, since, keys)
-		return s.view(ctx, since, keys, func(then history.State) error {
-			return viewLater(ctx, until, keys, func(now history.State) error {
+		return s.view(ctx, since, keys, func(source history.Source, then history.State) error {
+			return later.view(ctx, until, keys, func(_ history.Source, now history.State) error {
 				if !withPresent && now.Point().Revision < then.Point().Revision {
 					return errUntilBeforeSince
+				}
+				if withPresent {
+					if err := s.prove(ctx, source, keys, then.Point().Revision); err != nil {
+						fmt.Fprintf(c.Stderr, "Warning: %v.\n", plain(err))
+					}
 				}
 				return d.write(ctx, c, then, now)
 			})

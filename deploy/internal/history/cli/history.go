@@ -5,16 +5,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-const historyDetails = `Lists the changes of a key, of a prefix or of all keys, newest first. Each revision is one line, however many
-keys it changed. Deleted keys are included.
+const historyDetails = `Lists the changes of a key, of a prefix or of all keys, newest first.
+Each revision or undo is one line, however many keys it changed. Deleted keys are included.
 
   holdfast history /app/config
   holdfast history --prefix /app/ --since 10m`
@@ -49,11 +50,7 @@ func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
 		if h.limit > 0 {
 			q.Limit = max(h.limit+1, h.limit) // one more shows whether there is another page
 		}
-		q.Since, err = s.revisionAt(ctx, since, q)
-		if cut, ok := errors.AsType[*history.CutError](err); ok {
-			q.Since, err = cut.Oldest-1, nil // list what is left, and end with the cut
-		}
-		if err != nil {
+		if q.Since, err = s.listAfter(ctx, since, q); err != nil {
 			return err
 		}
 		if q.Until, err = s.revisionAt(ctx, until, q); err != nil {
@@ -62,8 +59,31 @@ func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
 			return errUntilBeforeSince
 		}
 		s.explainRevision(ctx, since, keys)
-		return h.list(ctx, s, q)
+		source, err := s.source(ctx, until)
+		if err != nil {
+			return err
+		}
+		return h.list(ctx, s, source, q)
 	})
+}
+
+// listAfter is revisionAt for --since. If the revision at a time is not known, the list has all changes
+// that may be later.
+func (s session) listAfter(ctx context.Context, at history.When, q history.Query) (int64, error) {
+	revision, err := s.revisionAt(ctx, at, q)
+	if cut, ok := errors.AsType[*history.CutError](err); ok {
+		return cut.Oldest - 1, nil // list what is left, and end with the cut
+	}
+	if uncertain, ok := errors.AsType[*history.UncertainError](err); ok {
+		fmt.Fprintf(s.Stderr, "The times of revisions %d to %d are uncertain, so they may be older than --since.\n",
+			uncertain.Lowest+1, uncertain.Highest)
+		return uncertain.Lowest, nil
+	}
+	if errors.Is(err, history.ErrBeforeStart) {
+		fmt.Fprintf(s.Stderr, "Listing from the start, because %v.\n", err)
+		return 0, nil
+	}
+	return revision, err
 }
 
 // revisionAt returns the revision at a point, or 0 for the present.
@@ -71,21 +91,28 @@ func (s session) revisionAt(ctx context.Context, at history.When, q history.Quer
 	if at.Time.IsZero() {
 		return at.Revision, nil
 	}
-	err = s.view(ctx, at, q.Keys, func(state history.State) error {
+	err = s.view(ctx, at, q.Keys, func(_ history.Source, state history.State) error {
 		revision = state.Point().Revision
 		return nil
 	})
 	return revision, err
 }
 
-func (h *historyCommand) list(ctx context.Context, s session, q history.Query) error {
+func (h *historyCommand) list(ctx context.Context, s session, source history.Source, q history.Query) error {
+	var end pageEnd
+	if t, ok := source.(history.Timeline); ok && q.Until == 0 {
+		ends := fmt.Sprintf("ends at revision %d, as of %s", t.Last, history.FormatTime(t.LastTime))
+		if q.Since > t.Last {
+			return fmt.Errorf("revision %d is not in the backup: timeline %d %s", q.Since, t.ID, ends)
+		}
+		defer fmt.Fprintf(s.Stderr, "Timeline %d of the backup %s. Later changes are not listed.\n", t.ID, ends)
+	}
 	out := bufio.NewWriter(s.Stdout)
 	var page listing = &table{out: out, prefix: h.prefix}
 	if h.format.String() == "json" {
 		page = &jsonListing{out: out, prefix: h.prefix}
 	}
-	var end pageEnd
-	for change, err := range s.source.Changes(ctx, q) {
+	for change, err := range source.Changes(ctx, q) {
 		if cut, ok := errors.AsType[*history.CutError](err); ok {
 			end.cut = cut
 			break

@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // listing writes a page of changes as they arrive. Its writer keeps the error of finish.
@@ -44,7 +44,7 @@ func (t *table) add(c history.Change) error {
 	if c.Deleted < c.Keys() {
 		size = humanize.Bytes(uint64(c.ValueBytes))
 	}
-	_, err := fmt.Fprintf(t.out, row, c.Revision, showStamp(c.Time), size, describe(c, t.prefix))
+	_, err := fmt.Fprintf(t.out, row, c.Revision, showStamp(c.Time), size, describe(c, t.prefix)+undoNote(c))
 	return err
 }
 
@@ -84,6 +84,8 @@ type jsonChange struct {
 	Key      []byte `json:"key"`
 	Bytes    int64  `json:"value_bytes"`
 	Summary  string `json:"summary"`
+	Undo     bool   `json:"undo"`
+	First    int64  `json:"first_revision"`
 }
 
 // jsonListing writes one object, with a line for each change.
@@ -100,11 +102,13 @@ func (j *jsonListing) add(c history.Change) error {
 		if t.IsZero() {
 			return ""
 		}
-		return replay.FormatTime(t)
+		return replay.FormatTime(t.Add(time.Millisecond - 1)) // rounded up, so that it includes the change
 	}
 	line, err := json.Marshal(jsonChange{
 		Revision: c.Revision, Time: format(c.Time.At), Earliest: format(c.Time.Earliest), Latest: format(c.Time.Latest),
-		Created: c.Created, Updated: c.Updated, Deleted: c.Deleted, Key: append([]byte{}, c.Key...), Bytes: c.ValueBytes, Summary: describe(c, j.prefix),
+		Created: c.Created, Updated: c.Updated, Deleted: c.Deleted, Key: append([]byte{}, c.Key...),
+		Bytes: c.ValueBytes, Summary: describe(c, j.prefix) + undoNote(c),
+		Undo: c.Undo != nil, First: c.Revisions()[0],
 	})
 	if err != nil {
 		return err

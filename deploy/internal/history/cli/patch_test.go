@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 func patchOf(t *testing.T, p patchWriter, then, now string) string {

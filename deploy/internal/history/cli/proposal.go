@@ -10,10 +10,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/follow"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // exitSkipped is the exit code of an undo that left keys out. Codes 2 and 3 have other meanings in all programs.
@@ -35,18 +35,15 @@ type proposal struct {
 	needs int64
 }
 
-func (p *proposal) noteClusters(source, destination uint64) {
-	if source != 0 && source != destination {
-		p.heading = append(p.heading, fmt.Sprintf("Warning: the backup is of cluster %x, but this is cluster %x.", source, destination))
-	}
-}
-
 func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 	if err := p.preview(dryRun); err != nil {
 		return err
 	}
 	if p.plan.Counts.Writes() > p.plan.Counts[history.Delete] {
-		used, quota := p.cluster.Space(ctx)
+		const timeout = 3 * timing.T
+		asking, cancel := context.WithTimeout(ctx, p.client.Wait(timeout))
+		used, quota := p.cluster.Space(asking)
+		cancel()
 		fmt.Fprint(p.Stdout, p.quotaWarning(p.plan.SpaceBytes(), used, quota))
 	}
 	skipped := p.plan.Counts.Skips()
@@ -58,7 +55,7 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 		if err != nil {
 			return p.stopped(outcome, err)
 		}
-		p.report(outcome)
+		p.report(ctx, outcome)
 		skipped += outcome.Counts.Skips()
 	}
 	switch {
@@ -105,6 +102,14 @@ func (p *proposal) preview(all bool) error {
 	case counts.Skips() == 0:
 		fmt.Fprintln(out, "There is nothing to undo: the keys are already in that state.")
 	}
+	if leased := counts[history.SkipLeased]; leased > 0 {
+		fmt.Fprintf(out, "A key with a lease may be a lock, an election or a registration. "+
+			"To change %s all the same, add --include-leased.\n", count(leased, "such key"))
+	}
+	if p.plan.Held > 0 {
+		fmt.Fprintf(out, "Warning: the undo changes %s with a live lease. "+
+			"If one is a lock, a second client can take it.\n", count(p.plan.Held, "key"))
+	}
 	if p.plan.Leased > 0 {
 		fmt.Fprintf(out, "Leases are restored too, for %s. An ended lease is granted again, and expires unless a client renews it.\n", count(p.plan.Leased, "key"))
 	}
@@ -124,7 +129,7 @@ func (p *proposal) quotaWarning(needed, used, quota int64) string {
 
 // compactionWarning returns a clause against the usual remedy for a full database, unless a backup has the old values.
 func (p *proposal) compactionWarning() string {
-	if p.readsBackup() {
+	if p.backup != nil {
 		return ""
 	}
 	return fmt.Sprintf("; do NOT compact beyond revision %d, which would discard the values that the undo needs", p.needs)
@@ -136,6 +141,7 @@ var stepFormats = map[history.Action]string{
 	history.Delete:         "  delete   %s\n",
 	history.SkipChanged:    "  skip     %s (a later revision changed it)\n",
 	history.SkipLease:      "  skip     %s (it has a new lease; delete it first to restore it)\n",
+	history.SkipLeased:     "  skip     %s (it has or had a lease)\n",
 	history.SkipConcurrent: "  skip     %s (a client wrote it during the undo)\n",
 	history.SkipTooLarge:   "  skip     %s (too large for a transaction; raise the cluster's --max-request-bytes)\n",
 }
@@ -155,23 +161,33 @@ func (p *proposal) confirm(ctx context.Context, yes bool) error {
 	return nil
 }
 
-func (p *proposal) report(o history.Outcome) {
+func (p *proposal) report(ctx context.Context, o history.Outcome) {
 	switch changed := count(o.Counts.Writes(), "key"); o.First {
 	case 0:
 		fmt.Fprintf(p.Stdout, "Changed %s.\n", changed)
 	case o.Last:
 		fmt.Fprintf(p.Stdout, "Changed %s in revision %d. To take that back, undo revision %[2]d.\n", changed, o.First)
 	default:
-		fmt.Fprintf(p.Stdout, "Changed %s in revisions %d to %d. %s\n", changed, o.First, o.Last, takeBack(p.plan.Prefix, o))
+		advice := takeBack(p.plan.Prefix, o)
+		if p.plan.Grouped(ctx, o) {
+			advice = fmt.Sprintf("To take all of that back, undo revision %d.", o.Last)
+		}
+		fmt.Fprintf(p.Stdout, "Changed %s in revisions %d to %d. %s\n", changed, o.First, o.Last, advice)
+	}
+	if n := o.Counts[history.Unchanged]; n > 0 {
+		fmt.Fprintf(p.Stdout, "Another client, such as a second undo, made the same change to %s meanwhile.\n",
+			count(n, "key"))
 	}
 	if o.Estimated > 0 {
-		fmt.Fprintf(p.Stdout, "Granted %s again for %d s, because only a backup records the TTL.\n", count(o.Estimated, "ended lease"), follow.EstimatedTTL)
+		fmt.Fprintf(p.Stdout, "Granted %s again for %d s, because only a backup records the TTL.\n",
+			count(o.Estimated, "ended lease"), history.EstimatedTTL)
 	} else if o.Granted > 0 {
 		fmt.Fprintf(p.Stdout, "Granted %s again with the old TTL.\n", count(o.Granted, "ended lease"))
 	}
 }
 
-// takeBack says how to revert an undo of several revisions, whose keys have a common prefix that may be empty.
+// takeBack says how to revert an undo whose revisions the cluster does not group. Its keys have
+// a common prefix that may be empty.
 func takeBack(prefix []byte, o history.Outcome) string {
 	const text = "To take that back, run this with the same connection flags. It also reverts what other clients %s.\n  %s"
 	if word, ok := shellPrefix(prefix); ok {
@@ -187,6 +203,8 @@ func (p *proposal) stopped(o history.Outcome, cause error) error {
 	switch {
 	case errors.Is(cause, rpctypes.ErrGRPCNoSpace):
 		advice = `raise --quota-backend-bytes (or free disk space), run "holdfast ctl alarm disarm", and ` + advice + p.compactionWarning()
+	case errors.Is(cause, history.ErrReplaced):
+		return fmt.Errorf("%w; the undo had changed %s by then", cause, changed)
 	case denied(cause):
 		advice = "run it as another user " + p.repeat + ", or limit the undo with --prefix to keys that this user may write"
 	case errors.Is(cause, context.Canceled):
@@ -195,6 +213,6 @@ func (p *proposal) stopped(o history.Outcome, cause error) error {
 	default: // the last transaction may have taken effect
 		changed = "at least " + changed
 	}
-	left := p.plan.Counts.Writes() - o.Counts.Writes() - o.Counts.Skips()
+	left := p.plan.Counts.Writes() - o.Counts.Writes() - o.Counts.Skips() - o.Counts[history.Unchanged]
 	return fmt.Errorf("%s; the undo has changed %s, and has at most %s left; to finish it, %s", reason, changed, count(left, "key"), advice)
 }

@@ -8,13 +8,13 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 func undoOfRevision42() *proposal {
 	c := &history.Cluster{}
 	return &proposal{
-		session: session{source: c, cluster: c}, plan: &history.Plan{Counts: history.Counts{history.Recreate: 5}},
+		session: session{cluster: c}, plan: &history.Plan{Counts: history.Counts{history.Recreate: 5}},
 		repeat: "with revision 42", needs: 41,
 	}
 }
@@ -24,7 +24,7 @@ func TestQuotaWarning(t *testing.T) {
 	assert.Empty(t, p.quotaWarning(40, 60, 100))
 	assert.Empty(t, p.quotaWarning(41, 60, 0), "the quota is unknown")
 	assert.Regexp(t, `may need 41 B, .* 60 B of its quota of 100 B.* NOT compact beyond revision 41`, p.quotaWarning(41, 60, 100))
-	p.source = replay.Source{}
+	p.backup = &replay.Source{}
 	assert.Regexp(t, `Raise --quota-backend-bytes first\.\n$`, p.quotaWarning(41, 60, 100), "a backup has the old values")
 }
 

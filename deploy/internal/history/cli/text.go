@@ -11,7 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/history"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // showKey returns a key as it is if it is one printable word, and otherwise as a quoted Go string.
@@ -79,4 +79,25 @@ func describe(c history.Change, prefix string) string {
 		return fmt.Sprintf("%s under %s", enumerate(terms...), showKey(under))
 	}
 	return enumerate(terms...)
+}
+
+// undoName returns a phrase such as "undo of revision 7" for a change that is an undo.
+func undoName(c history.Change) string {
+	if c.Undo.GetReverts() != 0 {
+		return fmt.Sprint("undo of revision ", c.Undo.GetReverts())
+	}
+	return fmt.Sprint("undo back to revision ", c.Undo.GetReturnsTo())
+}
+
+// undoNote returns what follows the description of a change if it is an undo.
+func undoNote(c history.Change) string {
+	switch first := c.Revisions()[0]; {
+	case c.Undo == nil:
+		return ""
+	case c.Undo.GetIncomplete():
+		return fmt.Sprintf(" (part of an %s)", undoName(c))
+	case first != c.Revision:
+		return fmt.Sprintf(" (%s, in revisions %d to %d)", undoName(c), first, c.Revision)
+	}
+	return fmt.Sprintf(" (%s)", undoName(c))
 }

@@ -38,8 +38,9 @@ func (c *Cluster) Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
 // bound fills in the query's Until, and checks that the cluster has reached its revisions.
 func (c *Cluster) bound(ctx context.Context, q Query) (Query, error) {
 	head, err := c.head(ctx, q.Keys)
-	if q.Until = cmp.Or(q.Until, head.GetRevision()); err == nil && max(q.Since, q.Until) > head.GetRevision() {
-		err = futureRevision(max(q.Since, q.Until), head.GetRevision())
+	q.Until = cmp.Or(q.Until, head)
+	if err == nil && max(q.Since, q.Until) > head {
+		err = futureRevision(max(q.Since, q.Until), head)
 	}
 	return q, err
 }
@@ -48,10 +49,11 @@ func (c *Cluster) bound(ctx context.Context, q Query) (Query, error) {
 func (c *Cluster) listChanges(ctx context.Context, q Query, emit func(Change) bool) error {
 	const pageChanges = 1000
 	request := &historyv1.ListChangesRequest{
-		Key: []byte(q.Keys.Key), RangeEnd: []byte(q.Keys.End), MinRevision: q.Since + 1, MaxRevision: q.Until, Limit: int64(cmp.Or(q.Limit, pageChanges)),
+		Key: []byte(q.Keys.Key), RangeEnd: []byte(q.Keys.End), MinRevision: q.Since + 1, MaxRevision: q.Until,
+		Limit: int64(cmp.Or(q.Limit, pageChanges)), GroupUndos: true, OverlappingUndos: q.Overlapping,
 	}
 	for {
-		page, err := call(ctx, c, "list changes", historyv1.NewHistoryClient(c.Client).ListChanges, request)
+		page, err := call(ctx, c, "list changes", historyv1.NewHistoryClient(c.Conn).ListChanges, request)
 		if err != nil {
 			return err
 		}
@@ -59,6 +61,7 @@ func (c *Cluster) listChanges(ctx context.Context, q Query, emit func(Change) bo
 			if !emit(Change{
 				Revision: listed.GetRevision(), Time: stampOf(listed.GetTime()), Key: listed.GetKey(), ValueBytes: listed.GetValueBytes(),
 				Created: listed.GetCreated(), Updated: listed.GetUpdated(), Deleted: listed.GetDeleted(),
+				Undo: listed.GetUndo(), UndoKnown: page.GetUndosGrouped() && listed.GetTime().GetUnixMs() != 0,
 			}) {
 				return nil
 			}
@@ -94,12 +97,12 @@ func stampOf(t *historyv1.Time) Stamp {
 // replayChanges finds the changes with watches, which etcd has too. A watch goes only forwards, so it
 // replays growing intervals of revisions, the newest first.
 func (c *Cluster) replayChanges(ctx context.Context, q Query, emit func(Change) bool) error {
-	const revisionsFirst, revisionsMax, growth = 1 << 10, 1 << 18, 4
+	const revisionsFirst, revisionsMax, growth = 4, 1 << 18, 16
 	oldest := max(q.Since, 1)
-	for length, until := int64(revisionsFirst), q.Until; until > oldest; {
+	for length, until := int64(min(max(q.Limit, revisionsFirst), revisionsMax)), q.Until; until > oldest; {
 		since, summary := max(until-length, oldest), Summary{Limit: q.Limit}
 		// The watch starts one revision early, so that it fails unless the state before each change can be read.
-		err := c.replay(ctx, Query{Keys: q.Keys, Since: since - 1, Until: until}, func(event *mvccpb.Event) bool {
+		err := c.search(ctx, Query{Keys: q.Keys, Since: since - 1, Until: until}, func(event *mvccpb.Event) bool {
 			if event.GetKv().GetModRevision() > since {
 				summary.Add(event, Stamp{})
 			}

@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"math/rand/v2"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -22,10 +23,12 @@ const (
 	Revert
 	// Delete deletes a key that did not exist then.
 	Delete
-	// SkipChanged leaves a key that has changed after the revision that is undone.
+	// SkipChanged leaves a key that is no longer as the change that is undone left it.
 	SkipChanged
 	// SkipLease leaves a key that had a lease and has another one now. Its client renews only the new one.
 	SkipLease
+	// SkipLeased leaves a key that may be a lock, an election or a registration; see [Leases].
+	SkipLeased
 	// SkipConcurrent leaves a key that was written after the plan was made.
 	SkipConcurrent
 	// SkipTooLarge leaves a key whose write exceeds the cluster's request limit.
@@ -49,7 +52,7 @@ func (c Counts) Writes() int64 { return c[Recreate] + c[Revert] + c[Delete] }
 
 // Skips returns the number of keys that are skipped.
 func (c Counts) Skips() int64 {
-	return c[SkipChanged] + c[SkipLease] + c[SkipConcurrent] + c[SkipTooLarge]
+	return c[SkipChanged] + c[SkipLease] + c[SkipLeased] + c[SkipConcurrent] + c[SkipTooLarge]
 }
 
 // Step is the action for one key.
@@ -71,23 +74,52 @@ func (s Step) bytes() int {
 // Plan is a list of steps that return keys of a cluster to an earlier state. Making it changes nothing.
 type Plan struct {
 	Counts Counts
-	// Leased is the number of writes that attach a lease.
-	Leased int64
+	// Leased is the number of writes that attach a lease, and Held that of writes to keys that have one now.
+	Leased, Held int64
 	// Prefix is the longest common prefix of the keys that are written.
 	Prefix []byte
 
-	cluster  *Cluster
-	reporter *progress.Reporter
-	spool    spool
+	cluster *Cluster
+	options Options
+	label   *historyv1.UndoLabel
+	spool   spool
 	// compared counts the keys, and writeBytes sums Step.bytes over the writes.
 	compared, writeBytes int64
-	task                 *progress.Task
+	task                 Task
 }
 
-// NewPlan returns an empty plan for a cluster, which the caller must close. tempDir is where a large plan is
-// kept; empty means the system's directory.
-func NewPlan(c *Cluster, reporter *progress.Reporter, tempDir string) *Plan {
-	return &Plan{cluster: c, reporter: reporter, spool: spool{dir: tempDir}}
+// Options are the settings of a [Plan].
+type Options struct {
+	Leases Leases
+	// TempDir is where a large plan is kept. Empty means the system's directory.
+	TempDir string
+	// Progress, if set, starts the report of a long step, which has so many keys or, for 0, an unknown number.
+	Progress func(step string, keys int64) Task
+	// Inspect, if set, is called with the action for each key.
+	Inspect func(Action, Difference)
+	// Discard keeps no steps, for a preview that uses Inspect.
+	Discard bool
+}
+
+// Task reports the progress of a step.
+type Task interface {
+	Add(keys int64)
+	End()
+}
+
+// silent is a Task that reports nothing.
+type silent struct{}
+
+func (silent) Add(int64) {}
+func (silent) End()      {}
+
+// NewPlan returns an empty plan for a cluster, which the caller must close.
+func NewPlan(c *Cluster, options Options) *Plan {
+	if options.Progress == nil {
+		options.Progress = func(string, int64) Task { return silent{} }
+	}
+	label := &historyv1.UndoLabel{Id: rand.Uint64() | 1}
+	return &Plan{cluster: c, options: options, label: label, spool: spool{dir: options.TempDir}, task: silent{}}
 }
 
 // Close frees the plan's temporary file.
@@ -114,6 +146,9 @@ type Restore struct {
 // the point at which it read the cluster.
 func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (point Point, err error) {
 	defer p.endProgress()
+	if r.To == r.Prefix { // a copy is no undo
+		p.label.ReturnsTo = then.Point().Revision
+	}
 	keys := Prefix(r.To)
 	if r.OneKey {
 		keys = access.Range{Key: r.To}
@@ -124,8 +159,8 @@ func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (point Poi
 			if err != nil {
 				return err
 			}
-			action := decide(d)
-			if action == Delete && r.KeepExtra {
+			action := p.options.Leases.Decide(d)
+			if d.Then == nil && r.KeepExtra {
 				action = Kept
 			}
 			if err := p.add(action, d, then); err != nil {
@@ -153,31 +188,29 @@ func (r Restore) move(keys iter.Seq2[*mvccpb.KeyValue, error]) iter.Seq2[*mvccpb
 	}
 }
 
-// decide returns the action that removes a difference.
-func decide(d Difference) Action {
-	switch {
-	case d.None():
-		return Unchanged
-	case d.Then == nil:
-		return Delete
-	case d.Now == nil:
-		return Recreate
-	case d.Then.GetLease() != 0 && d.Now.GetLease() != 0 && d.Then.GetLease() != d.Now.GetLease():
-		// The old lease may still exist: it has not expired yet, or an earlier run has granted it again.
-		return SkipLease
+// AddWrite adds the step that gives one key the state d.Then, even if it has that state. A plan of such
+// steps is an ordinary write, not an undo, and ignores Options.Leases.
+func (p *Plan) AddWrite(d Difference) error {
+	action := Revert
+	if d.Then == nil {
+		action = Delete
 	}
-	return Revert
+	return p.add(action, d, &clusterState{})
 }
 
 func (p *Plan) add(action Action, d Difference, then State) error {
 	const quietKeys = 20_000 // fewer are compared too quickly for a progress bar
-	if p.compared++; p.task == nil && p.compared > quietKeys {
-		p.task = p.reporter.Start("comparing", progress.Keys, 0)
+	p.compared++
+	p.task.Add(1)
+	if p.compared == quietKeys {
+		p.task = p.options.Progress("comparing", 0)
+		p.task.Add(quietKeys)
 	}
-	if p.task != nil {
-		p.task.Set(p.compared, 0)
+	p.Counts[action]++
+	if p.options.Inspect != nil {
+		p.options.Inspect(action, d)
 	}
-	if p.Counts[action]++; action == Unchanged || action == Kept {
+	if action == Unchanged || action == Kept {
 		return nil
 	}
 	step := Step{Action: action, Key: d.Key(), ModRevision: d.Now.GetModRevision()}
@@ -186,6 +219,9 @@ func (p *Plan) add(action Action, d Difference, then State) error {
 		if p.writeBytes += int64(step.bytes()); step.Lease != 0 {
 			p.Leased++
 		}
+		if d.Now.GetLease() != 0 {
+			p.Held++
+		}
 		if p.Counts.Writes() == 1 {
 			p.Prefix = bytes.Clone(step.Key)
 		}
@@ -193,12 +229,13 @@ func (p *Plan) add(action Action, d Difference, then State) error {
 			p.Prefix = p.Prefix[:len(p.Prefix)-1]
 		}
 	}
+	if p.options.Discard {
+		return nil
+	}
 	return p.spool.add(step)
 }
 
 func (p *Plan) endProgress() {
-	if p.task != nil {
-		p.task.End()
-		p.task = nil
-	}
+	p.task.End()
+	p.task = silent{}
 }

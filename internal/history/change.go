@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 )
 
-// Change summarizes what one revision did to the keys of a query.
+// Change summarizes what one revision, or all revisions of an undo, did to the keys of a query.
 type Change struct {
 	Revision int64
 	Time     Stamp
@@ -19,6 +21,18 @@ type Change struct {
 	Key []byte
 	// ValueBytes is the total size of the values that were written.
 	ValueBytes int64
+	// Undo is set if the change is an undo. Revision is then the last of its revisions.
+	Undo *historyv1.Undo
+	// UndoKnown is set if the source would know that the change is an undo.
+	UndoKnown bool
+}
+
+// Revisions returns the change's revisions, oldest first.
+func (c Change) Revisions() []int64 {
+	if revisions := c.Undo.GetRevisions(); len(revisions) > 0 {
+		return revisions
+	}
+	return []int64{c.Revision}
 }
 
 // Keys returns the number of keys that changed.

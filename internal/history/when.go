@@ -19,6 +19,19 @@ type When struct {
 	Time time.Time
 	// Ago is set if Time was given as a duration, so that a cluster can use its own clock instead.
 	Ago time.Duration
+	// WholeSecond is set if Time was given in whole seconds, as lists of changes print it. The point is
+	// then the end of that second, so that it includes each change that is listed with that time.
+	WholeSecond bool
+	// Yesterday is set if a time of day was taken for yesterday's, because it is still ahead today.
+	Yesterday bool
+}
+
+// End returns the last instant that a time includes.
+func (w When) End() time.Time {
+	if w.WholeSecond {
+		return w.Time.Add(time.Second - 1)
+	}
+	return w.Time
 }
 
 // WhenForms describes the input of ParseWhen, for help and errors.
@@ -34,15 +47,19 @@ func ParseWhen(text string, now time.Time) (When, error) {
 		}
 		return When{Revision: revision}, nil
 	}
-	if ago, err := ParseDuration(shortenUnits(text)); err == nil {
+	if ago, err := ParseDuration(shortenUnits(lowerWords(text))); err == nil {
 		if ago <= 0 {
 			return When{}, errors.New("a duration counts back from now, and must be positive")
 		}
 		return When{Time: now.Add(-ago), Ago: ago}, nil
 	}
-	at, err := parseTime(strings.ToUpper(text), now)
-	return When{Time: at}, err
+	return parseTime(strings.NewReplacer("NOON", "12:00", "MIDNIGHT", "0:00").Replace(strings.ToUpper(text)), now)
 }
+
+var word = regexp.MustCompile(`^A |[A-Za-z]{2,}`)
+
+// lowerWords leaves single letters alone, because 1M may be meant as a month.
+func lowerWords(text string) string { return word.ReplaceAllStringFunc(text, strings.ToLower) }
 
 // ParseDuration is like time.ParseDuration, and also accepts days and weeks, as in 7d.
 func ParseDuration(text string) (time.Duration, error) {
@@ -62,8 +79,8 @@ var numberWords = map[string]int{
 
 // shortenUnits turns "one hour 10 minutes ago" into "1h10m". Only the first number may be a word.
 func shortenUnits(text string) string {
-	if word, rest, _ := strings.Cut(text, " "); numberWords[word] != 0 {
-		text = fmt.Sprint(numberWords[word], " ", rest)
+	if first, rest, _ := strings.Cut(text, " "); numberWords[first] != 0 {
+		text = fmt.Sprint(numberWords[first], " ", rest)
 	}
 	text = longUnit.ReplaceAllString(strings.TrimSuffix(text, " ago"), "$1$2$3$4$5$6")
 	return unitGap.ReplaceAllString(text, "$1$2")
@@ -80,28 +97,28 @@ var (
 )
 
 // parseTime reads a date and a time of day in upper case, in either order. One of them may be missing.
-func parseTime(text string, now time.Time) (time.Time, error) {
+func parseTime(text string, now time.Time) (When, error) {
 	var clock time.Time
 	match := timeOfDay.FindStringSubmatch(text)
 	if match != nil {
 		var ok bool
 		if clock, ok = parseAny(strings.ReplaceAll(match[1], " ", ""), "15:04:05", "15:04", "3:04:05PM", "3:04PM", "3PM"); !ok {
-			return time.Time{}, errNotATime
+			return When{}, errNotATime
 		}
 		rest := " "
-		if name := match[3]; name == "TODAY" || name == "YESTERDAY" {
+		if name := match[3]; name != "" && relativeDays(name, now) != nil {
 			rest = " " + name + " "
 		} else if zone, err := parseZone(match[2], name, now); err == nil {
 			now = now.In(zone)
 		} else {
-			return time.Time{}, err
+			return When{}, err
 		}
 		text = strings.Replace(text, match[0], rest, 1)
 	}
-	date := weekday.ReplaceAllString(strings.Join(strings.Fields(strings.ReplaceAll(text, ",", " ")), " "), "")
+	date := strings.Join(strings.Fields(strings.ReplaceAll(text, ",", " ")), " ")
 	days := candidateDays(date, match != nil, now)
 	if len(days) == 0 {
-		return time.Time{}, errNotATime
+		return When{}, errNotATime
 	}
 	day := days[0]
 	if len(days) > 1 && combine(day, clock, now.Location()).After(now) {
@@ -109,23 +126,39 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	}
 	at := combine(day, clock, now.Location())
 	if at.Day() != day.Day() || at.Year() < 1970 || at.Year() > 9000 {
-		return time.Time{}, errNotATime
+		return When{}, errNotATime
 	}
 	if match != nil && !unambiguous(at, clock) {
-		return time.Time{}, errors.New("the clocks were changed then, so that time occurred twice or never: add its offset, such as +01:00")
+		return When{}, errors.New("the clocks were changed then, so that time occurred twice or never: " +
+			"add its offset, such as +01:00")
 	}
-	return at, nil
+	return When{
+		Time:        at,
+		WholeSecond: match != nil && strings.Count(match[1], ":") == 2 && !strings.ContainsAny(match[1], ".,"),
+		Yesterday:   date == "" && !day.Equal(now),
+	}, nil
+}
+
+// relativeDays is candidateDays for no date, for "today" and "yesterday", and for a day of the week.
+func relativeDays(date string, now time.Time) []time.Time {
+	yesterday := now.AddDate(0, 0, -1)
+	const week = 7
+	for back := range week {
+		day := now.AddDate(0, 0, -back)
+		if len(date) >= len("MON") && strings.HasPrefix(strings.ToUpper(day.Weekday().String()), date) {
+			return []time.Time{day, day.AddDate(0, 0, -week)}
+		}
+	}
+	return map[string][]time.Time{"": {now, yesterday}, "TODAY": {now}, "YESTERDAY": {yesterday}}[date]
 }
 
 // candidateDays returns the day that a date means, followed by the one to take if the first gives a future
 // time. A day that is relative to now needs a time of day.
 func candidateDays(date string, hasClock bool, now time.Time) []time.Time {
-	yesterday := now.AddDate(0, 0, -1)
-	if hasClock {
-		if days := map[string][]time.Time{"": {now, yesterday}, "TODAY": {now}, "YESTERDAY": {yesterday}}[date]; days != nil {
-			return days
-		}
+	if days := relativeDays(date, now); hasClock && days != nil {
+		return days
 	}
+	date = weekday.ReplaceAllString(date, "")
 	// Numbers that end with the year are left out: 01/02/2026 is January in some countries and February in others.
 	named := []string{"Jan 2 2006", "January 2 2006", "2 Jan 2006", "2 January 2006"}
 	if day, ok := parseAny(date, append(named, "2006-1-2", "2006/1/2")...); ok {
@@ -195,7 +228,11 @@ func (p Point) Explain() string {
 	if p.Time.IsZero() {
 		return ""
 	}
-	text := fmt.Sprintf("At %s the cluster was at revision %d.", FormatTime(p.Time), p.Revision)
+	at := FormatTime(p.Time)
+	if !p.WholeSecond { // without its fraction it would mean the end of its second
+		at = p.Time.Local().Format("2006-01-02 15:04:05.000 -07:00")
+	}
+	text := fmt.Sprintf("At %s the cluster was at revision %d.", at, p.Revision)
 	if p.SameSecond > 0 {
 		text += fmt.Sprintf(" Times are exact to about a second, so it may have reached revision %d.", p.Revision+p.SameSecond)
 	}

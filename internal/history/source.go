@@ -9,9 +9,13 @@
 //   - A plan is complete before its first write, and has its own copy of the values. What the user
 //     confirmed is therefore what is written, and a later compaction cannot stop it.
 //   - Each write is conditional on the version of the key that the plan saw.
+//   - The history behind a plan is complete: a watch ends only with proof that it has caught up, and
+//     its events are counted. For a backup, the caller must also call [Cluster.Prove].
+//   - A plan stops if the cluster is restored or replaced after it was read.
+//   - The transactions of a plan have one label, so Holdfast lists them as one [Change].
 //   - Keys are streamed, so memory does not grow with their number. A large plan is a temporary file.
 //
-// Package cli has the commands.
+// The commands and the console both use this package, so there is one implementation of undo.
 package history
 
 import (
@@ -33,7 +37,8 @@ type Source interface {
 	// Changes summarizes the selected revisions, newest first. If the source no longer has all of them,
 	// a *CutError follows those that it has.
 	Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
-	// Events returns the events of the selected revisions, oldest first, or a *CutError.
+	// Events returns the events of the selected revisions, oldest first, or a *CutError. The query's
+	// Until must be a revision that changed one of its keys.
 	Events(ctx context.Context, q Query) iter.Seq2[*mvccpb.Event, error]
 }
 
@@ -44,8 +49,8 @@ type Query struct {
 	Since, Until int64
 	// Limit is the most results that the caller will take from Changes, or 0 if it may take all.
 	Limit int
-	// OnlyDeletions makes Events leave out puts.
-	OnlyDeletions bool
+	// Overlapping selects an undo by any of its revisions, instead of only by its last one.
+	Overlapping bool
 	// NeedsTimes lets Changes return nothing if the source records no times.
 	NeedsTimes bool
 }
@@ -67,6 +72,8 @@ type Point struct {
 	Revision  int64
 	// Time is the instant that was asked for. It is zero if a revision was.
 	Time time.Time
+	// WholeSecond is as in When.
+	WholeSecond bool
 	// SameSecond is the number of revisions after Revision that are within the precision of Time. They
 	// may have preceded it.
 	SameSecond int64

@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -24,6 +25,11 @@ type clusterState struct {
 	keys    access.Range
 }
 
+// at returns the state at a revision that the cluster has reached.
+func (c *Cluster) at(revision int64, keys access.Range) *clusterState {
+	return &clusterState{cluster: c, point: Point{ClusterID: c.id, Revision: revision}, keys: keys}
+}
+
 func (s *clusterState) Point() Point { return s.point }
 
 // LeaseTTL returns 0, because a cluster keeps no history of leases.
@@ -36,7 +42,7 @@ func (s *clusterState) Scan(ctx context.Context) iter.Seq2[*mvccpb.KeyValue, err
 }
 
 func (s *clusterState) Get(ctx context.Context, keys [][]byte) ([]*mvccpb.KeyValue, error) {
-	found, err := s.cluster.get(ctx, keys, s.point.Revision)
+	found, err := s.cluster.Get(ctx, keys, s.point.Revision)
 	return found, s.explain(ctx, err)
 }
 
@@ -46,16 +52,17 @@ func (s *clusterState) explain(ctx context.Context, err error) error {
 		return err
 	}
 	// Only a watch says where the history begins.
-	replayErr := s.cluster.replay(ctx, Query{Keys: s.keys, Since: s.point.Revision - 1, Until: s.point.Revision}, func(*mvccpb.Event) bool { return false })
+	q := Query{Keys: s.keys, Since: s.point.Revision - 1, Until: s.point.Revision}
+	replayErr := s.cluster.replay(ctx, q, nil, func(*mvccpb.Event) bool { return false })
 	if cut, ok := errors.AsType[*CutError](replayErr); ok {
 		return cut
 	}
-	return &CutError{Oldest: s.point.Revision + 1}
+	return cmp.Or[error](replayErr, &CutError{Oldest: s.point.Revision + 1})
 }
 
 // Scan passes the keys at a revision to emit, in order, until that returns false. It returns etcd's errors.
 func (c *Cluster) Scan(ctx context.Context, keys access.Range, revision int64, emit func(*mvccpb.KeyValue) bool) error {
-	kv := pb.NewKVClient(c.Client)
+	kv := pb.NewKVClient(c.Conn)
 	request := &pb.RangeRequest{Key: []byte(keys.Key), RangeEnd: []byte(keys.End), Revision: revision}
 	handle := func(page *pb.RangeResponse) bool {
 		for _, found := range page.GetKvs() {
@@ -96,19 +103,20 @@ func nextPageSize(keys, bytes, keysMax int) int {
 	return max(1, min(2*keys, keysMax, keys*pageBytes/max(bytes, 1)))
 }
 
-// get reads single keys at a revision, or at the current one for 0.
-func (c *Cluster) get(ctx context.Context, keys [][]byte, revision int64) ([]*mvccpb.KeyValue, error) {
+// Get reads single keys at a revision, or at the current one for 0. A key that did not exist is nil.
+// It returns etcd's errors.
+func (c *Cluster) Get(ctx context.Context, keys [][]byte, revision int64) ([]*mvccpb.KeyValue, error) {
 	txn := &pb.TxnRequest{}
 	for _, key := range keys {
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, Revision: revision}}})
 	}
-	response, err := call(ctx, c, "read keys", pb.NewKVClient(c.Client).Txn, txn)
+	response, err := call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Txn, txn)
 	if half := len(keys) / 2; exceedsLimit(err) && half > 0 {
-		first, err := c.get(ctx, keys[:half], revision)
+		first, err := c.Get(ctx, keys[:half], revision)
 		if err != nil {
 			return nil, err
 		}
-		second, err := c.get(ctx, keys[half:], revision)
+		second, err := c.Get(ctx, keys[half:], revision)
 		return append(first, second...), err
 	}
 	found := make([]*mvccpb.KeyValue, len(keys))

@@ -10,10 +10,19 @@ import (
 	"iter"
 	"math"
 	"os"
+
+	"github.com/holdfastdb/holdfast/internal/scratch"
 )
 
-// spoolMemoryBytes is how much of a spool stays in memory.
-const spoolMemoryBytes = 4 << 20
+const (
+	// spoolMemoryBytes is how much of a spool stays in memory.
+	spoolMemoryBytes = 4 << 20
+	// spoolWithoutFileBytes is that limit if no file can be created, as in a read-only container.
+	spoolWithoutFileBytes = 32 << 20
+)
+
+// ErrSpool is returned, wrapped, if a large plan cannot be written to Options.TempDir.
+var ErrSpool = errors.New("cannot keep the planned writes in a temporary file")
 
 // spool is a list of steps that moves to a temporary file as it grows. The file has no name, so nothing is
 // left behind if the process is killed.
@@ -23,6 +32,8 @@ type spool struct {
 	// The contents are those of file, which may be nil, followed by tail.
 	file *os.File
 	tail bytes.Buffer
+	// noFile is the error from creating the file.
+	noFile error
 }
 
 func (s *spool) add(step Step) error {
@@ -33,19 +44,20 @@ func (s *spool) add(step Step) error {
 		return err
 	}
 	if err := s.flush(); err != nil {
-		return fmt.Errorf("cannot keep the planned writes in a temporary file; choose another --temp-dir: %w", err)
+		return fmt.Errorf("%w: %w", ErrSpool, err)
 	}
 	return nil
 }
 
 func (s *spool) flush() (err error) {
+	if s.file == nil && s.noFile == nil {
+		s.file, s.noFile = scratch.Create(s.dir)
+	}
 	if s.file == nil {
-		if s.file, err = os.CreateTemp(s.dir, "holdfast-undo-*.tmp"); err != nil {
-			return err
+		if s.tail.Len() < spoolWithoutFileBytes {
+			return nil
 		}
-		if err := os.Remove(s.file.Name()); err != nil {
-			return err
-		}
+		return s.noFile
 	}
 	_, err = s.tail.WriteTo(s.file)
 	return err

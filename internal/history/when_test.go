@@ -19,6 +19,15 @@ func TestParseWhen(t *testing.T) {
 		"2d":                              "2026-02-08T14:00:00Z",
 		"10 minutes ago":                  "2026-02-10T13:50:00Z",
 		"ten minutes ago":                 "2026-02-10T13:50:00Z",
+		"Ten minutes ago":                 "2026-02-10T13:50:00Z",
+		"A Day Ago":                       "2026-02-09T14:00:00Z",
+		"noon":                            "2026-02-10T11:00:00Z",
+		"Yesterday at noon":               "2026-02-09T11:00:00Z",
+		"midnight":                        "2026-02-09T23:00:00Z",
+		"Monday 14:05":                    "2026-02-09T13:05:00Z",
+		"2pm wed":                         "2026-02-04T13:00:00Z",
+		"Tuesday 14:05":                   "2026-02-10T13:05:00Z",
+		"Tuesday 15:05":                   "2026-02-03T14:05:00Z",
 		"an hour ago":                     "2026-02-10T13:00:00Z",
 		"1 hour 5 min":                    "2026-02-10T12:55:00Z",
 		"14:05":                           "2026-02-10T13:05:00Z",
@@ -58,7 +67,7 @@ func TestParseWhen(t *testing.T) {
 	for want, texts := range map[string][]string{
 		"must be a revision": {
 			"", "yesterday", "25:00", "14:65", "01/02/2026", "2026-02-30", "10 months", "99999999999999999999", "0001-01-01T00:00:00Z", "14:05 15:05", "1.5",
-			"ten", "twenty five minutes ago", "twenty 5 minutes ago",
+			"ten", "1M", "afternoon", "Monday", "month 14:05", "twenty five minutes ago", "twenty 5 minutes ago",
 		},
 		"at least 1":       {"0", "-3"},
 		"must be positive": {"-10m", "0s"},
@@ -77,4 +86,5 @@ func TestAPrintedTimeCanBePassedAgain(t *testing.T) {
 	got, err := ParseWhen(FormatTime(at), at.Add(time.Hour))
 	require.NoError(t, err)
 	require.True(t, got.Time.Equal(at), got.Time)
+	require.True(t, got.End().Equal(at.Add(time.Second-1)), "it includes its whole second")
 }

@@ -2,8 +2,8 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -13,9 +13,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -78,17 +78,31 @@ func serve(t *testing.T, f *flaky) (_ *Cluster, keys []string) {
 		keys = append(keys, fmt.Sprintf("k%03d", i))
 		f.kvs = append(f.kvs, &mvccpb.KeyValue{Key: []byte(keys[i]), ModRevision: 2})
 	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	server, logger := grpc.NewServer(), slog.New(slog.DiscardHandler)
+	server := grpc.NewServer()
 	pb.RegisterKVServer(server, f)
 	pb.RegisterWatchServer(server, f)
+	return dial(t, server), keys
+}
+
+// dial starts a server and returns a client of it.
+func dial(t *testing.T, server *grpc.Server) *Cluster {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	client, err := (&connect.Flags{Endpoints: []string{listener.Addr().String()}}).Connect(logger)
+	client, err := grpc.NewClient(listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
-	return &Cluster{Client: client, Logger: logger}, keys
+	return &Cluster{Conn: client, Retry: retry}
+}
+
+func retry(ctx context.Context, _ string, attempt func(context.Context) error) error {
+	for {
+		if err := attempt(ctx); !errors.Is(err, errBroken) {
+			return err
+		}
+	}
 }
 
 func TestScanReturnsEachKeyOnce(t *testing.T) {
@@ -106,7 +120,7 @@ func TestScanReturnsEachKeyOnce(t *testing.T) {
 func TestEventsContinueWithinARevision(t *testing.T) {
 	c, want := serve(t, &flaky{})
 	var got []string
-	for event, err := range c.Events(t.Context(), Query{Keys: Prefix("k"), Since: 1}) {
+	for event, err := range c.Events(t.Context(), Query{Keys: Prefix("k"), Since: 1, Until: 2}) {
 		require.NoError(t, err)
 		got = append(got, string(event.GetKv().GetKey()))
 	}
@@ -119,4 +133,57 @@ func TestPrefixes(t *testing.T) {
 	require.Equal(t, access.Range{Key: "\xff", End: "\x00"}, Prefix("\xff"))
 	require.Equal(t, Prefix("/a/"), narrow(Prefix(""), "/a/"))
 	require.Equal(t, access.Range{Key: "/a/m", End: "/a/p"}, narrow(access.Range{Key: "/a/m", End: "/a/p"}, "/a/"))
+}
+
+// hasty is an etcd at revision 3 that sends a progress response before a watch has caught up.
+type hasty struct {
+	pb.UnimplementedMaintenanceServer
+	pb.UnimplementedWatchServer
+	member *pb.StatusResponse
+}
+
+func (h hasty) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+	return h.member, nil
+}
+
+func (hasty) Watch(stream pb.Watch_WatchServer) error {
+	if request, err := stream.Recv(); err != nil || request.GetCreateRequest().GetFragment() {
+		return errors.New("fragments cost etcd quadratic time")
+	}
+	header := &pb.ResponseHeader{Revision: 3}
+	put := func(key string, revision int64) error {
+		event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte(key), ModRevision: revision}}
+		return stream.Send(&pb.WatchResponse{Header: header, Events: []*mvccpb.Event{event}})
+	}
+	return errors.Join(stream.Send(&pb.WatchResponse{Header: header}), put("k", 2), put("other", 3))
+}
+
+func TestAnEarlyProgressResponseEndsNoSearch(t *testing.T) {
+	for _, member := range []*pb.StatusResponse{
+		{Version: "3.4.23"},
+		{Version: "3.5.12"},
+		{Version: "unknown"},
+		{Version: "3.6.0", Header: &pb.ResponseHeader{MemberId: 2}}, // another member serves the watch
+	} {
+		server := grpc.NewServer()
+		pb.RegisterMaintenanceServer(server, hasty{member: member})
+		pb.RegisterWatchServer(server, hasty{})
+		var got []string
+		q := Query{Keys: Prefix("k"), Since: 1, Until: 3}
+		require.NoError(t, dial(t, server).search(t.Context(), q, func(event *mvccpb.Event) bool {
+			got = append(got, string(event.GetKv().GetKey()))
+			return true
+		}))
+		require.Equal(t, []string{"k"}, got, member.GetVersion())
+	}
+}
+
+func TestAChangeWithMissingEventsIsAnError(t *testing.T) {
+	c, keys := serve(t, &flaky{})
+	part := Part{Prefix("k"), Change{Revision: 2, Created: int64(len(keys) + 1)}}
+	var last error
+	for _, err := range part.Events(t.Context(), c) {
+		last = err
+	}
+	require.ErrorContains(t, last, "the history is incomplete")
 }

@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/access"
+)
+
+// planRevert plans the undo of a revision or, for 0, of the last change.
+func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int64) error {
+	ranges := access.Ranges{history.Prefix(u.prefix)}
+	source, parts, err := p.find(ctx, ranges, revision)
+	if denied(err) && u.prefix == "" {
+		if ranges, err = p.cluster.Readable(ctx, p.client.User()); err == nil {
+			source, parts, err = p.find(ctx, ranges, revision)
+			p.heading = append(p.heading, "Only the keys that this user may read are considered.")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if len(parts) == 0 {
+		return u.notFound(revision)
+	}
+	p.needs = history.Newest(parts).Revision
+	p.repeat = fmt.Sprint("with revision ", p.needs)
+	for _, part := range parts {
+		if err := p.plan.AddRevert(ctx, source, part); err != nil {
+			return err
+		}
+		change, at := part.Change, ""
+		if !change.Time.At.IsZero() {
+			at = " at " + history.FormatTime(change.Time.At)
+		}
+		p.heading = append(p.heading,
+			fmt.Sprintf("Revision %d %s%s%s.", change.Revision, describe(change, u.prefix), at, undoNote(change)))
+		p.needs = min(p.needs, change.Revisions()[0]-1)
+	}
+	if revision == 0 {
+		return u.checkLast(ctx, p, source, parts)
+	}
+	return nil
+}
+
+func (u *undoCommand) notFound(revision int64) error {
+	scope := "that this user may read"
+	if u.prefix != "" {
+		scope = "under " + showKey([]byte(u.prefix))
+	}
+	if revision == 0 {
+		return fmt.Errorf("no revision has changed a key %s", scope)
+	}
+	return fmt.Errorf("revision %d changed no key %s", revision, scope)
+}
+
+// checkLast keeps a second "undo last" from repeating the mistake that the first one has repaired. An
+// undo is taken back only if all its revisions are known and the user has seen what it is.
+func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history.Source, parts []history.Part) error {
+	last := history.Newest(parts)
+	switch {
+	case last.Undo != nil && u.yes:
+		finish := fmt.Sprint("revision ", last.Undo.GetReverts())
+		if last.Undo.GetReverts() == 0 {
+			finish = fmt.Sprint("--since ", last.Undo.GetReturnsTo())
+		}
+		return fmt.Errorf(`nothing was changed: the last change is already an %s; in place of "last", pass %s `+
+			"to finish that undo if it was interrupted, or revision %d to take all of it back",
+			undoName(last), finish, last.Revision)
+	case last.Undo != nil:
+		p.heading = append(p.heading,
+			"Warning: that change is itself an undo. Taking it back repeats what it has undone.")
+		return nil
+	case last.UndoKnown, p.plan.Counts.Writes() == 0:
+		return nil
+	}
+	for _, part := range parts {
+		if resembles, err := part.ResemblesUndo(ctx, source); err != nil {
+			return err
+		} else if resembles {
+			return fmt.Errorf("nothing was changed: the last revision, %d, looks like an undo or a part of one; "+
+				`check "holdfast history" and pass the revision that you mean`, last.Revision)
+		}
+	}
+	return nil
+}
+
+// find is history.Find, and also returns the source of the parts. A change in a backup must belong to
+// the cluster's history, and be the cluster's last one too if revision is 0.
+func (s session) find(
+	ctx context.Context, ranges access.Ranges, revision int64,
+) (history.Source, []history.Part, error) {
+	source, err := s.source(ctx, history.When{Revision: revision})
+	if err != nil {
+		return nil, nil, err
+	}
+	parts, err := history.Find(ctx, source, ranges, revision)
+	timeline, fromBackup := source.(history.Timeline)
+	if err != nil || !fromBackup || len(parts) == 0 {
+		return source, parts, err
+	}
+	found := history.Newest(parts).Revision
+	for _, part := range parts {
+		for _, at := range []int64{found, found - 1} {
+			if err := s.cluster.Prove(ctx, timeline, part.Keys, at); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	own, err := history.Find(ctx, s.cluster, ranges, revision)
+	cut, compacted := errors.AsType[*history.CutError](err)
+	const refusal = `"last" is revision %d in the backup, but %s; pass the revision that you mean`
+	switch {
+	case compacted && revision != 0:
+		err = nil
+	case compacted && timeline.Last < cut.Oldest:
+		err = fmt.Errorf(refusal, found,
+			fmt.Sprint("the cluster has compacted newer changes, up to revision ", cut.Oldest))
+	case compacted: // the backup stands in for all that the cluster has compacted
+		err = nil
+		for _, keys := range ranges {
+			err = cmp.Or(err, s.cluster.Prove(ctx, timeline, keys, cut.Oldest))
+		}
+	case len(own) == 0:
+	case revision == 0 && history.Newest(own).Revision != found:
+		err = fmt.Errorf(refusal, found, fmt.Sprintf("revision %d in the cluster", history.Newest(own).Revision))
+	case own[0].Change.Undo != nil: // only the cluster knows its other revisions
+		return s.cluster, own, nil
+	}
+	return source, parts, err
+}

@@ -1,0 +1,114 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/services/access"
+)
+
+// Timeline is one unbroken run of history in a backup. Its Source reads nothing else.
+type Timeline struct {
+	Source
+
+	ID uint32
+	// ClusterID and Generation are those of the cluster that was backed up, or 0 if they are unknown.
+	ClusterID, Generation uint64
+	// Last is the newest revision, and LastTime the moment up to which the timeline has all changes.
+	Last     int64
+	LastTime time.Time
+}
+
+// ForeignError says that a revision of a backup is not known to be a part of a cluster's history.
+type ForeignError struct {
+	Revision int64
+	// Reason is a clause.
+	Reason string
+}
+
+func (e *ForeignError) Error() string {
+	return fmt.Sprintf("cannot prove that revision %d of the backup belongs to this cluster's history: %s",
+		e.Revision, e.Reason)
+}
+
+// Prove returns a *ForeignError unless the cluster once had the timeline's state of some keys at a
+// revision. A restored cluster keeps its ID and reuses revisions, so those prove nothing. One of these does:
+//
+//   - The cluster still has the revision, and the keys are the same.
+//   - It has compacted the revision, is still in the timeline's generation, and has reached its end.
+//   - Its oldest state agrees with the timeline; see proveByOldest.
+func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revision int64) error {
+	head, err := c.head(ctx, keys)
+	if err != nil {
+		return err
+	}
+	if revision > head {
+		const reason = "the cluster is only at revision %d, so it was restored or is another one"
+		return &ForeignError{revision, fmt.Sprintf(reason, head)}
+	}
+	_, err = c.agree(ctx, t, keys, revision, revision)
+	for {
+		cut, compacted := errors.AsType[*CutError](err)
+		if !compacted || cut.Timeline != 0 {
+			return err
+		}
+		if t.ClusterID == c.id && t.Generation == c.generation && t.Generation != 0 && t.Last <= head {
+			return nil
+		}
+		err = c.proveByOldest(ctx, t, keys, revision, cut.Oldest)
+	}
+}
+
+// proveByOldest compares the timeline with the oldest state of the cluster. That must have a key that
+// the timeline wrote at the revision or later. If nothing says that the cluster was restored, it
+// suffices that the timeline has that whole state.
+func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys access.Range, revision, oldest int64) error {
+	shared, err := c.agree(ctx, t, Prefix(""), revision, oldest)
+	whole := t.Last >= oldest
+	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
+		whole = false
+		shared, err = c.agree(ctx, t, keys, revision, oldest)
+	}
+	restored := t.ClusterID != c.id || t.Generation != 0 && c.generation != 0 && t.Generation != c.generation
+	switch {
+	case err != nil, shared >= revision, whole && !restored:
+		return err
+	case restored:
+		return &ForeignError{revision, "the cluster was restored since, or is another one"}
+	}
+	return &ForeignError{revision, fmt.Sprintf("the cluster's history begins at revision %d, and none of the keys "+
+		"that this user may read there was written in the backup's revisions %d to %d", oldest, revision, t.Last)}
+}
+
+// agree compares the cluster at revision at with the timeline, as far as that reaches. It returns the
+// newest revision that wrote a key which both have, or a *ForeignError for revision if they differ.
+func (c *Cluster) agree(
+	ctx context.Context, t Timeline, keys access.Range, revision, at int64,
+) (shared int64, err error) {
+	ours := c.at(at, keys)
+	// A view of a backup is expensive, so a compaction is looked for first.
+	if _, err := ours.Get(ctx, [][]byte{[]byte(keys.Key)}); err != nil {
+		return 0, err
+	}
+	reached := min(at, max(t.Last, revision))
+	err = t.View(ctx, When{Revision: reached}, keys, func(theirs State) error {
+		for d, err := range Compare(theirs.Scan(ctx), ours.Scan(ctx)) {
+			switch {
+			case err != nil:
+				return err
+			case d.Now.GetModRevision() > reached, d.Now == nil && at > reached: // changed after the timeline's end
+			case !d.None() || d.Then.GetModRevision() != d.Now.GetModRevision():
+				const reason = "the cluster was restored or is another one, because %q differs at revision %d"
+				return &ForeignError{revision, fmt.Sprintf(reason, d.Key(), reached)}
+			default:
+				shared = max(shared, d.Now.GetModRevision())
+			}
+		}
+		return nil
+	})
+	return shared, err
+}
