@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 // enter types text into a field.
@@ -27,6 +28,8 @@ func TestChangingKeysInBrowser(t *testing.T) {
 	createAndEdit(b, w)
 	deleteAndRestore(b, w)
 	undoDeletion(b, w)
+	undoWithALease(b, w)
+	logInWhileEditing(b, w)
 	b.await(`document.title == "Holdfast" && !document.querySelector("main script, main img")`)
 }
 
@@ -79,6 +82,7 @@ func deleteAndRestore(b tab, w served) {
 	b.click("#restore")
 	b.click("#save")
 	b.awaitText("#value", "Revision 8")
+	b.awaitText("#history", "Revision 7 deletedRevision 6")
 	require.Equal(b.t, []string{"/app/binary=\x00\xff", `/app/config={"name":"web","replicas":1}`}, w.values(b.t, "/app/"))
 }
 
@@ -117,4 +121,45 @@ func undoDeletion(b tab, w served) {
 	b.awaitText("#outcome", "has restored 103 keys")
 	b.look("undone")
 	require.Equal(b.t, want, w.values(b.t, "/app/"))
+}
+
+func undoWithALease(b tab, w served) {
+	w.commit(b.t, clientv3.OpPut("/lock", "", clientv3.WithLease(w.grant(b.t))))
+	b.click(`nav a[href="#timeline"]`)
+	b.awaitText("summary", "undo of 10created 103 keys")
+	b.look("timeline-undo")
+	b.click("details summary")
+	b.click("details .undo")
+	b.awaitText("#skipped", "/lockhas or had a lease")
+	b.await(`!document.querySelector("#confirm")`)
+	b.look("undo-leased")
+	b.click("#leased")
+	b.click("#confirm")
+	b.awaitText("#outcome", "has deleted 1 key")
+}
+
+func logInWhileEditing(b tab, w served) {
+	const typed = "\ufeff{\n\"a\u200db\": 1,\n}"
+	put(b.t, w.kv, "/json", "\ufeff{}")
+	b.await(`location.hash = "#key?name=/json"`)
+	b.click("#modify")
+	b.await(`document.querySelector("textarea")?.value == %q`, "\ufeff{}")
+	b.enter("textarea", typed)
+	enableAuth(b.t, w.kv)
+	for _, button := range []string{"#review", "#save"} {
+		b.await(`(sessionStorage.setItem("token", "expired"), true)`)
+		b.click(button)
+		b.enter("#login [name=name]", "root")
+		b.enter("#login [name=password]", password)
+		b.look("edit-login")
+		b.click("#login button")
+		b.await(`!document.querySelector("#login")`)
+		b.click(button)
+		if button == "#review" {
+			b.awaitText("#warning", "Line 3")
+		}
+	}
+	b.awaitText("#value", "version 2")
+	w.kv = harness.Login(b.t, "root", password, w.cluster.Endpoints()...)
+	require.Equal(b.t, []string{"/json=" + typed}, w.values(b.t, "/json"))
 }

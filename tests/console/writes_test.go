@@ -43,7 +43,7 @@ func (v visitor) save(t *testing.T, code int, key string, opened int64, fields s
 }
 
 // undo returns the last report of an undo, or with GET of its preview, in short.
-func (v visitor) undo(t *testing.T, method string, revision int64) string {
+func (v visitor) undo(t *testing.T, method string, revision any) string {
 	t.Helper()
 	lines := strings.Split(strings.TrimSpace(v.do(t, http.StatusOK, method, fmt.Sprint("/api/undo?revision=", revision), "")), "\n")
 	var r struct {
@@ -137,6 +137,37 @@ func TestEditing(t *testing.T) {
 		require.Equal(t, []string{fmt.Sprintf("/l=a\r\nc\r\n@%x", lease)}, w.values(t, "/l"))
 	})
 
+	t.Run("text with invisible characters can be edited", func(t *testing.T) {
+		for _, value := range []string{"\ufeffname=a", "👩\u200d💻", "می\u200cروم", "soft\u00adhyphen"} {
+			written := w.commit(t, clientv3.OpPut("/i", value))
+			require.Contains(t, w.get(t, http.StatusOK, "/api/draft?key="+id("/i")), `"text":"`+value+`"}`)
+			w.save(t, http.StatusOK, "/i", written, `"text":"`+value+`!"`)
+			require.Equal(t, []string{"/i=" + value + "!"}, w.values(t, "/i"))
+		}
+	})
+
+	t.Run("broken JSON gets a warning", func(t *testing.T) {
+		preview := func(before, after string) string {
+			opened := w.commit(t, clientv3.OpPut("/j", before))
+			return w.save(t, http.StatusOK, "/j", opened, fmt.Sprintf(`"text":%q,"save":false`, after))
+		}
+		for after, line := range map[string]int{"{\n\"a\": 1\n\"b\": 2\n}": 3, "[\n1\n": 2, "": 1, "[\"a\n]": 1} {
+			require.Contains(t, preview("\ufeff{}", after), fmt.Sprintf("not valid JSON. Line %d:", line))
+		}
+		for before, after := range map[string]string{"{}": "[1]", "1": "one", "[section]": "[other]", "": "text"} {
+			require.NotContains(t, preview(before, after), "warning")
+		}
+	})
+
+	t.Run("a restored key has its earlier versions", func(t *testing.T) {
+		w.commit(t, clientv3.OpPut("/r", "first"))
+		w.commit(t, clientv3.OpPut("/r", "second"))
+		deleted := w.commit(t, clientv3.OpDelete("/r"))
+		w.undo(t, http.MethodPost, deleted)
+		require.Regexp(t, fmt.Sprintf(`"second".*"second".*"first".*"deletions":\{"%d":"%d"\}`, deleted+1, deleted),
+			w.get(t, http.StatusOK, "/api/history?key="+id("/r")))
+	})
+
 	t.Run("binary values can be restored but not edited", func(t *testing.T) {
 		for _, value := range []string{"\xff\x00", kubernetesObject("ConfigMap", "x"), "k8s:enc:aescbc:v1:key1:text", "a\rb", strings.Repeat("x", 70_000)} {
 			written := w.commit(t, clientv3.OpPut("/b", value))
@@ -191,9 +222,13 @@ func TestUndo(t *testing.T) {
 		w.commit(t, clientv3.OpPut(written, "new"), clientv3.OpPut(gone, "new"))
 		w.commit(t, clientv3.OpDelete(gone))
 		require.Regexp(t, `keys/1499.*"more":false`, w.get(t, http.StatusOK, fmt.Sprint("/api/revision?skip=1490&revision=", revision)))
-		require.Equal(t, "restored 1498, deleted 0, unchanged 0, skipped [{{"+written+"} changed later} {{"+gone+"} changed later}]", w.undo(t, http.MethodPost, revision))
-		require.Len(t, w.values(t, "/many/"), 1499)
+		require.Equal(t, "restored 1499, deleted 0, unchanged 0, skipped [{{"+written+"} changed later}]",
+			w.undo(t, http.MethodPost, revision))
+		require.Len(t, w.values(t, "/many/"), 1500)
 		require.Equal(t, []string{written + "=new"}, w.values(t, written))
+		require.Regexp(t, fmt.Sprintf(`^\{"changes":\[\{[^{]*\{[^{]*"created":1499,[^{]*"undo":\{"reverts":"%d"\}\},\{"revision":"%d"`,
+			revision, revision+2), w.get(t, http.StatusOK, "/api/timeline"), "its transactions are one row")
+		require.Equal(t, "restored 0, deleted 1499, unchanged 0, skipped []", w.undo(t, http.MethodPost, revision+10))
 	})
 
 	t.Run("leases", func(t *testing.T) {
@@ -204,7 +239,9 @@ func TestUndo(t *testing.T) {
 		require.Contains(t, w.save(t, http.StatusBadRequest, "/l/moved", moved, fmt.Sprintf(`"restore":"%d"`, first)), "another lease")
 		revoked, err := w.kv.Revoke(bounded(t), ended)
 		require.NoError(t, err)
-		w.undo(t, http.MethodPost, revoked.Header.Revision)
+		require.Equal(t, "restored 0, deleted 0, unchanged 0, skipped [{{/l/a} has or had a lease}]",
+			w.undo(t, http.MethodPost, revoked.Header.Revision))
+		w.undo(t, http.MethodPost, fmt.Sprint(revoked.Header.Revision, "&leased=1"))
 		require.Equal(t, []string{fmt.Sprintf("/l/a=1@%x", ended), fmt.Sprintf("/l/moved=2@%x", newer)}, w.values(t, "/l/"))
 	})
 

@@ -67,14 +67,18 @@ type Config struct {
 	Writes bool
 }
 
-type console struct{ Config }
+type console struct {
+	Config
+	// undoing admits one undo at a time, which limits the memory and the disk space of plans.
+	undoing chan struct{}
+}
 
 // endpoint returns the JSON response to a request.
 type endpoint func(context.Context, *http.Request) (any, error)
 
 // New returns the console's handler.
 func New(config Config) http.Handler {
-	c, mux := console{config}, http.NewServeMux()
+	c, mux := console{config, make(chan struct{}, 1)}, http.NewServeMux()
 	files, _ := fs.Sub(static, "static") // fails only for an invalid directory name
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /api/tail", c.tail)

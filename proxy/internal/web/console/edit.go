@@ -11,9 +11,11 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/kubernetes"
 )
 
@@ -46,9 +48,9 @@ func (c console) draft(ctx context.Context, r *http.Request) (any, error) {
 }
 
 func (c console) readKey(ctx context.Context, key []byte, revision int64) (*mvccpb.KeyValue, error) {
-	values, err := c.read(ctx, [][]byte{key}, revision)
+	values, err := c.past().Get(ctx, [][]byte{key}, revision)
 	if err != nil {
-		return nil, err
+		return nil, explainPast(err)
 	}
 	return values[0], nil
 }
@@ -57,7 +59,7 @@ func (c console) readKey(ctx context.Context, key []byte, revision int64) (*mvcc
 func whyNotEditable(value []byte) string {
 	crlf := bytes.Count(value, []byte("\r\n"))
 	switch object := kubernetes.Parse(value); {
-	case show(value, 0, whitespace).Binary, object != nil && object.Encryption != nil:
+	case show(value, 0, inValue).Binary, object != nil && object.Encryption != nil:
 		return "a binary or encrypted value can be restored but not edited"
 	case len(value) > valueBytesMax:
 		return fmt.Sprintf("a value of more than %d KiB cannot be edited in the console: use etcdctl", valueBytesMax>>10)
@@ -92,6 +94,8 @@ type editResult struct {
 	Revision int64 `json:"revision,string"`
 	// Leased is set if the new value has a lease.
 	Leased bool `json:"leased,omitempty"`
+	// Warning says why the change may be a mistake. It does not prevent the change.
+	Warning string `json:"warning,omitempty"`
 }
 
 func invalid(format string, args ...any) error {
@@ -137,12 +141,48 @@ func (c console) edit(ctx context.Context, r *http.Request) (any, error) {
 		return nil, err
 	}
 	result := editResult{comparison: compare(key, now, to, e.Reveal), Revision: e.Opened, Leased: to.GetLease() != 0}
+	if e.Text != nil {
+		result.Warning = brokenJSON(now.GetValue(), to.GetValue())
+	} else if now.GetLease() != 0 || to.GetLease() != 0 {
+		result.Warning = "This key has or had a lease. " +
+			"If it is a lock, an election or a registration, the change can break it."
+	}
 	if e.Save {
-		if result.Saved, err = c.commit(ctx, write{key: key, modRevision: e.Opened, to: to}); err == nil && !result.Saved {
+		if result.Saved, err = c.commit(ctx, history.Difference{Then: to, Now: now}); err == nil && !result.Saved {
 			return c.conflict(ctx, key, e)
 		}
 	}
 	return result, err
+}
+
+// commit gives a key the state d.Then. It returns false, and changes nothing, if the key is no longer d.Now.
+func (c console) commit(ctx context.Context, d history.Difference) (bool, error) {
+	plan := history.NewPlan(c.past(), history.Options{})
+	defer plan.Close()
+	if err := plan.AddWrite(d); err != nil {
+		return false, err
+	}
+	outcome, err := plan.Apply(ctx, history.ApplyOptions{Skipped: func(history.Step) {}})
+	if outcome.Counts[history.SkipTooLarge] > 0 {
+		return false, rpctypes.ErrGRPCRequestTooLarge
+	}
+	return outcome.Counts.Writes() > 0, err
+}
+
+// brokenJSON returns a warning if after is not valid JSON, although before was a JSON object or array,
+// or was empty and after begins like an object.
+func brokenJSON(before, after []byte) string {
+	const byteOrderMark = "\ufeff"
+	before = bytes.TrimSpace(bytes.TrimPrefix(before, []byte(byteOrderMark)))
+	after = bytes.TrimRight(bytes.TrimPrefix(after, []byte(byteOrderMark)), " \t\r\n")
+	wasJSON := json.Valid(before) && (before[0] == '{' || before[0] == '[')
+	newObject := len(before) == 0 && bytes.HasPrefix(bytes.TrimSpace(after), []byte("{"))
+	syntax, broken := errors.AsType[*json.SyntaxError](json.Unmarshal(after, new(json.RawMessage)))
+	if !broken || !wasJSON && !newObject {
+		return ""
+	}
+	line := 1 + bytes.Count(after[:max(syntax.Offset-1, 0)], []byte("\n"))
+	return fmt.Sprintf("The new value is not valid JSON. Line %d: %v.", line, syntax)
 }
 
 // target returns the key as the edit leaves it, or nil if it deletes the key. New text keeps the key's lease and line endings.
@@ -163,7 +203,7 @@ func (c console) target(ctx context.Context, key []byte, e edit, now *mvccpb.Key
 		if len(text) > valueBytesMax {
 			return nil, invalid("the value has %d bytes, and the console writes at most %d: use etcdctl", len(text), valueBytesMax)
 		}
-		return &mvccpb.KeyValue{Value: []byte(text), Lease: now.GetLease()}, nil
+		return &mvccpb.KeyValue{Key: key, Value: []byte(text), Lease: now.GetLease()}, nil
 	}
 	then, err := c.readKey(ctx, key, e.Restore)
 	switch {
@@ -171,7 +211,7 @@ func (c console) target(ctx context.Context, key []byte, e edit, now *mvccpb.Key
 		return nil, err
 	case then == nil:
 		return nil, invalid("the key did not exist at revision %d", e.Restore)
-	case leasesDiffer(then, now):
+	case history.IncludeLeases.Decide(history.Difference{Then: then, Now: now}) == history.SkipLease:
 		return nil, invalid("the key has another lease now, and its client renews only that one: delete the key first to restore it")
 	}
 	return then, nil

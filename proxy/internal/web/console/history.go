@@ -11,7 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 
+	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -30,20 +32,22 @@ type historyPage struct {
 	Compacted bool   `json:"compacted"`
 	More      bool   `json:"more"`
 	Lease     *lease `json:"lease,omitempty"`
-	// Deleted is the revision that deleted the key after Revisions, and SearchError why that is unknown.
+	// Deletions maps each of Revisions that created the key again to the deletion before it.
+	Deletions map[int64]string `json:"deletions,omitempty"`
+	// Deleted is the revision that deleted the key after Revisions, and SearchError why a deletion is unknown.
 	Deleted     int64  `json:"deleted,string,omitempty"`
 	SearchError string `json:"searchError,omitempty"`
 }
 
-// history lists the revisions of a key, from the parameter revision or the present back to the key's creation
-// or the last compaction. If the key did not exist then, it starts at the deletion before. The contents of
+// history lists the revisions of a key, from the parameter revision or the present back to the last
+// compaction. If the key did not exist then, it starts at the deletion before. The contents of
 // Secrets need the parameter reveal.
 func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 	key, err := keyParameter(r, "key")
 	if err != nil {
 		return nil, err
 	}
-	page := historyPage{Key: showKey(key), Revisions: []entry{}}
+	page := historyPage{Key: showKey(key), Revisions: []entry{}, Deletions: map[int64]string{}}
 	revision, _ := strconv.ParseInt(r.URL.Query().Get("revision"), 10, 64) // a missing or invalid value means the current revision
 	for page.More = true; page.More && len(page.Revisions) <= revisionsPerPage; {
 		response, err := pb.NewKVClient(c.Conn).Range(ctx, &pb.RangeRequest{Key: key, Revision: revision, Serializable: true})
@@ -60,6 +64,14 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 			}
 			page.Revisions, page.More, revision = append(page.Revisions, e), e.Version > 1, e.Revision-1
 		}
+		if len(page.Revisions) > 0 && !page.More && !page.Compacted { // the key may have existed before
+			deleted, err := c.previousChange(ctx, key, revision)
+			page.SearchError = status.Convert(err).Message()
+			if deleted > 0 {
+				page.Deletions[revision+1] = strconv.FormatInt(deleted, 10)
+				page.More, revision = true, deleted-1
+			}
+		}
 		if len(page.Revisions) == 0 && page.Deleted == 0 && !page.Compacted {
 			if revision <= 0 {
 				revision = response.GetHeader().GetRevision()
@@ -69,6 +81,19 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 		}
 	}
 	return page, nil
+}
+
+// previousChange returns the last revision up to until that changed the key, or 0 if the history has
+// none. It needs a quorum, and gives up soon because the rest of the page does not.
+func (c console) previousChange(ctx context.Context, key []byte, until int64) (int64, error) {
+	const timeout = 2 * timing.T
+	ctx, cancel := context.WithTimeout(ctx, c.Timing().Of(timeout))
+	defer cancel()
+	listed, err := c.listChanges(ctx, &historyv1.ListChangesRequest{Key: key, MaxRevision: until, Limit: 1})
+	if len(listed.GetChanges()) == 0 {
+		return 0, err
+	}
+	return listed.GetChanges()[0].GetRevision(), nil
 }
 
 // lastDeletion returns the last revision up to until that deleted the key, or 0 if the history has none.

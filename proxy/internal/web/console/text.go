@@ -38,11 +38,10 @@ const (
 	valueBytesMax   = 64 << 10
 )
 
-// show returns at most limit bytes of data. Data is binary unless it is UTF-8 that has no invisible
-// characters besides those in allowed, so that two different keys never look alike for that reason.
-func show(data []byte, limit int, allowed string) shown {
+// show returns at most limit bytes of data. Data is binary unless it is UTF-8 whose characters are all allowed.
+func show(data []byte, limit int, allowed func(rune) bool) shown {
 	s := shown{Size: len(data), Cut: len(data) > limit}
-	s.Binary = !utf8.Valid(data) || bytes.ContainsFunc(data, func(r rune) bool { return !unicode.IsGraphic(r) && !strings.ContainsRune(allowed, r) })
+	s.Binary = !utf8.Valid(data) || bytes.ContainsFunc(data, func(r rune) bool { return !allowed(r) })
 	if data = data[:min(len(data), limit)]; s.Binary {
 		s.Text = hex.EncodeToString(data)
 	} else {
@@ -51,20 +50,26 @@ func show(data []byte, limit int, allowed string) shown {
 	return s
 }
 
+// showKey allows no invisible character, so that two different keys never look alike for that reason.
 func showKey(key []byte) shown {
-	s := show(key, keyBytesMax, "")
+	s := show(key, keyBytesMax, unicode.IsGraphic)
 	s.ID = hex.EncodeToString(key)
 	return s
 }
 
-const whitespace = "\n\r\t"
+// inValue reports whether a value with a character can be text. Ordinary text has invisible characters,
+// such as joiners and a byte order mark. Those that reorder a run of text could disguise it.
+func inValue(r rune) bool {
+	const whitespace, directionMarks = "\n\r\t", "\u061c\u200e\u200f"
+	return !unicode.In(r, unicode.Cc, unicode.Bidi_Control) || strings.ContainsRune(whitespace+directionMarks, r)
+}
 
 // preview returns the start of a value, unless it is a Secret.
 func preview(value []byte) shown {
 	object := kubernetes.Parse(value)
 	s := shown{Size: len(value), Hidden: true}
 	if object == nil || !object.Secret() {
-		s = show(value, previewBytesMax, whitespace)
+		s = show(value, previewBytesMax, inValue)
 	}
 	s.Kubernetes = object
 	return s
@@ -88,7 +93,7 @@ func showValue(value []byte, reveal bool) shown {
 
 // showLines breaks JSON and binary values into lines, so that the page can compare them line by line.
 func showLines(value []byte) shown {
-	s, indented := show(value, valueBytesMax, whitespace), &bytes.Buffer{}
+	s, indented := show(value, valueBytesMax, inValue), &bytes.Buffer{}
 	const nestingMax = 500 // indentation grows with the square of the nesting
 	switch {
 	case s.Binary:

@@ -1,8 +1,8 @@
 package console
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"net/http"
 	"slices"
 
@@ -24,21 +24,34 @@ type timelinePage struct {
 
 // summary is a historyv1.Change for the page. Times are Unix milliseconds, and 0 if unknown.
 type summary struct {
-	Revision  int64 `json:"revision,string"`
-	Key       shown `json:"key"`
-	Created   int64 `json:"created"`
-	Updated   int64 `json:"updated"`
-	Deleted   int64 `json:"deleted"`
-	Bytes     int64 `json:"bytes"`
-	Time      int64 `json:"time"`
-	Uncertain bool  `json:"uncertain,omitempty"`
-	Earliest  int64 `json:"earliest,omitempty"`
-	Latest    int64 `json:"latest,omitempty"`
+	Revision  int64        `json:"revision,string"`
+	Key       shown        `json:"key"`
+	Created   int64        `json:"created"`
+	Updated   int64        `json:"updated"`
+	Deleted   int64        `json:"deleted"`
+	Bytes     int64        `json:"bytes"`
+	Time      int64        `json:"time"`
+	Uncertain bool         `json:"uncertain,omitempty"`
+	Earliest  int64        `json:"earliest,omitempty"`
+	Latest    int64        `json:"latest,omitempty"`
+	Undo      *undoSummary `json:"undo,omitempty"`
+}
+
+// undoSummary is a historyv1.Undo for the page.
+type undoSummary struct {
+	Reverts    int64 `json:"reverts,string,omitempty"`
+	ReturnsTo  int64 `json:"returnsTo,string,omitempty"`
+	Incomplete bool  `json:"incomplete,omitempty"`
 }
 
 func summaryOf(c *historyv1.Change) summary {
 	at := c.GetTime()
+	var undo *undoSummary
+	if u := c.GetUndo(); u != nil {
+		undo = &undoSummary{Reverts: u.GetReverts(), ReturnsTo: u.GetReturnsTo(), Incomplete: u.GetIncomplete()}
+	}
 	return summary{
+		Undo:     undo,
 		Revision: c.GetRevision(), Key: showKey(c.GetKey()), Created: c.GetCreated(), Updated: c.GetUpdated(), Deleted: c.GetDeleted(),
 		Bytes: c.GetValueBytes(), Time: at.GetUnixMs(), Uncertain: at.GetUncertain(), Earliest: at.GetEarliestUnixMs(), Latest: at.GetLatestUnixMs(),
 	}
@@ -54,10 +67,12 @@ func (c console) timeline(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page, changes := timelinePage{Changes: []summary{}}, map[int64]*historyv1.Change{}
+	page := timelinePage{Changes: []summary{}}
+	var listed []*historyv1.Change
 	for _, part := range parts {
 		response, err := c.listChanges(ctx, &historyv1.ListChangesRequest{
 			Key: []byte(part.Key), RangeEnd: []byte(part.End), MaxRevision: newest, Limit: changesPerPage,
+			GroupUndos: true,
 		})
 		if err != nil {
 			return nil, err
@@ -66,25 +81,34 @@ func (c console) timeline(ctx context.Context, r *http.Request) (any, error) {
 			newest = response.GetRevision()
 		}
 		page.Next, page.Compacted = max(page.Next, response.GetNextRevision()), response.GetCompactRevision()
-		for _, change := range response.GetChanges() {
-			changes[change.GetRevision()] = merge(change, changes[change.GetRevision()])
-		}
+		listed = append(listed, response.GetChanges()...)
 	}
-	for _, revision := range slices.Backward(slices.Sorted(maps.Keys(changes))) {
-		if len(page.Changes) == changesPerPage || revision <= page.Next { // another part may have more of that revision
-			page.Next = max(page.Next, revision)
+	slices.SortFunc(listed, func(a, b *historyv1.Change) int { return cmp.Compare(b.GetRevision(), a.GetRevision()) })
+	var rows []*historyv1.Change
+	byFirst := map[int64]*historyv1.Change{}
+	for _, change := range listed {
+		first := cmp.Or(change.GetUndo().GetFirstRevision(), change.GetRevision())
+		row := byFirst[first]
+		// Another part may have more of a revision that is on its next page.
+		if row == nil && len(rows) == changesPerPage || change.GetRevision() <= page.Next {
+			page.Next = max(page.Next, change.GetRevision())
 			break
 		}
-		page.Changes = append(page.Changes, summaryOf(changes[revision]))
+		if row != nil {
+			merge(row, change)
+			continue
+		}
+		byFirst[first] = change
+		rows = append(rows, change)
+	}
+	for _, row := range rows {
+		page.Changes = append(page.Changes, summaryOf(row))
 	}
 	return page, nil
 }
 
-// merge adds to a change what its revision did to other keys, and returns it. other may be nil.
-func merge(change, other *historyv1.Change) *historyv1.Change {
-	if other == nil {
-		return change
-	}
+// merge adds to a change what it did to other keys.
+func merge(change, other *historyv1.Change) {
 	common := 0
 	for common < min(len(change.GetKey()), len(other.GetKey())) && change.GetKey()[common] == other.GetKey()[common] {
 		common++
@@ -94,7 +118,6 @@ func merge(change, other *historyv1.Change) *historyv1.Change {
 	change.Updated += other.GetUpdated()
 	change.Deleted += other.GetDeleted()
 	change.ValueBytes += other.GetValueBytes()
-	return change
 }
 
 func (c console) listChanges(ctx context.Context, request *historyv1.ListChangesRequest) (*historyv1.ListChangesResponse, error) {

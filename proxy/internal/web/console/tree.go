@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"time"
+	"unicode"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -118,7 +119,10 @@ func (l *listing) add(kvs []*mvccpb.KeyValue) {
 			return
 		default:
 			name := path[bytes.LastIndexByte(l.prefix, '/')+1:]
-			l.Children = append(l.Children, child{Key: showKey(path), Name: show(name, keyBytesMax, ""), Folder: slash >= 0, Keys: 1, path: path})
+			l.Children = append(l.Children, child{
+				Key:  showKey(path),
+				Name: show(name, keyBytesMax, unicode.IsGraphic), Folder: slash >= 0, Keys: 1, path: path,
+			})
 		}
 	}
 }

@@ -1,45 +1,44 @@
 package console
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"net/http"
-	"slices"
-	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
+	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 const (
-	// A transaction stays below the default limits of a cluster, and is split if those are lower.
-	txnWritesMax = 128
-	txnBytesMax  = 512 << 10
 	// skippedMax limits the skipped keys that a report names.
 	skippedMax = 1000
-	// batchesPerReport is how often an undo reports its progress.
-	batchesPerReport = 64
+	// keysPerReport is how often an undo reports its progress.
+	keysPerReport = 1024
 )
 
-// Why an undo skips a key.
-const (
-	changedLater  = "changed later"
-	otherLease    = "has another lease now"
-	valueTooLarge = "too large for --max-request-bytes"
-)
+var skipReasons = map[history.Action]string{
+	history.SkipChanged:    "changed later",
+	history.SkipConcurrent: "changed later",
+	history.SkipLease:      "has another lease now",
+	history.SkipLeased:     "has or had a lease",
+	history.SkipTooLarge:   "too large for --max-request-bytes",
+}
 
 // undoReport says what an undo has done so far or, in a preview, what it would do.
 type undoReport struct {
-	// Restored keys get their earlier value, and Deleted ones did not exist before. Leased counts the restored keys
+	// Restored keys get their earlier value, and Deleted ones did not exist before. Leased counts the keys to restore
 	// that have a lease. Unchanged keys already are as they were.
-	Restored  int `json:"restored"`
-	Deleted   int `json:"deleted"`
-	Leased    int `json:"leased"`
-	Unchanged int `json:"unchanged"`
-	Skipped   int `json:"skipped"`
+	Restored  int64 `json:"restored"`
+	Deleted   int64 `json:"deleted"`
+	Leased    int64 `json:"leased"`
+	Unchanged int64 `json:"unchanged"`
+	Skipped   int64 `json:"skipped"`
+	// Protected counts the skipped keys that the parameter leased would include.
+	Protected int64 `json:"protected"`
+	// OfUndo is set if the change is itself an undo.
+	OfUndo bool `json:"ofUndo,omitempty"`
 	// The first of the skipped keys and, in a preview, of the changes. Only the last report has them.
 	SkippedKeys []skippedKey `json:"skippedKeys,omitempty"`
 	Changes     []comparison `json:"changes,omitempty"`
@@ -53,150 +52,114 @@ type skippedKey struct {
 	Reason string `json:"reason"`
 }
 
-// undoer reverts one revision, a batch of keys at a time. It never overwrites a later change, so it can be repeated.
+// undoer reports on a history.Plan to the browser.
 type undoer struct {
-	console
-	revision        int64
+	w               http.ResponseWriter
 	preview, reveal bool
+	plan            *history.Plan
 
-	report       undoReport
-	skippedKeys  []skippedKey
-	changes      []comparison
-	pending      []write
-	pendingBytes int
+	outcome     history.Outcome
+	ofUndo      bool
+	skippedKeys []skippedKey
+	changes     []comparison
+	// unreported is the number of keys that were compared or written since the last report.
+	unreported int64
 }
 
-// undo reverts what a revision did to the readable keys of a prefix; a GET only previews that. It streams an undoReport
-// as a JSON line now and then, and stops when the browser leaves.
+// undo reverts what a change did to the readable keys of a prefix; a GET only previews that. Keys with
+// a lease need the parameter leased. It streams an undoReport as a JSON line now and then, and stops
+// when the browser leaves.
 func (c console) undo(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithCancel(c.AsClient(r.Context(), r))
+	ctx := c.AsClient(r.Context(), r)
+	checking, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	stalled := time.AfterFunc(requestTimeout, cancel)
-	defer stalled.Stop()
-	revision, parts, err := c.revisionParameters(ctx, r)
+	revision, ranges, err := c.revisionParameters(checking, r)
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	u := &undoer{console: c, revision: revision, preview: r.Method != http.MethodPost, reveal: r.URL.Query().Has("reveal")}
-	batches := 0
-	for keys, failed := range c.changedKeys(ctx, revision, parts) {
-		if err = failed; err == nil {
-			err = u.add(ctx, keys)
-		}
-		if err != nil {
-			break
-		}
-		stalled.Reset(requestTimeout)
-		if batches++; batches%batchesPerReport == 0 {
-			_ = writeJSON(w, u.report) // ctx ends if the browser has gone
+	u := &undoer{w: w, preview: r.Method != http.MethodPost, reveal: r.URL.Query().Has("reveal")}
+	if !u.preview {
+		select {
+		case c.undoing <- struct{}{}:
+			defer func() { <-c.undoing }()
+		case <-checking.Done():
+			writeError(w, errors.New("another undo is still running in this console"))
+			return
 		}
 	}
-	if err == nil {
-		err = u.flush(ctx)
+	options := history.Options{Inspect: u.inspect, Discard: u.preview}
+	if r.URL.Query().Has("leased") {
+		options.Leases = history.IncludeLeases
 	}
-	if err != nil && ctx.Err() != nil {
-		err = status.Errorf(codes.DeadlineExceeded, "the cluster has not answered for %v", requestTimeout)
-	}
-	u.report.SkippedKeys, u.report.Changes = u.skippedKeys, u.changes
-	u.report.Done, u.report.Error = err == nil, status.Convert(err).Message()
-	_ = writeJSON(w, u.report) // fails only if the browser has gone
+	past := c.past()
+	u.plan = history.NewPlan(past, options)
+	defer u.plan.Close()
+	err = explainPast(u.run(ctx, past, ranges, revision))
+	last := u.report()
+	last.SkippedKeys, last.Changes = u.skippedKeys, u.changes
+	last.Done, last.Error = err == nil, status.Convert(err).Message()
+	_ = writeJSON(w, last) // fails only if the browser has gone
 }
 
-// add decides what to do with keys that the revision changed, and queues their writes.
-func (u *undoer) add(ctx context.Context, keys [][]byte) error {
-	before, now, err := u.readTwice(ctx, keys, u.revision-1, current)
-	if err != nil {
-		return err
-	}
-	touched, err := u.changedSince(ctx, slices.MinFunc(keys, bytes.Compare), slices.MaxFunc(keys, bytes.Compare))
-	for i := 0; i < len(keys) && err == nil; i++ {
-		err = u.addKey(ctx, keys[i], before[i], now[i], touched)
-	}
-	return err
-}
-
-// addKey is add for one key. touched is false if no key of its batch has changed since the revision.
-func (u *undoer) addKey(ctx context.Context, key []byte, before, now *mvccpb.KeyValue, touched bool) (err error) {
-	if (before == nil) == (now == nil) && bytes.Equal(before.GetValue(), now.GetValue()) && before.GetLease() == now.GetLease() {
-		u.report.Unchanged++
-		return nil
-	}
-	later := now.GetModRevision() > u.revision
-	if now == nil && touched { // only the history shows which revision deleted it last
-		if later, err = u.changedSince(ctx, key, key); err != nil {
+func (u *undoer) run(ctx context.Context, past *history.Cluster, ranges []access.Range, revision int64) error {
+	parts, err := history.Find(ctx, past, ranges, revision)
+	for _, part := range parts {
+		u.ofUndo = part.Change.Undo != nil
+		if err := u.plan.AddRevert(ctx, past, part); err != nil {
 			return err
 		}
 	}
-	switch {
-	case later:
-		u.skip(key, changedLater)
-	case leasesDiffer(before, now):
-		u.skip(key, otherLease)
-	case u.preview:
-		u.count(write{to: before})
-		if len(u.changes) < keysPerBatch {
-			u.changes = append(u.changes, compare(key, now, before, u.reveal))
-		}
-	default:
-		size := 2*len(key) + len(before.GetValue())
-		if len(u.pending) == txnWritesMax || u.pendingBytes+size > txnBytesMax {
-			err = u.flush(ctx)
-		}
-		u.pending, u.pendingBytes = append(u.pending, write{key: key, modRevision: now.GetModRevision(), to: before}), u.pendingBytes+size
+	if err != nil || u.preview {
+		return err
 	}
+	u.outcome, err = u.plan.Apply(ctx, history.ApplyOptions{
+		Skipped: func(s history.Step) { u.skip(s.Key, s.Action) },
+		Wrote: func(o history.Outcome) {
+			written := o.Counts.Writes() - u.outcome.Counts.Writes()
+			u.outcome = o
+			u.advance(written)
+		},
+	})
 	return err
 }
 
-// changedSince reports whether a key from first to last has changed after the revision.
-func (u *undoer) changedSince(ctx context.Context, first, last []byte) (bool, error) {
-	listed, err := u.listChanges(ctx, &historyv1.ListChangesRequest{Key: first, RangeEnd: append(slices.Clip(last), 0), MinRevision: u.revision + 1, Limit: 1})
-	if listed.GetCompactRevision() > u.revision {
-		return false, errCompacted
+func (u *undoer) inspect(action history.Action, d history.Difference) {
+	if skipReasons[action] != "" {
+		u.skip(d.Key(), action)
+	} else if u.preview && action.Writes() && len(u.changes) < keysPerPreview {
+		u.changes = append(u.changes, compare(d.Key(), d.Now, d.Then, u.reveal))
 	}
-	return len(listed.GetChanges()) > 0, err
+	u.advance(1)
 }
 
-func (u *undoer) flush(ctx context.Context) error {
-	writes := u.pending
-	if u.pending, u.pendingBytes = nil, 0; len(writes) == 0 {
-		return nil
-	}
-	return u.apply(ctx, writes)
-}
-
-// apply commits writes. If they are too many or a key has just changed, it commits each half by itself.
-func (u *undoer) apply(ctx context.Context, writes []write) error {
-	switch committed, err := u.commit(ctx, writes...); {
-	case committed:
-		u.count(writes...)
-	case err != nil && !tooLarge(err):
-		return err
-	case len(writes) > 1:
-		if err := u.apply(ctx, writes[:len(writes)/2]); err != nil {
-			return err
-		}
-		return u.apply(ctx, writes[len(writes)/2:])
-	case err != nil:
-		u.skip(writes[0].key, valueTooLarge)
-	default:
-		u.skip(writes[0].key, changedLater)
-	}
-	return nil
-}
-
-func (u *undoer) count(writes ...write) {
-	for _, w := range writes {
-		if w.to == nil {
-			u.report.Deleted++
-		} else if u.report.Restored++; w.to.GetLease() != 0 {
-			u.report.Leased++
-		}
+func (u *undoer) skip(key []byte, reason history.Action) {
+	if len(u.skippedKeys) < skippedMax {
+		u.skippedKeys = append(u.skippedKeys, skippedKey{Key: showKey(key), Reason: skipReasons[reason]})
 	}
 }
 
-func (u *undoer) skip(key []byte, reason string) {
-	if u.report.Skipped++; len(u.skippedKeys) < skippedMax {
-		u.skippedKeys = append(u.skippedKeys, skippedKey{Key: showKey(key), Reason: reason})
+func (u *undoer) advance(keys int64) {
+	u.unreported += keys
+	if u.unreported >= keysPerReport {
+		u.unreported = 0
+		_ = writeJSON(u.w, u.report()) // the request's context ends if the browser has gone
+	}
+}
+
+func (u *undoer) report() undoReport {
+	planned, made := u.plan.Counts, u.outcome.Counts
+	writes := made
+	if u.preview {
+		writes = planned
+	}
+	return undoReport{
+		Restored:  writes[history.Recreate] + writes[history.Revert],
+		Deleted:   writes[history.Delete],
+		Leased:    u.plan.Leased,
+		Unchanged: planned[history.Unchanged] + made[history.Unchanged],
+		Skipped:   planned.Skips() + made.Skips(),
+		Protected: planned[history.SkipLeased],
+		OfUndo:    u.ofUndo,
 	}
 }

@@ -48,12 +48,12 @@ export async function* lines({signal}, path, query, method = 'GET') {
 }
 
 /**
- * report shows an error above the page, or removes it. An expired login reloads the page, which asks for a new one.
+ * report shows an error above the page, or removes it. An expired login makes the page ask for a new one.
  * @param {unknown} [error]
  */
 export function report(error) {
   if (error instanceof DOMException && error.name === 'AbortError') return;
-  if (error instanceof LoginNeeded) dispatchEvent(new Event('hashchange'));
+  if (error instanceof LoginNeeded) dispatchEvent(new Event('loginneeded'));
   const bar = /** @type {HTMLElement} */ (document.getElementById('error'));
   bar.hidden = !error;
   bar.textContent = error instanceof Error ? error.message : '';

@@ -10,7 +10,8 @@ import {breadcrumbs} from './paths.js';
 /**
  * @typedef {import('./api.js').Page} Page
  * @typedef {{key: string, opened: string, text?: string, restore?: string, delete?: boolean}} Edit
- * @typedef {import('./changes.js').Comparison & {saved?: boolean, conflict?: boolean, revision: string, leased?: boolean}} Result
+ * @typedef {import('./changes.js').Comparison & {saved?: boolean, conflict?: boolean, revision: string, leased?: boolean,
+ *   warning?: string}} Result
  */
 
 export const leaseNote = 'A lease that has ended is granted again for 60 seconds, and its keys expire then unless a client renews it.';
@@ -86,8 +87,10 @@ async function send(page, result, change, save, reveal) {
   result.replaceChildren(h('div', {},
     outcome.conflict ? h('p', {id: 'conflict', class: 'bad', role: 'alert'}, conflict(change, outcome)) : h('p', {}, 'Nothing has been changed yet. This is what will change:'),
     comparison(outcome), outcome.leased && h('p', {class: 'dim'}, change.restore ? `The key gets its earlier lease. ${leaseNote}` : 'The key keeps its lease.'),
+    outcome.warning && h('p', {id: 'warning', class: 'bad', role: 'alert'}, outcome.warning),
     actions(outcome.conflict ? h('button', {id: 'again', click}, 'Preview my change against the current value')
-      : h('button', {id: 'save', class: change.delete ? 'primary danger' : 'primary', click}, change.delete ? 'Delete' : change.restore ? 'Restore' : 'Save'),
+      : h('button', {id: 'save', class: change.delete ? 'primary danger' : 'primary', click}, change.delete ? 'Delete' : change.restore ? 'Restore' : 'Save',
+        outcome.warning && ' anyway'),
     secretToggle([outcome], reveal, shown => send(page, result, change, false, shown)), h('a', {href: keyPage}, 'Cancel'))));
 }
 

@@ -13,7 +13,7 @@ import {breadcrumbs} from './paths.js';
  * @typedef {import('./keys.js').Entry} Entry
  * @typedef {import('./changes.js').Value} Value
  * @typedef {{key: Shown, revisions: Entry[], compacted: boolean, more: boolean, lease?: import('./keys.js').Lease,
- *   deleted?: string, searchError?: string}} History
+ *   deleted?: string, deletions?: Record<string, string>, searchError?: string}} History
  */
 
 /**
@@ -34,10 +34,17 @@ export async function key(page, reveal = false) {
   if (!newest) return;
   page.main.append(
     card('history', 'History', history.more && h('a', {href: address('key', {key: id, revision: revisions.at(-1)?.revision ?? ''})}, 'Older revisions'),
-      deleted && h('p', {}, h('b', {}, `Revision ${deleted}`), dim(' deleted')),
-      revisions.slice(0, history.more ? -1 : undefined).map((e, i) => change(e, revisions[i + 1], writes && i > 0)),
+      deleted && deletion(deleted),
+      revisions.slice(0, history.more ? -1 : undefined).flatMap((e, i) => {
+        const before = history.deletions?.[e.revision];
+        return [change(e, before ? undefined : revisions[i + 1], writes && i > 0), before && deletion(before)];
+      }),
+      history.searchError && h('p', {class: 'dim'}, `Older revisions could not be searched: ${history.searchError}.`),
       history.compacted && h('p', {class: 'dim'}, 'Older revisions were compacted.')));
 }
+
+/** @type {(revision: string) => Element} */
+const deletion = revision => h('p', {}, h('b', {}, `Revision ${revision}`), dim(' deleted'));
 
 /** @type {(history: History) => Element} */
 const absent = ({key, compacted, searchError}) => h('p', {}, compacted ? 'This revision was compacted. '

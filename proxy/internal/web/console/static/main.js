@@ -40,34 +40,54 @@ async function route() {
     const name = allowed.has(wanted) ? wanted : [...allowed.keys()][0];
     nav.replaceChildren(...[...allowed].filter(([, page]) => page.title).map(([id, page]) =>
       h('a', {href: `#${id}`, ...id.startsWith(name) && {'aria-current': 'page'}}, page.title)));
-    user.replaceChildren(h('span', {}, session.auth ? `${session.user} ` : 'Authentication is off',
-      sessionStorage.getItem('token') && h('button', {click: () => { sessionStorage.clear(); route(); }}, 'Log out')));
+    showUser(session);
     report();
     main.replaceChildren();
     await allowed.get(name)?.show({parameters, signal, session, main});
   } catch (error) {
-    if (error instanceof LoginNeeded) askForLogin();
-    else report(error);
+    if (!(error instanceof LoginNeeded)) return report(error);
+    nav.replaceChildren();
+    main.replaceChildren();
+    askForLogin('', route);
   }
 }
 
-function askForLogin() {
+/** @param {import('./api.js').Session} session */
+function showUser(session) {
+  user.replaceChildren(h('span', {}, session.auth ? `${session.user} ` : 'Authentication is off',
+    sessionStorage.getItem('token') && h('button', {click: () => { sessionStorage.clear(); route(); }}, 'Log out')));
+}
+
+/** renewLogin reloads the page after its token has expired, unless that would discard typed text. */
+function renewLogin() {
+  if (!main.querySelector('textarea')) return route();
+  if (main.querySelector('#login')) return;
+  askForLogin('Your text is kept below', async () => {
+    showUser(await get(visit, 'session'));
+    main.querySelector('#login')?.remove();
+    report();
+  });
+  scrollTo(0, 0);
+}
+
+/** @type {(note: string, proceed: () => Promise<void>) => void} */
+function askForLogin(note, proceed) {
   sessionStorage.clear();
-  nav.replaceChildren();
   user.replaceChildren();
   const submit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const body = JSON.stringify(Object.fromEntries(new FormData(/** @type {HTMLFormElement} */ (event.target))));
     request('login', {method: 'POST', body}).then(response => response.json()).then(({token}) => {
       sessionStorage.setItem('token', token);
-      return route();
+      return proceed();
     }).catch(report);
   };
-  main.replaceChildren(card('login', 'Log in', '', h('form', {submit},
+  main.prepend(card('login', 'Log in', note, h('form', {submit},
     h('label', {}, 'User', h('input', {name: 'name', autocomplete: 'username', autocapitalize: 'none', required: ''})),
     h('label', {}, 'Password', h('input', {name: 'password', type: 'password', autocomplete: 'current-password'})),
     h('button', {}, 'Log in'))));
 }
 
 addEventListener('hashchange', route);
+addEventListener('loginneeded', renewLogin);
 route();

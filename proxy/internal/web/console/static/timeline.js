@@ -10,7 +10,8 @@ import {breadcrumbs, prefixForm} from './paths.js';
 /**
  * @typedef {import('./api.js').Page} Page
  * @typedef {{revision: string, key: import('./dom.js').Shown, created: number, updated: number, deleted: number, bytes: number,
- *   time: number, uncertain?: boolean, earliest?: number, latest?: number}} Summary
+ *   time: number, uncertain?: boolean, earliest?: number, latest?: number,
+ *   undo?: {reverts?: string, returnsTo?: string, incomplete?: boolean}}} Summary
  */
 
 /** @param {Page} page */
@@ -38,12 +39,14 @@ function when({time, uncertain, earliest, latest}) {
 }
 
 /** @type {(change: Summary) => Element} */
-function what({key, created, updated, deleted}) {
+function what({key, created, updated, deleted, undo}) {
+  const label = undo && h('span', {class: 'tag'}, undo.incomplete && 'part of an ',
+    undo.reverts ? `undo of ${undo.reverts}` : `undo back to ${undo.returnsTo}`);
   const kinds = Object.entries({created, updated, deleted}).filter(([, n]) => n), style = {class: deleted ? 'what bad' : 'what'};
-  if (created + updated + deleted === 1) return h('span', style, `${kinds[0][0]} `, text(key));
+  if (created + updated + deleted === 1) return h('span', style, label, `${kinds[0][0]} `, text(key));
   // The common prefix may end within a name, so only its folders are shown.
   const folder = key.binary ? key : {...key, text: key.text.slice(0, key.text.lastIndexOf('/') + 1)};
-  return h('span', style, kinds.map(([kind, n]) => `${kind} ${count(n, 'key')}`).join(', '), folder.text && [' under ', text(folder)]);
+  return h('span', style, label, kinds.map(([kind, n]) => `${kind} ${count(n, 'key')}`).join(', '), folder.text && [' under ', text(folder)]);
 }
 
 /**
@@ -57,7 +60,8 @@ function row(page, prefix, change) {
     /** @type {{keys: import('./changes.js').Comparison[], more: boolean}} */
     const {keys, more} = await get(page, 'revision', {prefix, revision, skip: String(skip), ...reveal && {reveal: '1'}});
     body.replaceChildren(actions(
-      page.session.writes && h('a', {class: 'button undo', href: address('undo', {revision})}, 'Undo this revision…'),
+      page.session.writes && h('a', {class: 'button undo', href: address('undo', {revision})},
+        change.undo ? 'Take back this undo…' : 'Undo this revision…'),
       secretToggle(keys, reveal, shown => draw(skip, shown)),
       skip > 0 && h('button', {click: () => draw(0, false).catch(report)}, 'First keys'),
       more && h('button', {class: 'more', click: () => draw(skip + keys.length, false).catch(report)}, 'Next keys'),
