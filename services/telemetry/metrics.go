@@ -3,6 +3,7 @@ package telemetry
 import (
 	"net/http"
 	"runtime"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -30,8 +31,16 @@ func NewRegistry(component string) *prometheus.Registry {
 	return registry
 }
 
-// MetricsHandler returns the /metrics handler for registry.
+// hasExemplars is set once the process exports traces.
+var hasExemplars atomic.Bool
+
+// MetricsHandler returns the /metrics handler for registry. It offers the OpenMetrics format, which has
+// exemplars, only if the process exports traces, because that format spells the bucket le="1" as le="1.0".
 func MetricsHandler(registry *prometheus.Registry) http.Handler {
-	handler := promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
+	handlers := map[bool]http.Handler{}
+	for _, exemplars := range []bool{false, true} {
+		handlers[exemplars] = promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, EnableOpenMetrics: exemplars})
+	}
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handlers[hasExemplars.Load()].ServeHTTP(w, r) })
 	return withWriteTimeout(promhttp.InstrumentMetricHandler(registry, handler), writeTimeout)
 }

@@ -17,14 +17,16 @@ type spanCounts struct {
 // reporting how many.
 type spanQueue struct {
 	sdk.SpanProcessor
-	counts *spanCounts
+	counts   *spanCounts
+	spansMax int64
 }
 
-func newSpanQueue(exporter sdk.SpanExporter, counts *spanCounts) spanQueue {
+func newSpanQueue(exporter sdk.SpanExporter, counts *spanCounts, env environment) spanQueue {
+	spansMax := env.integer("OTEL_BSP_MAX_QUEUE_SIZE", 1, queueSpansMax)
 	batcher := sdk.NewBatchSpanProcessor(countingExporter{exporter, counts},
-		sdk.WithMaxQueueSize(queueSpansMax+1), // Flush queues a marker, which needs one more place
-		sdk.WithBatchTimeout(batchDelay))
-	return spanQueue{batcher, counts}
+		sdk.WithMaxQueueSize(spansMax+1), // Flush queues a marker, which needs one more place
+		sdk.WithBatchTimeout(env.milliseconds("OTEL_BSP_SCHEDULE_DELAY", 1, batchDelay)))
+	return spanQueue{batcher, counts, int64(spansMax)}
 }
 
 // OnEnd queues the span, or drops it if the queue is full.
@@ -32,7 +34,7 @@ func (q spanQueue) OnEnd(span sdk.ReadOnlySpan) {
 	if !span.SpanContext().IsSampled() {
 		return
 	}
-	if q.counts.pending.Add(1) > queueSpansMax {
+	if q.counts.pending.Add(1) > q.spansMax {
 		q.counts.pending.Add(-1)
 		q.counts.dropped.Add(1)
 		return

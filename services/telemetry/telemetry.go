@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"time"
 
 	"go.opentelemetry.io/otel"
@@ -45,7 +44,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Exporter limits. Spans are dropped when the queue is full, because tracing must never slow down a
+// The defaults of the exporter's limits. Spans are dropped when the queue is full, because tracing must never slow down a
 // request.
 const (
 	queueSpansMax = 8192
@@ -88,6 +87,7 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 	t := &Telemetry{exporter: exporter}
 	t.sdk = t.newProvider(config)
 	t.provider = t.sdk
+	hasExemplars.Store(true)
 	return t, nil
 }
 
@@ -96,11 +96,11 @@ func (t *Telemetry) newProvider(config Config) *sdk.TracerProvider {
 	if config.FixedName {
 		attrs = append(attrs, attribute.String("service.name", config.ServiceName))
 	}
-	options := []sdk.TracerProviderOption{sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans)), sdk.WithResource(resource.NewSchemaless(attrs...))}
-	if config.FixedRatio || os.Getenv("OTEL_TRACES_SAMPLER") == "" { // otherwise the SDK reads the variable
-		options = append(options, sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(config.SampleRatio))))
-	}
-	return sdk.NewTracerProvider(options...)
+	env := newEnvironment(config)
+	return sdk.NewTracerProvider(
+		sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans, env)),
+		sdk.WithResource(resource.NewSchemaless(attrs...)),
+		sdk.WithSampler(env.sampler(config)))
 }
 
 func attributes(config Config) []attribute.KeyValue {

@@ -1,0 +1,115 @@
+package telemetry_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// setenv sets variables from text such as "A=1 B=2". A name that starts with "_" continues OTEL_EXPORTER_OTLP.
+func setenv(t *testing.T, text string) {
+	t.Helper()
+	for pair := range strings.FieldsSeq(text) {
+		name, value, _ := strings.Cut(pair, "=")
+		if name[0] == '_' {
+			name = "OTEL_EXPORTER_OTLP" + name
+		}
+		t.Setenv(name, value)
+	}
+}
+
+// startSilent starts tracing with variables in which HOST is a receiver that never answers, and returns that too.
+func startSilent(t *testing.T, variables string, config telemetry.Config) (*telemetry.Telemetry, net.Listener) {
+	t.Helper()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	setenv(t, strings.ReplaceAll(variables, "HOST", listener.Addr().String()))
+	config.OTLPEndpoint = strings.ReplaceAll(config.OTLPEndpoint, "HOST", listener.Addr().String())
+	tel, err := telemetry.Start(t.Context(), config)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.NoError(t, listener.Close())
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 50*time.Millisecond)
+		defer cancel()
+		_ = tel.Shutdown(ctx) // nothing can be exported
+	})
+	return tel, listener
+}
+
+func TestWhichEndpointsUseTLS(t *testing.T) {
+	for _, c := range []struct {
+		flag, variables string
+		tls             bool
+	}{
+		{"", "_ENDPOINT=HOST _INSECURE=false", true},
+		{"", "_ENDPOINT=HOST _INSECURE=yes", true},
+		{"", "_ENDPOINT=HOST _INSECURE=true _TRACES_INSECURE=FALSE", true},
+		{"", "_ENDPOINT=HOST _CERTIFICATE=/missing", true},
+		{"", "_ENDPOINT=HOST _INSECURE=True", false},
+		{"", "_ENDPOINT=HOST", false},
+		{"", "_ENDPOINT=http://HOST _INSECURE=false", false},
+		{"", "_ENDPOINT=https://HOST _INSECURE=true", true},
+		{"", "_ENDPOINT=https://HOST _INSECURE=true _PROTOCOL=http/protobuf", true},
+		{"", "_ENDPOINT=http://HOST _INSECURE=false _PROTOCOL=HTTP/protobuf", false},
+		{"HOST", "_INSECURE=false", true},
+		{"HOST", "", false},
+	} {
+		t.Run(c.flag+c.variables, func(t *testing.T) {
+			tel, listener := startSilent(t, c.variables+" OTEL_BSP_SCHEDULE_DELAY=1", telemetry.Config{OTLPEndpoint: c.flag, SampleRatio: 1})
+			require.True(t, tel.Enabled())
+			_, span := tel.TracerProvider().Tracer("test").Start(t.Context(), "put")
+			span.End()
+			conn, err := listener.Accept()
+			require.NoError(t, err)
+			defer conn.Close()
+			var first [1]byte
+			_, err = conn.Read(first[:])
+			require.NoError(t, err)
+			const handshakeRecord = 22
+			require.Equal(t, c.tls, first[0] == handshakeRecord)
+		})
+	}
+}
+
+func TestSamplersAndKeptSpans(t *testing.T) {
+	for variables, want := range map[string]struct{ ordinary, kept bool }{
+		"OTEL_TRACES_SAMPLER=Always_On":                                          {true, true},
+		"OTEL_TRACES_SAMPLER=parentbased_always_off":                             {false, false},
+		"OTEL_TRACES_SAMPLER=traceidratio OTEL_TRACES_SAMPLER_ARG=1e-15":         {false, true},
+		"OTEL_TRACES_SAMPLER=traceidratio OTEL_TRACES_SAMPLER_ARG=NaN":           {true, true},
+		"OTEL_TRACES_SAMPLER=parentbased_traceidratio OTEL_TRACES_SAMPLER_ARG=0": {false, false},
+		"OTEL_TRACES_SAMPLER=unknown":                                            {true, true},
+		"OTEL_TRACES_EXPORTER=console,OTLP":                                      {true, true},
+		"OTEL_TRACES_EXPORTER=otlp/stdout":                                       {false, false},
+		"OTEL_SDK_DISABLED=1":                                                    {true, true},
+	} {
+		t.Run(variables, func(t *testing.T) {
+			tel, _ := startSilent(t, variables+" _ENDPOINT=http://HOST", telemetry.Config{SampleRatio: 1})
+			tracer := tel.TracerProvider().Tracer("test")
+			_, ordinary := tracer.Start(t.Context(), "put")
+			defer ordinary.End()
+			ctx, kept := tracer.Start(t.Context(), "put", trace.WithAttributes(attribute.String("holdfast.kept", "slow")))
+			defer kept.End()
+			_, child := tracer.Start(ctx, "fsync")
+			defer child.End()
+			require.Equal(t, []bool{want.ordinary, want.kept, want.kept}, []bool{ordinary.IsRecording(), kept.IsRecording(), child.IsRecording()})
+		})
+	}
+}
+
+func TestTheQueueFollowsItsVariable(t *testing.T) {
+	tel, _ := startSilent(t, "_ENDPOINT=http://HOST _TIMEOUT=0 OTEL_BSP_MAX_QUEUE_SIZE=10", telemetry.Config{SampleRatio: 1})
+	for range 25 {
+		_, span := tel.TracerProvider().Tracer("test").Start(t.Context(), "put")
+		span.End()
+	}
+	require.EqualValues(t, 15, tel.Dropped())
+}
