@@ -42,7 +42,7 @@ func TestImports(t *testing.T) {
 		{
 			Import: "github.com/holdfastdb/holdfast", Except: []string{
 				"github.com/holdfastdb/holdfast/proto", "github.com/holdfastdb/holdfast/services",
-				"github.com/holdfastdb/holdfast/proxy",
+				"github.com/holdfastdb/holdfast/internal", "github.com/holdfastdb/holdfast/proxy",
 			},
 			Because: "services meet in the contracts of proto and never import each other",
 		},

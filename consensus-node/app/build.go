@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/describe"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
@@ -268,7 +269,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	}}
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(database), Raft: n.raft, Ring: n.ring, Waiting: n.packer, Views: n.views, Observer: n.metrics,
-		Slow: n.slow, Log: n.log,
+		Slow: n.slow, Name: n.cfg.Name, TraceOf: request.TraceOf(n.packer), Log: n.log,
 		Changed:      func() { n.registry.Changed(); n.events.Changed(); n.reportAuth() },
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep,
 		Busy: func() bool { return database.Pressure() >= busyPressure },
@@ -286,7 +287,7 @@ func (n *Node) buildAPI() {
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Memory: n.deps.Memory, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
-		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program),
+		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program), Name: n.cfg.Name, LatestRoundTrip: n.transport.LatestRoundTrip,
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,

@@ -3,6 +3,8 @@ package app
 import (
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 )
@@ -14,8 +16,8 @@ type pacingObserver struct {
 }
 
 // Request implements backend.Observer.
-func (o pacingObserver) Request(kind backend.RequestKind, failed bool, took time.Duration) {
-	o.Observer.Request(kind, failed, took)
+func (o pacingObserver) Request(kind backend.RequestKind, failed bool, took time.Duration, exemplar trace.TraceID) {
+	o.Observer.Request(kind, failed, took, exemplar)
 	if kind == backend.RequestPut || kind == backend.RequestTxn || kind == backend.RequestDeleteRange {
 		o.transport.ObserveWrite(took)
 	}

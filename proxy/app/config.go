@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -53,6 +54,7 @@ type Config struct {
 	// names the client.
 	TrustedForwarders string
 	forwarders        []netip.Prefix
+	traceKeys         *config.Choice // nil unless the flags are declared
 	// RemovalTime is how long a lease-service may acknowledge keepalives after losing contact with
 	// the consensus tier. 0 selects the cluster's default.
 	RemovalTime time.Duration
@@ -128,13 +130,16 @@ func (c *Config) DeclareClients(set *config.Set) {
 			"Maximum concurrent calls and streams per client connection. Limits the responses buffered for a slow client.")
 		f.UintVar(&c.WatchBufferBytes, "watch-buffer-bytes", defaultWatchBuffer,
 			"Maximum bytes of events queued per watch stream. Above it, a slow client's watches pause and catch up later.")
-		f.DurationVar(&c.SlowRequest, "warning-unary-request-duration", slowRequestDefault, "Log unary requests that take longer than this.")
+		f.DurationVar(&c.SlowRequest, "warning-unary-request-duration", slowRequestDefault,
+			"Log unary requests that take longer than this, and keep their traces.")
 		f.DurationVar(&c.WatchNotifyInterval, "watch-progress-notify-interval", fanout.NotifyIntervalDefault,
 			"Interval between progress notifications for idle watches that request them.")
 		f.Uint8Var(&c.PrefixDepth, "load-prefix-depth", defaultPrefixDepth,
 			"Number of key segments by which holdfast top groups load; 2 gives /registry/pods/. 0 turns the load statistics off.")
 		f.StringVar(&c.TrustedForwarders, "trusted-forwarders", "",
-			"Comma-separated addresses or CIDR networks of load balancers. Their X-Forwarded-For header gives the client address for the audit log and holdfast top.")
+			"Comma-separated addresses or CIDR networks of load balancers. Their X-Forwarded-For header gives the client address for the audit log, traces and holdfast top.")
+		c.traceKeys = config.NewChoice(string(spans.FullKeys), string(spans.KeyPrefixes), string(spans.NoKeys))
+		f.Var(c.traceKeys, "trace-keys", "How much of a key traces show: up to 256 bytes, its first two segments, or nothing.")
 		c.keepalive.declare(f)
 	})
 	c.HTTP.declare(set)
@@ -210,3 +215,11 @@ func (c *Config) listensOn(endpoint string) bool {
 }
 
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }
+
+// shownKeys returns the value of --trace-keys.
+func (c *Config) shownKeys() spans.Keys {
+	if c.traceKeys == nil {
+		return spans.FullKeys
+	}
+	return spans.Keys(c.traceKeys.String())
+}

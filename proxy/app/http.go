@@ -48,7 +48,8 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	if c.Gateway {
 		handler, err = gateway.New(ctx, gateway.Config{
 			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused, Memory: p.json,
-			CertAuth: func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
+			Unreceived: p.edge.Unreceived,
+			CertAuth:   func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
 		}, handler)
 		if err != nil {
 			return nil, err

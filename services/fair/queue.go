@@ -87,6 +87,9 @@ func (q *Queue) Alternate() *Queue {
 	return q
 }
 
+// Name returns the queue's label in metrics and traces.
+func (q *Queue) Name() string { return q.name }
+
 // Capacity returns the highest total cost of the claims that the queue grants together.
 func (q *Queue) Capacity() int64 { return q.capacity }
 

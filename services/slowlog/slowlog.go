@@ -41,9 +41,19 @@ func (l *Log) Slow(took time.Duration) bool { return l != nil && took > l.thresh
 // Write logs a request. name is the method name to print, and method says how to decode request. Requests
 // that the rate limit skips are counted in the next line that is logged.
 func (l *Log) Write(ctx context.Context, took time.Duration, name string, method consensusv1.Method, request []byte, attrs ...any) {
+	if write := l.Reserve(took, name, method, request); write != nil {
+		write(ctx, attrs...)
+	}
+}
+
+// Reserve is Write in two steps. It returns the function that logs the line, or nil if the rate limit
+// skips the request. It does not retain request.
+func (l *Log) Reserve(
+	took time.Duration, name string, method consensusv1.Method, request []byte,
+) func(ctx context.Context, attrs ...any) {
 	if !l.limiter.Allow() {
 		l.skipped.Add(1)
-		return
+		return nil
 	}
 	line := []any{"method", name, "took", took.String(), "expected_duration", l.threshold.String(), "request_bytes", len(request)}
 	key, end := keys.First(method, request)
@@ -56,5 +66,7 @@ func (l *Log) Write(ctx context.Context, took time.Duration, name string, method
 	if skipped := l.skipped.Swap(0); skipped > 0 {
 		line = append(line, "skipped_before", skipped)
 	}
-	l.logger.WarnContext(ctx, l.message, append(line, attrs...)...)
+	return func(ctx context.Context, attrs ...any) {
+		l.logger.WarnContext(ctx, l.message, append(line, attrs...)...)
+	}
 }

@@ -118,10 +118,10 @@ func TestLibraries(t *testing.T) {
 			only([]string{"deploy", "tests/internal/sim"}, deptest.Rule{
 				Import: "github.com/nats-io/nats-server", Because: "a service is a client of the bus; only what deploys Holdfast starts servers",
 			})
-			only([]string{"services/telemetry"}, deptest.Rule{
+			only([]string{"services/telemetry", "tests/trace/example"}, deptest.Rule{
 				Import: "go.opentelemetry.io/otel/sdk", TestsMay: true, Because: "code makes spans through the API, so that tracing is free when it is off",
 			})
-			only([]string{"services/telemetry"}, deptest.Rule{
+			only([]string{"services/telemetry", "tests/trace/example"}, deptest.Rule{
 				Import: "go.opentelemetry.io/otel/exporters", Because: "where traces go is decided in one place",
 			})
 			only([]string{"consensus-node"}, deptest.Rule{

@@ -29,7 +29,7 @@ func TestLeases(t *testing.T) {
 		}
 		t.Run(runtime.Name, func(t *testing.T) {
 			collector := listen(t)
-			c := runtime.Start(t, framework.Options{OTLPEndpoint: collector.address})
+			c := runtime.Start(t, framework.Options{OTLPEndpoint: collector.address, Args: []string{neverSlow}})
 			s := watched(t, c)
 			leases := pb.NewLeaseClient(c.Conn(t, c.Endpoints()[0]))
 			granted, err := leases.LeaseGrant(traced(bounded(t), grantTrace, "01"), &pb.LeaseGrantRequest{TTL: 2})

@@ -5,14 +5,19 @@ import (
 	"encoding/hex"
 	"net"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	collectorv1 "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	commonv1 "go.opentelemetry.io/proto/otlp/common/v1"
 	tracev1 "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // span is a span as it was received, ids in hex.
@@ -21,6 +26,9 @@ type span struct {
 	name, trace, id, up string
 	kind                tracev1.Span_SpanKind
 	attributes          []*commonv1.KeyValue
+	start, end          time.Duration
+	failed              bool
+	events              []string
 	links               []string // span ids, each of the same trace unless it says so
 }
 
@@ -41,13 +49,13 @@ type receiver struct {
 	spans       []span
 	changed     chan struct{}
 	connections int
+	raw         strings.Builder // all that was received, as text
 }
 
 // listen starts a receiver, which ends with the test.
 func listen(t *testing.T) *receiver {
 	t.Helper()
-	var lc net.ListenConfig
-	l, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	l, err := host.Current().Listen(&net.ListenConfig{}, t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	r := &receiver{address: l.Addr().String(), changed: make(chan struct{})}
 	server := grpc.NewServer()
@@ -85,6 +93,7 @@ func (c counted) Accept() (net.Conn, error) {
 func (r *receiver) Export(_ context.Context, request *collectorv1.ExportTraceServiceRequest) (*collectorv1.ExportTraceServiceResponse, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.raw.WriteString(request.String())
 	for _, resource := range request.GetResourceSpans() {
 		attributes := resource.GetResource().GetAttributes()
 		service, component := text(attributes, "service.name"), text(attributes, "holdfast.component")
@@ -93,6 +102,11 @@ func (r *receiver) Export(_ context.Context, request *collectorv1.ExportTraceSer
 				got := span{
 					service: service, component: component, name: s.GetName(), kind: s.GetKind(), attributes: s.GetAttributes(),
 					trace: hex.EncodeToString(s.GetTraceId()), id: hex.EncodeToString(s.GetSpanId()), up: hex.EncodeToString(s.GetParentSpanId()),
+					start: time.Duration(s.GetStartTimeUnixNano()), end: time.Duration(s.GetEndTimeUnixNano()),
+					failed: s.GetStatus().GetCode() == tracev1.Status_STATUS_CODE_ERROR,
+				}
+				for _, event := range s.GetEvents() {
+					got.events = append(got.events, event.GetName())
 				}
 				for _, link := range s.GetLinks() {
 					name := hex.EncodeToString(link.GetSpanId())
@@ -113,6 +127,12 @@ func (r *receiver) Export(_ context.Context, request *collectorv1.ExportTraceSer
 func text(attributes []*commonv1.KeyValue, key string) string {
 	for _, a := range attributes {
 		if a.GetKey() == key {
+			switch value := a.GetValue().GetValue().(type) {
+			case *commonv1.AnyValue_IntValue:
+				return strconv.FormatInt(value.IntValue, 10)
+			case *commonv1.AnyValue_BoolValue:
+				return strconv.FormatBool(value.BoolValue)
+			}
 			return a.GetValue().GetStringValue()
 		}
 	}
@@ -144,4 +164,34 @@ func (r *receiver) until(ctx context.Context, t *testing.T, trace string, missin
 			t.Fatalf("%s; the spans of the trace are\n%s", lacks, show(spans))
 		}
 	}
+}
+
+func (s span) get(attribute string) string { return text(s.attributes, attribute) }
+
+// exportTime is how long the spans of a call that has ended may take to arrive, in simulated time.
+const exportTime = 2 * time.Second
+
+// all returns the spans of all calls that have ended. It needs simulated time.
+func (r *receiver) all() []span {
+	time.Sleep(exportTime)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.spans)
+}
+
+// having returns the spans with a value of an attribute.
+func having(spans []span, attribute, value string) []span {
+	return slices.DeleteFunc(slices.Clone(spans), func(s span) bool { return s.get(attribute) != value })
+}
+
+// named returns the spans with a name.
+func named(spans []span, name string) []span {
+	return slices.DeleteFunc(slices.Clone(spans), func(s span) bool { return s.name != name })
+}
+
+// only returns the one span of a list.
+func only(t *testing.T, spans []span) span {
+	t.Helper()
+	require.Len(t, spans, 1)
+	return spans[0]
 }

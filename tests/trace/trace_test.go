@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -30,6 +31,9 @@ const (
 	unsampledTrace = "1bf7651916cd43dd8448eb211c80319c"
 	clientSpan     = "b7ad6b7169203331"
 )
+
+// neverSlow keeps a busy machine from making a call slow, whose trace would then be kept.
+const neverSlow = "--warning-unary-request-duration=1h"
 
 const timeout = 30 * time.Second
 
@@ -84,7 +88,7 @@ func TestOneTrace(t *testing.T) {
 		}
 		t.Run(runtime.Name, func(t *testing.T) {
 			collector := listen(t)
-			c := runtime.Start(t, framework.Options{OTLPEndpoint: collector.address})
+			c := runtime.Start(t, framework.Options{OTLPEndpoint: collector.address, Args: []string{neverSlow}})
 			s := watched(t, c)
 			s.put(traced(bounded(t), unsampledTrace, "00"), t)
 			s.put(traced(bounded(t), sampledTrace, "01"), t)
@@ -161,7 +165,8 @@ func show(spans []span) string {
 	shown := map[string]bool{}
 	line := func(s span, indent string) {
 		shown[s.id] = true
-		fmt.Fprintf(&out, "%s%s: %s [%s] links %v\n", indent, s.part(), s.name, s.id, s.links)
+		fmt.Fprintf(&out, "%s%s: %s %v %s %v [%s] links %v\n",
+			indent, s.part(), s.name, s.end-s.start, s.get("holdfast.outcome"), s.events, s.id, s.links)
 		below(s.id, indent+"  ")
 	}
 	below = func(id, indent string) {
@@ -172,6 +177,7 @@ func show(spans []span) string {
 		}
 	}
 	below(clientSpan, "")
+	below("", "")
 	for _, s := range spans {
 		if !shown[s.id] {
 			line(s, "below "+s.up+", which did not come: ")
@@ -213,5 +219,19 @@ func TestNoReceiver(t *testing.T) {
 	}
 	for line := range strings.Lines(c.Output(t)) {
 		require.Equal(t, strings.Contains(line, "traces export"), strings.Contains(line, `"msg":"tracing"`), line)
+	}
+}
+
+func TestTheManualsClientIsTheParentOfItsCalls(t *testing.T) {
+	collector := listen(t)
+	c := framework.Standalone(t, framework.Options{OTLPEndpoint: collector.address, Args: []string{"--otlp-sample-ratio=0"}})
+	example := exec.CommandContext(t.Context(), "go", "run", "./example", "-endpoint", c.Endpoints()[0], "-collector", "http://"+collector.address)
+	example.Stderr = t.Output()
+	id, err := example.Output()
+	require.NoError(t, err)
+	c.Stop(t)
+	spans := collector.of(strings.TrimSpace(string(id)))
+	for _, call := range []string{"etcdserverpb.KV/Put", "etcdserverpb.KV/Range"} {
+		require.Equal(t, only(t, named(spans, "checkout")).id, only(t, named(spans, call)).up)
 	}
 }

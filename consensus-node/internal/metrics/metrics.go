@@ -58,7 +58,9 @@ type outcomes struct {
 	sides  [2]atomic.Pointer[prometheus.Observer]
 }
 
-func (o *outcomes) observe(failed bool, took time.Duration) {
+func (o *outcomes) observe(failed bool, took time.Duration) { o.series(failed).Observe(took.Seconds()) }
+
+func (o *outcomes) series(failed bool) prometheus.Observer {
 	side := &o.sides[0]
 	if failed {
 		side = &o.sides[1]
@@ -69,7 +71,7 @@ func (o *outcomes) observe(failed bool, took time.Duration) {
 		to = &found
 		side.Store(to)
 	}
-	(*to).Observe(took.Seconds())
+	return *to
 }
 
 // doubling returns exponential buckets like etcd's.

@@ -3,10 +3,13 @@ package metrics
 import (
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -88,8 +91,8 @@ func (m *Metrics) Compacted(took time.Duration, dropped int) {
 func (m *Metrics) Installing(now bool) { m.installing.Set(truth(now)) }
 
 // Request implements backend.Observer.
-func (m *Metrics) Request(kind backend.RequestKind, failed bool, took time.Duration) {
-	m.requests[kind].observe(failed, took)
+func (m *Metrics) Request(kind backend.RequestKind, failed bool, took time.Duration, exemplar trace.TraceID) {
+	stage.Observe(m.requests[kind].series(failed), took, exemplar)
 	if (kind == backend.RequestRange || kind == backend.RequestReadonlyTxn) && took > m.slowAfter {
 		m.slow.Inc()
 	}

@@ -59,6 +59,10 @@ type Config struct {
 	// Observer, if set, records metrics. Slow, if also set, logs commands that take long to apply.
 	Observer Observer
 	Slow     *slowlog.Log
+	// Name is the member's name, and TraceOf returns a context with the trace of a command. Both are
+	// for the lines of Slow. TraceOf may be nil.
+	Name    string
+	TraceOf func(*journalv1.Command) context.Context
 	// Log, if set, receives a line for each alarm that is raised or cleared.
 	Log *slog.Logger
 	// CompactBatch limits the keys and revisions of one compaction step, and CompactSleep is the pause

@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -45,10 +46,22 @@ func (n *Node) attach(machine *apply.Machine) {
 		took := now.Sub(n.commandBegan)
 		n.cfg.Observer.Command(op, failed, took)
 		if n.commandBegan = now; n.cfg.Slow.Slow(took) {
-			method, request := keyRequest(c)
-			n.cfg.Slow.Write(context.Background(), took, op.String(), method, request)
+			n.logSlow(c, op, took)
 		}
 	}
+}
+
+func (n *Node) logSlow(c *journalv1.Command, op apply.Op, took time.Duration) {
+	method, request := keyRequest(c)
+	write := n.cfg.Slow.Reserve(took, op.String(), method, request)
+	if write == nil {
+		return
+	}
+	ctx := context.Background()
+	if n.cfg.TraceOf != nil {
+		ctx = n.cfg.TraceOf(c)
+	}
+	write(ctx, stage.LogAttrs(stage.Apply, n.cfg.Name, took)...)
 }
 
 // keyRequest returns the request of a command that writes keys, and nothing for other commands.

@@ -3,12 +3,16 @@ package node
 import (
 	"context"
 	"fmt"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 // Linearize uses a read index to return a view with every write acknowledged before the call. The
 // caller releases it.
 func (n *Node) Linearize(ctx context.Context) (*View, error) {
+	end := stage.Begin(ctx, stage.Stage{Name: stage.ReadIndex})
 	index, err := n.cfg.Raft.ReadIndex(ctx)
+	end()
 	if err != nil {
 		return nil, err
 	}
@@ -17,6 +21,7 @@ func (n *Node) Linearize(ctx context.Context) (*View, error) {
 
 // AtIndex waits for a view that includes the log entry at index. The caller releases it.
 func (n *Node) AtIndex(ctx context.Context, index uint64) (*View, error) {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.ApplyWait})()
 	if err := n.applied.wait(ctx, index); err != nil {
 		return nil, err
 	}
@@ -47,6 +52,7 @@ func (n *Node) AtLeaseSequence(ctx context.Context, sequence uint64) (*View, err
 // snapshot.
 func (n *Node) at(ctx context.Context, number *progress, least uint64) (*View, error) {
 	if number.value() < least {
+		defer stage.Begin(ctx, stage.Stage{Name: stage.ApplyWait})()
 		fetching, cancel := context.WithCancel(ctx)
 		defer cancel()
 		go n.fetchCommit(fetching)
@@ -63,6 +69,7 @@ func (n *Node) fetchCommit(ctx context.Context) { _, _ = n.cfg.Raft.ReadIndex(ct
 
 // AwaitCompacted waits until the physical compaction at revision is done.
 func (n *Node) AwaitCompacted(ctx context.Context, revision int64) error {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.Compaction})()
 	n.awaitingCompaction.Add(1)
 	defer n.awaitingCompaction.Add(-1)
 	return n.compacted.wait(ctx, uint64(max(0, revision)))

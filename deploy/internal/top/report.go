@@ -57,6 +57,7 @@ type slowRow struct {
 	Bytes   uint64 `json:"bytes"`
 	TraceID string `json:"trace_id"`
 	Proxy   string `json:"proxy"`
+	Stage   string `json:"longest_stage"`
 }
 
 type storageRow struct {
@@ -82,6 +83,7 @@ func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageRespons
 		return slowRow{
 			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: printable(s.GetMethod()), Key: printable(string(s.GetKey())),
 			client: clientOf(s.GetClient()), Code: printable(s.GetCode()), Bytes: s.GetBytes(), TraceID: printable(s.GetTraceId()), Proxy: printable(s.GetProxy()),
+			Stage: printable(s.GetLongestStage()),
 		}
 	})
 	r.Storage = convert(first(storage.GetPrefixes(), rows), storageOf)

@@ -4,12 +4,16 @@ import (
 	"context"
 	"runtime"
 	"slices"
+	"time"
 
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 // Chain is the path that every client call takes, over the network or within the process: metrics,
-// tracing, Config.Unary or Config.Stream, and then the method's handler. It is a
+// the call's record, Config.Unary or Config.Stream, and then the method's handler. It is a
 // grpc.ServiceRegistrar; register every client-facing service on it.
 type Chain struct {
 	edge    *Edge
@@ -35,27 +39,29 @@ func (c *Chain) RegisterService(desc *grpc.ServiceDesc, impl any) {
 }
 
 // wrapUnary wraps a unary handler in the chain. It looks up the counters and builds the interceptor once, so
-// that the chain allocates nothing per call.
+// that the chain allocates only the record of a call.
 func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
-	counts, name := e.config.Metrics.method(service, m.MethodName, "unary"), service+"/"+m.MethodName
+	counts, op := e.config.Metrics.method(service, m.MethodName, "unary"), newOperation(service, m.MethodName, true)
 	chain := nest(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		counts.received.Inc()
 		e.config.Metrics.unaryCalls.count(ctx)
-		ctx, span := e.span(ctx, name)
+		e.receive(recordOf(ctx), request)
 		response, err := next(ctx, request)
 		counts.sent.Inc() // etcd counts an error as a message too
-		end(span, err)
 		return response, err
 	}, e.config.Unary)
 	audited := e.config.Audit.Covers(methodNamed(m.MethodName))
 	return func(impl any, ctx context.Context, decode func(any) error, ofServer grpc.UnaryServerInterceptor) (any, error) {
 		growStack(false)
-		start := counts.begin()
+		counts.started.Inc()
+		r := e.arrive(ctx, op)
 		if audited {
 			decode = e.auditingUnread(ctx, m.MethodName, decode)
 		}
-		response, err := m.Handler(impl, ctx, decode, nest(ofServer, chain))
-		counts.handled(start, err)
+		response, err := m.Handler(impl, r, decode, nest(ofServer, chain))
+		r.decoded.response = response
+		took, exemplar := e.finish(r, err)
+		counts.handled(took, exemplar, err)
 		return response, err
 	}
 }
@@ -85,27 +91,33 @@ func nest(outer, inner grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor 
 }
 
 func (e *Edge) wrapStream(service string, s grpc.StreamDesc) grpc.StreamHandler {
-	kind, name := "server_stream", service+"/"+s.StreamName
+	kind, op := "server_stream", newOperation(service, s.StreamName, false)
 	if s.ClientStreams {
 		kind = "bidi_stream"
 	}
 	counts := e.config.Metrics.method(service, s.StreamName, kind)
-	info := &grpc.StreamServerInfo{FullMethod: "/" + name, IsClientStream: s.ClientStreams, IsServerStream: s.ServerStreams}
+	info := &grpc.StreamServerInfo{FullMethod: "/" + op.name, IsClientStream: s.ClientStreams, IsServerStream: s.ServerStreams}
 	return func(impl any, under grpc.ServerStream) (err error) {
-		start := counts.begin()
+		counts.started.Inc()
+		began := time.Now()
 		e.config.Metrics.streamCalls.count(under.Context())
 		stream := &counted{ServerStream: under, ctx: under.Context(), counts: counts, edge: e}
-		if !s.ClientStreams { // a bidirectional stream can last for months, so it has no span
-			ctx, span := e.span(stream.ctx, name)
-			stream.ctx = ctx
-			defer func() { end(span, err) }()
+		if !s.ClientStreams {
+			stream.record = e.arrive(stream.ctx, op)
+			stream.ctx = stream.record
+		} else if stage.From(stream.ctx) != nil { // see streamrecords.go
+			stream.ctx = stage.With(stream.ctx, nil)
 		}
 		if e.config.Stream != nil {
 			err = e.config.Stream(impl, stream, info, s.Handler)
 		} else {
 			err = s.Handler(impl, stream)
 		}
-		counts.handled(start, err)
+		var exemplar trace.TraceID
+		if stream.record != nil {
+			_, exemplar = e.finish(stream.record, err)
+		}
+		counts.handled(time.Since(began), exemplar, err)
 		return err
 	}
 }

@@ -7,9 +7,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -47,8 +48,12 @@ type Config struct {
 	Usage *usage.Recorder
 	// Forwarders are the networks whose x-forwarded-for header names the client, for Audit and Usage.
 	Forwarders []netip.Prefix
-	// Slow, if not nil, logs slow unary calls.
-	Slow *slowlog.Log
+	// Slow, if not nil, logs slow unary calls. SlowAfter is its threshold.
+	Slow      *slowlog.Log
+	SlowAfter time.Duration
+	// Name is the proxy's name in the stages of calls, and TraceKeys how much of a key spans show.
+	Name      string
+	TraceKeys spans.Keys
 	// Buffers receives the buffers of large responses once they are sent. If nil, they are left to
 	// the garbage collector.
 	Buffers *buffers.Pool
@@ -63,13 +68,13 @@ type Config struct {
 // Edge registers etcd's services.
 type Edge struct {
 	config Config
-	// server holds the start options of every span, allocated once.
-	server []trace.SpanStartOption
+	// kept limits the traces of calls that were not sampled, by reason. It is nil if there are none.
+	kept map[string]*rate.Limiter
 }
 
 // New returns an Edge.
 func New(config Config) *Edge {
-	return &Edge{config: config, server: []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}}
+	return &Edge{config: config, kept: newKeptLimits(config.Tracer)}
 }
 
 // Register adds each method of etcd's API that has a route to the chain. The others get gRPC's own
@@ -98,8 +103,8 @@ func (e *Edge) Register(chain *Chain) {
 	}
 }
 
-// Request is an encoded unary request. It also holds the call's other state and, later, its response,
-// so that a call takes one allocation.
+// Request is an encoded unary request. It also holds the call's other state and, later, its response.
+// It is part of the call's record, so that a call takes one allocation.
 type Request struct {
 	wire.Frame
 	call calls.Call
@@ -116,30 +121,25 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
 		x := request.(*Request)
-		x.call = calls.Call{Method: m.ID, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx)}
+		x.call = calls.Call{Method: m.ID, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan()}
 		r.describe(&x.call, e.config.Topology.Table())
-		began := time.Now()
 		var err error
 		if e.config.Audit == nil {
 			err = r.serve(ctx, x, e.identify(ctx, &x.call))
 		} else {
 			err = e.audited(ctx, m, x, r.serve)
 		}
-		took := time.Since(began)
-		if e.config.Slow.Slow(took) {
-			e.logSlow(ctx, took, info.FullMethod, x, err)
-		}
-		e.sampleCall(ctx, x, took, err)
 		if err != nil {
 			return nil, err
 		}
 		return &x.Frame, nil
 	}
 	return func(_ any, ctx context.Context, decode func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
-		x := &Request{}
+		x := &recordOf(ctx).x
 		if err := decode(&x.Frame); err != nil {
 			return nil, err
 		}
+		x.call.Request = x.Data
 		return chain(ctx, x, info, handle)
 	}
 }
@@ -157,17 +157,6 @@ func (e *Edge) identify(ctx context.Context, call *calls.Call) *connection {
 		}
 	}
 	return conn
-}
-
-func (e *Edge) logSlow(ctx context.Context, took time.Duration, method string, x *Request, err error) {
-	attrs := []any{"code", status.Code(err).String()}
-	if err == nil {
-		attrs = append(attrs, "response_bytes", x.Size())
-	}
-	if client, ok := peer.FromContext(ctx); ok {
-		attrs = append(attrs, "remote", client.Addr.String())
-	}
-	e.config.Slow.Write(ctx, took, method, x.call.Method, x.call.Request, attrs...)
 }
 
 // withLeader returns the handler of a bidirectional stream. If the client requires a leader, serve gets the
@@ -201,8 +190,13 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 }
 
 // watch serves a Watch stream. The revisions that it sends count as seen by this connection.
-func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) error {
+func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) (err error) {
 	ctx := stream.Context()
+	if e.config.Tracer != nil && recordOf(ctx) == nil { // the watch of a lock is a stage of that call
+		creations := &watchCreations{ServerStream: stream, edge: e}
+		defer func() { creations.end(err) }()
+		stream = creations
+	}
 	return e.config.Watches.Serve(stream, lost, raiseOf(ctx), func(changed func()) fanout.Guard {
 		return e.config.Rights.Open(credentialsOf(ctx, connectionOf(ctx)), changed)
 	})

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
@@ -137,7 +139,8 @@ func (m *Metrics) Bytes() (sent, received wire.Counter) { return m.sentBytes, m.
 // counted is a stream whose messages are counted.
 type counted struct {
 	grpc.ServerStream
-	ctx    context.Context // carries the span, if there is one
+	ctx    context.Context
+	record *record // nil for a bidirectional stream
 	counts *methodCounts
 	edge   *Edge
 	key    []byte // key under which sent messages count in the load statistics; nil if there is no single one
@@ -158,6 +161,9 @@ func (s *counted) SendMsg(message any) error {
 // RecvMsg receives a message and counts it.
 func (s *counted) RecvMsg(message any) error {
 	err := s.ServerStream.RecvMsg(message)
+	if s.record != nil && s.record.received == 0 {
+		s.edge.receive(s.record, message)
+	}
 	s.count(err, s.counts.received, s.counts.notReceived)
 	return err
 }
@@ -173,18 +179,10 @@ func (s *counted) count(err error, done, failed prometheus.Counter) {
 	}
 }
 
-// begin counts a started call and returns the start time to pass to handled.
-func (c *methodCounts) begin() time.Time {
-	c.started.Inc()
-	if c.seconds == nil {
-		return time.Time{}
-	}
-	return time.Now()
-}
-
-func (c *methodCounts) handled(start time.Time, err error) {
+// handled counts a call that has ended. exemplar is its trace, or zero.
+func (c *methodCounts) handled(took time.Duration, exemplar trace.TraceID, err error) {
 	if c.seconds != nil {
-		c.seconds.Observe(time.Since(start).Seconds())
+		stage.Observe(c.seconds, took, exemplar)
 	}
 	code := codes.OK
 	if err != nil {

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,13 +13,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// Observer counts watches and creates a span for each response that carries a sampled write. It
+// Observer counts watches and creates a span for the first delivery of each sampled write. It
 // implements fanout.Observer.
 type Observer struct {
-	metrics *Metrics
-	tracer  trace.Tracer
-	lag     atomic.Int64
-	watches atomic.Int64
+	metrics   *Metrics
+	tracer    trace.Tracer
+	lag       atomic.Int64
+	watches   atomic.Int64
+	delivered deliveredWrites
 }
 
 // NewObserver returns an Observer. A nil tracer disables spans.
@@ -57,33 +59,55 @@ func (o *Observer) Moved(cause fanout.Cause, watches int) {
 	o.metrics.moved.WithLabelValues(string(cause)).Add(float64(watches))
 }
 
-// Sent starts a span for sending a response and returns the function that ends it, or nil. One
-// response carries many writes, so the span links to each of them. The first write is also its
-// parent, so that a single write forms one connected trace up to its delivery.
-func (o *Observer) Sent(ctx context.Context, bytes, events int, spans [][]byte) func() {
+// Sent starts a span for each sampled write in a response that this proxy has not delivered before, and returns
+// the function that ends them, or nil. The trace of each write thus reaches its first delivery by each proxy,
+// however many watches get it and whatever it is batched with.
+func (o *Observer) Sent(ctx context.Context, bytes, events int, writes [][]byte) func() {
 	o.metrics.events.Add(float64(events))
-	if o.tracer == nil || len(spans) == 0 {
+	if o.tracer == nil || len(writes) == 0 {
 		return nil
 	}
-	links := make([]trace.Link, 0, len(spans))
-	for _, encoded := range spans {
-		if sc := telemetry.DecodeSpanContext(encoded); sc.IsValid() && sc.IsSampled() {
-			links = append(links, trace.Link{SpanContext: sc})
+	var started []trace.Span
+	for _, write := range o.delivered.add(writes) {
+		_, span := o.tracer.Start(trace.ContextWithRemoteSpanContext(ctx, write), "send etcdserverpb.Watch", //nolint:spancheck // see below
+			trace.WithSpanKind(trace.SpanKindProducer), trace.WithLinks(trace.Link{SpanContext: write}), trace.WithAttributes(
+				attribute.String("messaging.operation.name", "send"),
+				attribute.String("messaging.destination.name", "etcdserverpb.Watch"),
+				attribute.Int("messaging.batch.message_count", len(writes)),
+				attribute.Int("messaging.message.body.size", bytes),
+			))
+		started = append(started, span)
+	}
+	return func() { //nolint:spancheck // it ends them
+		for _, span := range started {
+			span.End()
 		}
 	}
-	if len(links) == 0 {
-		return nil
+}
+
+// deliveredLeast to twice as many writes are remembered. A watch that is further behind adds another span.
+const deliveredLeast = 1 << 15
+
+// deliveredWrites remembers the latest sampled writes that were sent to a watch. It is safe for concurrent use.
+type deliveredWrites struct {
+	mu           sync.Mutex
+	newer, older map[trace.SpanID]bool
+}
+
+// add takes encoded span contexts, and returns those that are sampled and new.
+func (d *deliveredWrites) add(writes [][]byte) (first []trace.SpanContext) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, encoded := range writes {
+		write := telemetry.DecodeSpanContext(encoded)
+		if !write.IsValid() || !write.IsSampled() || d.newer[write.SpanID()] || d.older[write.SpanID()] {
+			continue
+		}
+		if d.newer == nil || len(d.newer) == deliveredLeast {
+			d.newer, d.older = map[trace.SpanID]bool{}, d.newer
+		}
+		d.newer[write.SpanID()] = true
+		first = append(first, write)
 	}
-	ctx = trace.ContextWithRemoteSpanContext(ctx, links[0].SpanContext)
-	_, span := o.tracer.Start(ctx, "send etcdserverpb.Watch", trace.WithSpanKind(trace.SpanKindProducer),
-		trace.WithLinks(links...))
-	if span.IsRecording() {
-		span.SetAttributes(
-			attribute.String("messaging.operation.name", "send"),
-			attribute.String("messaging.destination.name", "etcdserverpb.Watch"),
-			attribute.Int("messaging.batch.message_count", len(links)),
-			attribute.Int("messaging.message.body.size", bytes),
-		)
-	}
-	return func() { span.End() }
+	return first
 }

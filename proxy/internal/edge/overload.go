@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -91,7 +92,7 @@ func (e *Edge) write(ctx context.Context, call *calls.Call) (*consensusv1.Answer
 		claim := fair.Claim{
 			Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request), Timeout: e.config.Calls.AdmissionTimeout(ctx),
 		}
-		if err := writes.Acquire(ctx, claim); err != nil {
+		if err := stage.Acquire(ctx, writes, claim); err != nil {
 			return nil, err
 		}
 	}

@@ -26,8 +26,9 @@ func tracing(t *testing.T) trace.Tracer {
 	return on.TracerProvider().Tracer("test")
 }
 
-// With tracing off nothing of it is paid. A call that is not sampled pays for one span that records nothing, and no attribute; a
-// keepalive likewise; a message of a watch stream pays nothing at all.
+// With tracing off a call pays only for its record, which holds its request too. One that is not sampled also pays for
+// a span that records nothing, and no attribute; a keepalive likewise;
+// a message of a watch stream pays nothing at all.
 func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 	client := metadata.NewIncomingContext(t.Context(), metadata.Pairs("client-api-version", "3.7"))
 	unsampled := metadata.NewIncomingContext(t.Context(),
@@ -36,15 +37,17 @@ func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 		tracer                     trace.Tracer
 		call, continued, keepalive float64 // allocations at most
 	}{
-		"off":         {nil, 0, 0, 0},
-		"not sampled": {tracing(t), notSampledMax, notSampledMax + continuedMax, notSampledMax},
+		"off":         {nil, 1, 1, 0},
+		"not sampled": {tracing(t), notSampledMax, notSampledMax + continuedMax, notSampledMax + 1},
 	} {
-		e := New(Config{Tracer: c.tracer})
+		e := New(Config{Tracer: c.tracer, SlowAfter: time.Hour})
+		put := newOperation("etcdserverpb.KV", "Put", true)
 		call := func(ctx context.Context) func() {
 			return func() {
-				_, span := e.span(ctx, "etcdserverpb.KV/Put")
-				require.True(t, span == nil || !span.IsRecording())
-				end(span, nil)
+				r := e.arrive(ctx, put)
+				e.receive(r, nil)
+				_, exported := e.finish(r, nil)
+				require.False(t, exported.IsValid())
 			}
 		}
 		require.LessOrEqual(t, testing.AllocsPerRun(1000, call(client)), c.call, name)
@@ -52,7 +55,7 @@ func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 		keepalive := e.keepAliveTrace(client)
 		require.Equal(t, c.tracer == nil, keepalive == nil)
 		if keepalive != nil {
-			require.LessOrEqual(t, testing.AllocsPerRun(1000, func() { _, _ = keepalive() }), c.keepalive, name)
+			require.LessOrEqual(t, testing.AllocsPerRun(1000, func() { _, _ = keepalive(1) }), c.keepalive, name)
 		}
 		observer := NewObserver(NewMetrics(prometheus.NewRegistry(), false), c.tracer)
 		require.Zero(t, testing.AllocsPerRun(1000, func() { _ = observer.Sent(client, 100, 1, nil) }), name)
@@ -60,8 +63,8 @@ func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 }
 
 const (
-	// notSampledMax is what the SDK takes for a span that records nothing.
-	notSampledMax = 2
+	// notSampledMax is the record, and what the SDK takes for a span with a start time that records nothing.
+	notSampledMax = 5
 	// continuedMax is what it takes more to read the client's context.
 	continuedMax = 6
 )

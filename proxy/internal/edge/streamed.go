@@ -59,10 +59,13 @@ func (e *Edge) describeSnapshot(ctx context.Context, call *calls.Call) error {
 
 func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	ctx := stream.Context()
-	call := &calls.Call{Method: r.method, RequireLeader: requireLeader(ctx), SpanContext: e.spanContext(ctx)}
 	request := &wire.Frame{}
 	if err := stream.RecvMsg(request); err != nil {
 		return err
+	}
+	call := &recordOf(ctx).x.call
+	*call = calls.Call{
+		Method: r.method, Request: request.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan(),
 	}
 	m := methods.ByID(r.method)
 	entry := audit.Call{Method: m, Request: request.Data, User: e.userBefore(ctx, m)}
@@ -73,7 +76,6 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
 		return rpctypes.ErrGRPCNoLeader
 	}
-	call.Request = request.Data
 	if own, ok := stream.(*counted); ok {
 		own.key, _ = rangeOf(call)
 	}

@@ -6,15 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/status"
 
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/keys"
-	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // keyBytesMax limits the bytes of a key that a load sample copies. usage.Recorder keeps fewer.
@@ -27,31 +24,28 @@ func rangeOf(call *calls.Call) (key, end []byte) {
 	return slices.Clone(key[:min(len(key), keyBytesMax)]), slices.Clone(end[:min(len(end), keyBytesMax)])
 }
 
-// sampleCall adds a finished unary call to the load statistics, if it is sampled.
-func (e *Edge) sampleCall(ctx context.Context, x *Request, took time.Duration, err error) {
+// sampleCall returns the load sample of a finished call, without its user, or nil if the call is not sampled.
+// Polls never are, because they would be all that an idle cluster with a backup shows.
+func (e *Edge) sampleCall(r *record, took time.Duration, err error) *usage.Sample {
+	x := &r.x
+	if !r.op.unary || x.call.Method == 0 {
+		return nil
+	}
 	bytes := len(x.call.Request)
 	if err == nil {
 		bytes += x.Size()
 	}
 	weight := e.config.Usage.Weight(bytes, took)
-	if weight == 0 {
-		return
+	if weight == 0 || r.polls() {
+		return nil
 	}
-	method := methods.ByID(x.call.Method)
-	sample := &usage.Sample{Bytes: bytes, Weight: weight, Method: method.Name, Took: took, Code: status.Code(err)}
+	client, recorded := e.usageClient(r)
+	if !recorded {
+		return nil
+	}
+	sample := &usage.Sample{Client: client, Bytes: bytes, Weight: weight, Method: r.op.method.Name, Took: took, Code: status.Code(err)}
 	sample.Key, sample.RangeEnd = rangeOf(&x.call)
-	if method.Polled || readsRevision(x.call.Method, sample) {
-		return // such calls would be all that an idle cluster with a backup shows
-	}
-	if span := trace.SpanContextFromContext(ctx); span.IsSampled() {
-		sample.Trace = span.TraceID()
-	}
-	e.record(ctx, sample)
-}
-
-// readsRevision reports whether a call reads only the lowest key, which is how backups and migrations poll the revision.
-func readsRevision(method consensusv1.Method, sample *usage.Sample) bool {
-	return method == consensusv1.Method_METHOD_RANGE && string(sample.Key) == usage.LowestKey && len(sample.RangeEnd) == 0
+	return sample
 }
 
 // sampleMessage adds a message that a stream is about to send to the load statistics, if it is sampled. key
@@ -59,16 +53,14 @@ func readsRevision(method consensusv1.Method, sample *usage.Sample) bool {
 func (e *Edge) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte) {
 	bytes := frame.Size()
 	if weight := e.config.Usage.Weight(bytes, 0); weight > 0 {
-		e.record(ctx, &usage.Sample{Key: key, Bytes: bytes, Weight: weight})
+		if client, recorded := e.usageClient(ctx); recorded {
+			e.addSample(ctx, &usage.Sample{Client: client, Key: key, Bytes: bytes, Weight: weight})
+		}
 	}
 }
 
-// record adds the client of ctx to a sample and records it, unless the console made the call.
-func (e *Edge) record(ctx context.Context, sample *usage.Sample) {
-	var recorded bool
-	if sample.Client, recorded = e.usageClient(ctx); !recorded {
-		return
-	}
+// addSample adds the user of ctx to a sample and records it.
+func (e *Edge) addSample(ctx context.Context, sample *usage.Sample) {
 	e.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) {
 		sample.Client.User = user
 		e.config.Usage.Add(time.Now(), *sample)

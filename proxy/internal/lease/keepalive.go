@@ -50,9 +50,9 @@ type requests struct{ covered, behind int }
 
 type response struct{ lease, ttl, revision int64 }
 
-// Trace starts the span of one renewal. It returns the span context to send to the owner and a
-// function that ends the span. Both are nil if the renewal is not sampled.
-type Trace func() (spanContext []byte, end func(ttlS int64, err error))
+// Trace starts the record of one renewal. It returns the span context to send to the owner, and a
+// function that ends the record. owner is the instance that was asked last, or empty.
+type Trace func(lease int64) (spanContext []byte, end func(owner string, ttlS int64, err error))
 
 // KeepAlive serves one stream. If lost is not nil, closing it ends the stream with etcd's "no
 // leader" error. A nil trace disables tracing.
@@ -152,12 +152,11 @@ func (ks *keepStreamState) renew(lease int64) {
 	}
 	r.done = done
 	if ks.trace != nil {
-		span, end := ks.trace()
-		if r.span = span; end != nil {
-			r.done = func(o outcome) {
-				end(o.ttl, o.err)
-				done(o)
-			}
+		span, end := ks.trace(lease)
+		r.span = span
+		r.done = func(o outcome) {
+			end(r.owner, o.ttl, o.err)
+			done(o)
 		}
 	}
 	if ks.service.instances.ready(lease) {

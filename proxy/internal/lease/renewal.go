@@ -30,6 +30,7 @@ type renewal struct {
 	instances *Instances
 	lease     int64
 	span      []byte
+	owner     string // of the last attempt
 	attempts  int32
 	epoch     uint32 // low bits of the membership's epoch at the last retry
 	// began is the time of the first attempt. After the request timeout the client gets an error, because
@@ -75,6 +76,7 @@ func (r *renewal) attempt() {
 		r.done(outcome{err: errUnreachable})
 		return
 	}
+	r.owner = to.name
 	stream, err := r.instances.stream(to)
 	if err == nil {
 		_, err = stream.Go(keepAlive, keepAliveBytes, r)

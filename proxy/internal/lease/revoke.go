@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -183,7 +184,7 @@ func (r *revoking) stop(ctx context.Context) error {
 		case leasev1.Outcome_OUTCOME_UNSPECIFIED, leasev1.Outcome_OUTCOME_RENEWED, leasev1.Outcome_OUTCOME_NOT_OWNER,
 			leasev1.Outcome_OUTCOME_UNAVAILABLE:
 		}
-		if clock.Pause(bounded, askAgain) == nil {
+		if awaitOwner(bounded, to) == nil {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
@@ -195,8 +196,15 @@ func (r *revoking) stop(ctx context.Context) error {
 	}
 }
 
+// awaitOwner pauses before an owner that has not answered is asked again. It fails if ctx ends.
+func awaitOwner(ctx context.Context, owner instance) error {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaseOwner, Instance: owner.name})()
+	return clock.Pause(ctx, askAgain)
+}
+
 // stopAt asks one instance to block renewals.
 func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaseOwner, Instance: to.name})()
 	stream, err := r.service.instances.stream(to)
 	if err != nil {
 		return leasev1.Outcome_OUTCOME_UNAVAILABLE

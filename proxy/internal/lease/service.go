@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -116,13 +116,14 @@ func (s *Service) remaining(ctx context.Context, lease int64) (int64, error) {
 				return -1, nil
 			}
 		}
-		if clock.Pause(ctx, askAgain) != nil {
+		if awaitOwner(ctx, to) != nil {
 			return 0, unreached
 		}
 	}
 }
 
 func (s *Service) remainingAt(ctx context.Context, to instance, lease int64) *leasev1.Remaining {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaseOwner, Instance: to.name})()
 	route, err := s.instances.route(to)
 	if err != nil {
 		return nil

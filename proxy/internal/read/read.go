@@ -41,7 +41,7 @@ type Reader struct {
 	config Config
 	// reading counts the reads in progress, and shared serves the equal ones.
 	reading *share.InFlight
-	shared  share.Group[*calls.Call, Reply]
+	shared  share.Group[*sharer, Reply]
 }
 
 // New returns a Reader.

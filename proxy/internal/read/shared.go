@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 // A read of one key, or of a range of keys, waits at most this long for an equal one that has been sent.
@@ -47,7 +51,9 @@ func (r *Reader) Shared(ctx context.Context, call calls.Call, use func(Reply)) e
 	fetch := func(call calls.Call, minRevision int64) error {
 		call.MinRevision = minRevision
 		key := fmt.Sprintf("%t %d %d %s%s", call.RequireLeader, minRevision, len(credentials), credentials, call.Request)
-		return r.shared.Do(ctx, key, &call, delayMax, func(reply Reply) {
+		s := &sharer{Call: call, record: stage.From(ctx), joined: stage.Now()}
+		defer s.recordFetch(ctx)
+		return r.shared.Do(ctx, key, s, delayMax, func(reply Reply) {
 			if used = reply.Revision >= needed || minRevision == needed; used {
 				use(reply)
 			}
@@ -63,10 +69,10 @@ func (r *Reader) Shared(ctx context.Context, call calls.Call, use func(Reply)) e
 }
 
 // fetchShared makes one read for calls that have the same requirements.
-func (r *Reader) fetchShared(ctx context.Context, all []*calls.Call) (Reply, error) {
-	call := *all[0]
+func (r *Reader) fetchShared(ctx context.Context, all []*sharer) (Reply, error) {
+	call := all[0].Call
 	for _, other := range all[1:] {
-		if len(call.SpanContext) == 0 {
+		if telemetry.DecodeSpanContext(other.SpanContext).IsSampled() {
 			call.SpanContext = other.SpanContext
 		}
 		// The backlog of one client must not delay the others. The client of a read of one key is not known yet.
@@ -75,5 +81,36 @@ func (r *Reader) fetchShared(ctx context.Context, all []*calls.Call) (Reply, err
 		}
 	}
 	r.config.Shared.Add(float64(len(all) - 1))
-	return r.Alone(ctx, &call)
+	fetch := &stage.Record{Context: ctx, DetailFrom: math.MaxInt64}
+	for _, s := range all {
+		if s.record != nil {
+			fetch.DetailFrom = min(fetch.DetailFrom, s.record.DetailFrom)
+			s.fetch.Store(fetch)
+		}
+	}
+	return r.Alone(fetch, &call)
+}
+
+// sharer is one call that waits for a shared fetch.
+type sharer struct {
+	calls.Call
+	record *stage.Record // may be nil
+	joined stage.Time
+	// fetch has the stages of the fetch once that has started.
+	fetch atomic.Pointer[stage.Record]
+}
+
+// recordFetch adds the wait for the fetch, and the stages of the fetch, to the call's record.
+func (s *sharer) recordFetch(ctx context.Context) {
+	fetch, now := s.fetch.Load(), stage.Now()
+	if s.record == nil || now < s.record.DetailFrom && fetch.Empty() && ctx.Err() == nil {
+		return
+	}
+	s.record.Add(stage.Stage{Name: stage.SharedRead, Start: s.joined, End: now, Inner: fetch})
+	if fetch != nil {
+		s.record.Inherit(fetch)
+		if ctx.Err() != nil { // the fetch has yet to record its attempt
+			s.record.Incomplete.Store(true)
+		}
+	}
 }

@@ -2,9 +2,6 @@ package watch
 
 import "github.com/holdfastdb/holdfast/proxy/internal/wire"
 
-// spansMax limits the number of span contexts in one Response.
-const spansMax = 128
-
 // Response is one response to the client: Head followed by Parts. The parts are shared and
 // read-only, and the Parts slice is valid until the next call to Next.
 type Response struct {
@@ -146,11 +143,7 @@ func (c *Core) events(w *Watch) Response {
 			}
 		}
 		response.Parts = r.events.AppendParts(response.Parts, r.from, to)
-		r.events.Spans(r.from, to, func(span []byte) {
-			if len(response.Spans) < spansMax {
-				response.Spans = append(response.Spans, span)
-			}
-		})
+		r.events.Spans(r.from, to, func(span []byte) { response.Spans = append(response.Spans, span) })
 		if response.All = nil; len(response.Held) == 0 && r.from == 0 && to == r.events.Len() {
 			response.All = r.events
 		}

@@ -24,7 +24,7 @@ func RangeSerializable(request []byte) bool { return peekBool(request, rangeSeri
 // RangeMany reports whether an encoded etcdserverpb.RangeRequest may cover more than one key. It
 // returns true for a malformed request.
 func RangeMany(request []byte) bool {
-	return !eachBytes(request, func(field protowire.Number, _ []byte) bool { return field != rangeEnd })
+	return !EachBytes(request, func(field protowire.Number, _ []byte) bool { return field != rangeEnd })
 }
 
 // MemberListLinearizable reports whether an encoded etcdserverpb.MemberListRequest is linearizable.
@@ -62,16 +62,16 @@ func TxnMany(request []byte) bool {
 // key.
 func DeleteMany(request []byte) bool { return peekBool(request, deletePrevious) && RangeMany(request) }
 
-// eachOp is like eachBytes, but visits the operations in both branches of a transaction.
+// eachOp is like EachBytes, but visits the operations in both branches of a transaction.
 func eachOp(txn []byte, fn func(protowire.Number, []byte) bool) bool {
-	return eachBytes(txn, func(field protowire.Number, op []byte) bool {
-		return field != txnSuccess && field != txnFailure || len(op) > 0 && eachBytes(op, fn)
+	return EachBytes(txn, func(field protowire.Number, op []byte) bool {
+		return field != txnSuccess && field != txnFailure || len(op) > 0 && EachBytes(op, fn)
 	})
 }
 
-// eachBytes calls fn for each length-delimited field in b. It stops and returns false if fn returns
+// EachBytes calls fn for each length-delimited field in b. It stops and returns false if fn returns
 // false or b is malformed.
-func eachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
+func EachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeTag(b)
 		if n < 0 {
@@ -92,11 +92,11 @@ func eachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
 }
 
 // peekBool reports whether a top-level varint field is nonzero.
-func peekBool(b []byte, field protowire.Number) bool { return peekVarint(b, field) != 0 }
+func peekBool(b []byte, field protowire.Number) bool { return PeekVarint(b, field) != 0 }
 
-// peekVarint returns a top-level varint field. The last occurrence wins, as in protobuf. It returns 0
+// PeekVarint returns a top-level varint field. The last occurrence wins, as in protobuf. It returns 0
 // if b is malformed.
-func peekVarint(b []byte, field protowire.Number) (value uint64) {
+func PeekVarint(b []byte, field protowire.Number) (value uint64) {
 	for len(b) > 0 {
 		num, typ, n := protowire.ConsumeTag(b)
 		if n < 0 {

@@ -30,7 +30,7 @@ func incomplete(revision *feedv1.Revision) (found, certain bool) {
 		case e.GetDeleted():
 			found = true
 		default: // at the compact revision, a node's history names no previous revision
-			if created := int64(peekVarint(e.GetKv(), kvCreateRevision)); created > 0 && created < revision.GetRevision() {
+			if created := int64(PeekVarint(e.GetKv(), kvCreateRevision)); created > 0 && created < revision.GetRevision() {
 				return true, true
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -58,7 +59,7 @@ func TestWhatIsNotSampledMakesNoSpan(t *testing.T) {
 	b := &Backend{}
 	unsampled := telemetry.EncodeSpanContext(trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}}))
 	for _, call := range []*consensusv1.Call{{}, {SpanContext: unsampled}} {
-		require.Zero(t, testing.AllocsPerRun(1000, func() { require.Nil(t, b.StartSpan(call, "read")) }))
+		require.Zero(t, testing.AllocsPerRun(1000, func() { require.Nil(t, b.StartSpan(call, "read", time.Time{})) }))
 	}
 }
 

@@ -3,13 +3,16 @@ package backend
 import (
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 )
 
 // Observer receives the outcomes of calls, for metrics. Its methods must not block.
 type Observer interface {
 	// Request reports the time from a call's arrival to its answer. Redirected calls are excluded.
-	Request(kind RequestKind, failed bool, took time.Duration)
+	// exemplar is the call's trace if it has one, and otherwise zero.
+	Request(kind RequestKind, failed bool, took time.Duration, exemplar trace.TraceID)
 	// Ranged reports the time to read a range from a read snapshot, and Ops the operations of a read-only
 	// transaction.
 	Ranged(failed bool, took time.Duration)

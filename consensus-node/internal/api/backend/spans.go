@@ -2,19 +2,21 @@ package backend
 
 import (
 	"context"
+	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	otelcodes "go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// StartSpan starts a child of the call's span. It returns nil, without allocating, if the call is
-// not sampled.
-func (b *Backend) StartSpan(call *consensusv1.Call, name string) trace.Span {
+// StartSpan starts a child of the call's span at the time when the call arrived. It returns nil,
+// without allocating, if the call is not sampled.
+func (b *Backend) StartSpan(call *consensusv1.Call, name string, arrived time.Time) trace.Span {
 	if len(call.GetSpanContext()) == 0 {
 		return nil
 	}
@@ -24,6 +26,7 @@ func (b *Backend) StartSpan(call *consensusv1.Call, name string) trace.Span {
 	}
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
 	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // the caller ends it
+		trace.WithTimestamp(arrived),
 		trace.WithAttributes(telemetry.RPCAttributes("")...), trace.WithAttributes(attribute.String("holdfast.method", call.GetMethod().String())))
 	return span //nolint:spancheck // as above
 }
@@ -34,7 +37,7 @@ func EncodeSpan(span trace.Span) []byte { return telemetry.EncodeSpanContext(spa
 // EndSpan ends the span of a write and records its outcome.
 func EndSpan(span trace.Span, outcome propose.Outcome) {
 	span.SetAttributes(attribute.Int64("holdfast.revision", outcome.Revision), attribute.Bool("holdfast.proposed", !outcome.NotProposed))
-	if outcome.Err != nil {
+	if stage.ServerFault(outcome.Err) {
 		span.SetStatus(otelcodes.Error, outcome.Err.Error())
 	}
 	span.End()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -87,7 +88,7 @@ type Read struct {
 func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) {
 	r := &Read{scheduler: s, ctx: ctx, client: claim.Client}
 	if claim.Cost > unreservedBytes {
-		if err := s.Memory.Acquire(ctx, claim); err != nil {
+		if err := stage.Acquire(ctx, s.Memory, claim); err != nil {
 			return nil, err
 		}
 		r.reserved = claim.Cost
@@ -100,7 +101,8 @@ func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) 
 }
 
 func (r *Read) resume(heldBytes int) {
-	if r.err = r.scheduler.CPU.Acquire(r.ctx, fair.Claim{Client: r.client, Cost: 1, HeldBytes: heldBytes}); r.err == nil {
+	r.err = stage.Acquire(r.ctx, r.scheduler.CPU, fair.Claim{Client: r.client, Cost: 1, HeldBytes: heldBytes})
+	if r.err == nil {
 		r.began = time.Now()
 	}
 }

@@ -14,6 +14,7 @@ import (
 // responses or log entries that no client wants. Other calls finish too quickly to cancel. The zero
 // value is ready to use.
 type Cancels struct {
+	recent  recentCalls // the proxy asks for the stages of a call that it cancels
 	lastID  atomic.Uint64
 	mu      sync.Mutex
 	cancels map[uint64]context.CancelFunc
@@ -55,16 +56,16 @@ func (c *Cancels) begin(id uint64, r read) read {
 	return r
 }
 
-// isolate returns a copy of the shared batch state (arrival) with its own context, for one call. Answering
+// isolate returns a copy of a call's arrival with a context that can be cancelled. Answering
 // the call ends that context.
 func (c *Cancels) isolate(id uint64, shared *arrival, timeout time.Duration) *arrival {
-	return &arrival{
-		dispatcher: shared.dispatcher, ctx: c.await(shared.ctx, id, timeout), began: shared.began, long: c, origin: shared.origin, role: shared.role,
-		answer: func(call *consensusv1.Call, answer *consensusv1.Answer) {
-			c.Cancel(id)
-			shared.answer(call, answer)
-		},
+	own := *shared
+	own.ctx, own.long = c.await(shared.ctx, id, timeout), c
+	own.reply = func(call *consensusv1.Call, answer *consensusv1.Answer) {
+		c.Cancel(id)
+		shared.reply(call, answer)
 	}
+	return &own
 }
 
 // callerTimeout returns how long the caller waits for the answer, or 0 if that is unknown.

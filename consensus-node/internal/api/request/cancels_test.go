@@ -118,7 +118,7 @@ func TestLongReadsEndWithTheirClients(t *testing.T) {
 func TestLongReadsEndWithTheirTime(t *testing.T) {
 	var long Cancels
 	answers := 0
-	a := &arrival{ctx: t.Context(), answer: func(*consensusv1.Call, *consensusv1.Answer) { answers++ }}
+	a := &arrival{ctx: t.Context(), reply: func(*consensusv1.Call, *consensusv1.Answer) { answers++ }}
 	r := long.begin(7, read{arrival: a, call: &consensusv1.Call{TimeoutMs: 1}})
 	other := long.begin(8, read{arrival: a, call: &consensusv1.Call{}})
 	<-r.ctx.Done()
@@ -184,7 +184,7 @@ func TestAReadBecomesLong(t *testing.T) {
 	tries := 0
 	d.runLocal([]read{
 		{
-			arrival: a, call: &consensusv1.Call{Id: 1},
+			arrival: a.of(nil), call: &consensusv1.Call{Id: 1},
 			run: func(ctx context.Context, _ *node.View) (proto.Message, error) {
 				if tries++; tries == 1 {
 					return nil, errLong
@@ -193,7 +193,7 @@ func TestAReadBecomesLong(t *testing.T) {
 				return nil, ctx.Err()
 			},
 		},
-		{arrival: a, call: &consensusv1.Call{Id: 2}, run: func(context.Context, *node.View) (proto.Message, error) { return nil, nil }},
+		{arrival: a.of(nil), call: &consensusv1.Call{Id: 2}, run: func(context.Context, *node.View) (proto.Message, error) { return nil, nil }},
 	}...)
 	require.EqualValues(t, 2, (<-answers).GetId())
 	d.Cancel(1)
@@ -220,13 +220,13 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: log, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		refused := map[uint64]codes.Code{}
-		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, answer: func(call *consensusv1.Call, answer *consensusv1.Answer) {
+		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, reply: func(call *consensusv1.Call, answer *consensusv1.Answer) {
 			require.True(t, answer.GetNotProposed())
 			refused[call.GetId()] = codes.Code(answer.GetCode())
 		}}
 		for id, ms := range []uint32{9000, 2000, 2002, 0} {
 			call := &consensusv1.Call{Id: uint64(id), TimeoutMs: ms, Request: make([]byte, propose.InFlightBytesMax/3)}
-			d.submit(a, call, work{write: &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}})
+			d.submit(a.of(nil), call, work{write: &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}})
 		}
 		long.Cancel(0)
 		time.Sleep(time.Second)
@@ -245,9 +245,9 @@ func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		answered := make(chan *consensusv1.Answer, waitingMax+3)
-		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, answer: func(_ *consensusv1.Call, answer *consensusv1.Answer) { answered <- answer }}
+		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, reply: func(_ *consensusv1.Call, answer *consensusv1.Answer) { answered <- answer }}
 		compact := func(id uint64, outcome error) {
-			d.submit(a, &consensusv1.Call{Id: id}, work{
+			d.submit(a.of(nil), &consensusv1.Call{Id: id}, work{
 				write: &journalv1.Command{Command: &journalv1.Command_Compact{}},
 				after: func(ctx context.Context, _ error) error {
 					<-ctx.Done()

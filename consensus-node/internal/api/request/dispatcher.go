@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
@@ -28,8 +27,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // Config holds the dependencies of a Dispatcher.
@@ -59,6 +58,7 @@ type Dispatcher struct {
 	encoders sync.Pool // of *mvcc.Encoder
 	round    readRound
 	lag      lag
+	spare    spareStages
 	long     Cancels       // cancels the calls of the proxy in this process
 	checking chan struct{} // holds a token for each large request that is being parsed
 	waiting  chan struct{} // holds a token for each call that waits for long-running work
@@ -101,17 +101,19 @@ const largeRequest = 16 << 10
 // Dispatch starts the calls of one batch. Writes are queued in order, except large ones, and
 // linearizable reads share one read index. Expensive calls can be cancelled through long.
 func (d *Dispatcher) Dispatch(ctx context.Context, calls []*consensusv1.Call, long *Cancels, answer Reply) {
-	d.arrive(ctx, fromProxy, long, answer).startAll(calls) //nolint:contextcheck // the arrival carries ctx
+	batch := d.arrive(ctx, fromProxy, long, answer)
+	batch.startAll(calls) //nolint:contextcheck // the arrival carries ctx
 }
 
 func (a *arrival) startAll(calls []*consensusv1.Call) {
 	var local, round []read
 	for _, call := range calls {
+		own := a.of(call)
 		if len(call.GetRequest()) > largeRequest {
-			go a.long.isolate(call.GetId(), a, callerTimeout(call)).startLarge(call)
+			go a.long.isolate(call.GetId(), own, callerTimeout(call)).startLarge(call)
 			continue
 		}
-		switch r := a.start(call); {
+		switch r := own.start(call); {
 		case r.call == nil:
 		case r.wait == waitRevision:
 			local = append(local, r)
@@ -142,8 +144,10 @@ func (d *Dispatcher) schedule(r read) {
 // parsing can use a hundred times the request's size in memory.
 func (a *arrival) startLarge(call *consensusv1.Call) {
 	d := a.dispatcher
+	end := stage.Begin(a.ctx, stage.Stage{Name: stage.Queue + "parse"})
 	select {
 	case d.checking <- struct{}{}:
+		end()
 	case <-a.ctx.Done():
 		a.answer(call, d.backend.Failed(a.ctx, call, a.ctx.Err()))
 		return
@@ -160,31 +164,51 @@ func (d *Dispatcher) Take(call *consensusv1.Call, answer func(*consensusv1.Call,
 	a := d.arrive(context.Background(), fromProxy, &d.long, answer)
 	id = d.long.newID()
 	call.Id = id
-	d.schedule(a.start(call))
+	d.schedule(a.of(call).start(call))
 	return id
 }
 
 // Cancel abandons a call started by Take. The call is still answered, possibly with an error.
 func (d *Dispatcher) Cancel(id uint64) { d.long.Cancel(id) }
 
-// arrival is the state shared by calls that arrived together.
+// arrival is the state of calls that arrived together, or of one of them; see arrival.of.
 type arrival struct {
 	dispatcher *Dispatcher
-	ctx        context.Context // the context of their stream
+	ctx        context.Context // derived from the context of their stream
 	began      time.Time
-	answer     Reply
+	progress   *progress
+	reply      Reply
 	long       *Cancels // shared by the stream
 	origin     origin
 	role       role
 }
 
-func (d *Dispatcher) arrive(ctx context.Context, from origin, long *Cancels, answer Reply) *arrival {
-	return &arrival{dispatcher: d, ctx: ctx, began: time.Now(), answer: answer, long: long, origin: from, role: d.role()}
+func (d *Dispatcher) arrive(ctx context.Context, from origin, long *Cancels, answer Reply) arrival {
+	return arrival{dispatcher: d, ctx: ctx, began: time.Now(), reply: answer, long: long, origin: from, role: d.role()}
+}
+
+// of returns the arrival of one call, which has its own progress.
+func (a *arrival) of(call *consensusv1.Call) *arrival {
+	both := &struct { // one allocation
+		arrival  arrival
+		progress progress
+	}{arrival: *a}
+	own, p := &both.arrival, &both.progress
+	p.init(a.ctx, call, a.began)
+	own.ctx, own.progress = p, p
+	if call.GetStagesAfterUs() != 0 {
+		a.long.recent.add(p)
+	}
+	return own
 }
 
 // start admits, parses and starts a call. It may return a read for the caller to schedule; see startRead.
 func (a *arrival) start(call *consensusv1.Call) read {
 	d := a.dispatcher
+	if call.GetStagesOf() != 0 {
+		a.answerStages(call)
+		return read{}
+	}
 	var work work
 	err := d.admit(call, a.origin, a.role)
 	if err == nil {
@@ -261,28 +285,4 @@ func (d *Dispatcher) wait(run func()) bool {
 	default:
 		return false
 	}
-}
-
-// answerRead and answerWrite answer a call and record it in the metrics. As in etcd, a write counts as failed
-// only if it timed out, not if apply returned an error.
-func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer) {
-	took := a.observe(a.dispatcher.handlers[call.GetMethod()].readKind, answer, answer.GetCode() != uint32(codes.OK))
-	if slow := a.dispatcher.backend.Slow; took > 0 && slow.Slow(took) {
-		slow.Write(a.ctx, took, methods.ByID(call.GetMethod()).Name, call.GetMethod(), call.GetRequest(), "response_bytes", len(answer.GetResponse()))
-	}
-	a.answer(call, answer)
-}
-
-func (a *arrival) answerWrite(call *consensusv1.Call, answer *consensusv1.Answer) {
-	a.observe(a.dispatcher.handlers[call.GetMethod()].writeKind, answer, answer.GetCode() == uint32(codes.Unavailable))
-	a.answer(call, answer)
-}
-
-// observe returns the call's duration, or 0 for a call that is not observed.
-func (a *arrival) observe(kind backend.RequestKind, answer *consensusv1.Answer, failed bool) (took time.Duration) {
-	if kind != backend.RequestOther && !answer.GetNotProposed() {
-		took = time.Since(a.began)
-		a.dispatcher.backend.Observer.Request(kind, failed, took)
-	}
-	return took
 }

@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -106,7 +108,7 @@ func (d *Dispatcher) sendParts(ctx context.Context, call *consensusv1.Call, send
 		})
 		return err
 	})
-	d.backend.Observer.Request(d.handler(call.GetMethod()).readKind, err != nil, time.Since(began))
+	d.backend.Observer.Request(d.handler(call.GetMethod()).readKind, err != nil, time.Since(began), trace.TraceID{})
 	return err
 }
 
@@ -117,6 +119,9 @@ func (d *Dispatcher) catchUp(ctx context.Context, call *consensusv1.Call, w work
 	wait := d.lag.waitFor(readTraits{linear: w.linear, keys: true}) //nolint:contextcheck // its probe serves all reads
 	view, err := d.lag.await(ctx, call, wait, asked)
 	if err == nil {
+		if p, ok := ctx.(*progress); ok {
+			p.running.Pass(stage.Now())
+		}
 		view.Release()
 	}
 	return err

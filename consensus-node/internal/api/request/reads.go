@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -74,6 +73,7 @@ func (d *Dispatcher) runLocal(reads ...read) {
 		if r.wait == waitRevision && r.call.GetMinRevision() > view.KV.Revision() {
 			go d.runAlone(r, waitRevision, nil)
 		} else {
+			r.progress.running.Pass(r.progress.Began)
 			d.run(r, view)
 		}
 	}
@@ -92,11 +92,15 @@ func (d *Dispatcher) runAlone(r read, wait readWait, first error) {
 		return
 	}
 	defer view.Release()
+	r.progress.running.Pass(stage.Now())
 	d.run(r, view)
 }
 
 // joinRound queues reads for the next read index.
 func (d *Dispatcher) joinRound(reads ...read) {
+	for _, r := range reads {
+		r.progress.joined.Pass(r.progress.Began)
+	}
 	if d.round.add(reads) {
 		go func() {
 			for reads := d.round.take(); len(reads) > 0; reads = d.round.take() {
@@ -117,11 +121,9 @@ func (d *Dispatcher) runRound(reads []read) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	began := time.Now()
-	view, err := d.backend.Node.Linearize(ctx)
+	view, err := d.linearize(ctx, reads)
 	switch {
 	case err == nil:
-		d.round.observe(time.Since(began))
 		d.lag.caughtUp.Store(true)
 	case mayLag && ctx.Err() != nil:
 		d.lag.late.Store(true)
@@ -145,6 +147,29 @@ func (d *Dispatcher) runRound(reads []read) {
 			d.run(r, view)
 		}
 	}
+}
+
+// linearize is Node.Linearize for the reads of a round, in whose progress it marks the two steps.
+func (d *Dispatcher) linearize(ctx context.Context, reads []read) (*node.View, error) {
+	began := stage.Now()
+	index, err := d.backend.Raft.ReadIndex(ctx)
+	if err != nil {
+		return nil, err
+	}
+	indexed := stage.Now()
+	for i := range reads {
+		reads[i].progress.indexed.Pass(indexed)
+	}
+	view, err := d.backend.Node.AtIndex(ctx, index)
+	if err != nil {
+		return nil, err
+	}
+	applied := stage.Now()
+	for i := range reads {
+		reads[i].progress.running.Pass(applied)
+	}
+	d.round.observe(applied.Sub(began))
+	return view, nil
 }
 
 // releaseSerializable starts the serializable reads of a round without a read index, and returns the other reads.
@@ -182,12 +207,7 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		go d.runLong(r)
 		return
 	}
-	span := d.backend.StartSpan(r.call, "holdfast.consensus/read")
 	response, revision, err := r.from(view)
-	if span != nil {
-		span.SetAttributes(attribute.Int64("holdfast.revision", revision))
-		span.End()
-	}
 	if errors.Is(err, errLong) {
 		r.long = true
 		go d.runLong(r.arrival.long.begin(r.call.GetId(), r))
@@ -197,8 +217,8 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		go d.runAlone(r, waitReadIndex, err)
 		return
 	}
-	if bytes := withheldBytes(err); bytes > 0 { // not observed, because the caller repeats the read
-		r.answer(r.call, &consensusv1.Answer{Id: r.call.GetId(), WithheldBytes: bytes, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
+	if bytes := withheldBytes(err); bytes > 0 {
+		r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), WithheldBytes: bytes, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
 		return
 	}
 	if err != nil {

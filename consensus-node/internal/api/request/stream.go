@@ -2,12 +2,15 @@ package request
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -16,7 +19,15 @@ func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.
 	if want := request.GetClusterId(); want != 0 && want != d.backend.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this is cluster %x, not %x", d.backend.ClusterID, want)
 	}
-	return d.ServeStream(stream.Context(), request.GetCall(), func(message proto.Message, revision int64) error {
+	p := &progress{}
+	p.init(stream.Context(), request.GetCall(), time.Now())
+	defer func() {
+		if data, err := p.stages(d.backend, stage.Now()).Encode().MarshalVT(); err == nil {
+			stream.SetTrailer(metadata.Pairs(stage.Trailer, string(data)))
+		}
+	}()
+	return d.ServeStream(p, request.GetCall(), func(message proto.Message, revision int64) error {
+		defer stage.Begin(p, stage.Stage{Name: stage.Send})()
 		if part, ok := message.(*consensusv1.StreamPart); ok { // encoded already
 			return stream.Send(part)
 		}
@@ -30,7 +41,7 @@ func (d *Dispatcher) Stream(request *consensusv1.StreamCall, stream consensusv1.
 
 // ServeStream runs a call that has a streamed response, and returns the error for the client.
 func (d *Dispatcher) ServeStream(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
-	span := d.backend.StartSpan(call, "holdfast.consensus/stream")
+	span := d.backend.StartSpan(call, "holdfast.consensus/stream", time.Now())
 	if span != nil {
 		defer span.End()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -18,7 +19,9 @@ const largeWrite = 4 << 10
 
 // submit queues a write and answers it when its outcome is known.
 func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
-	write := propose.Write{Command: w.write, Exclusive: w.exclusive}
+	a.progress.write.Call = a.progress
+	a.progress.submitted.Pass(stage.Now())
+	write := propose.Write{Command: w.write, Exclusive: w.exclusive, Progress: &a.progress.write}
 	large := len(call.GetRequest()) > largeWrite && w.after == nil
 	if w.after != nil { // the wait ends when the caller cancels
 		a = a.long.isolate(call.GetId(), a, 0)
@@ -26,7 +29,7 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 	if large {
 		write.Wanted = a.long.await(a.ctx, call.GetId(), callerTimeout(call)/2)
 	}
-	span := d.backend.StartSpan(call, "holdfast.consensus/propose")
+	span := d.backend.StartSpan(call, "holdfast.consensus/propose", a.began)
 	if span != nil {
 		w.write.SpanContext = backend.EncodeSpan(span)
 	}

@@ -55,6 +55,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -99,6 +100,8 @@ type Write struct {
 	// be dropped.
 	Wanted context.Context //nolint:containedctx // scoped to the write
 	Done   Done
+	// Progress, if not nil, receives the stages of the write.
+	Progress *Progress
 }
 
 // Position is the position of a proposal in the log of the leader that accepted it.
@@ -152,11 +155,12 @@ type Packer struct {
 }
 
 type waiter struct {
-	id   uint64
-	done Done
-	pack *pack
-	at   time.Duration
-	term uint64
+	id       uint64
+	done     Done
+	pack     *pack
+	at       time.Duration
+	term     uint64
+	progress *Progress // may be nil
 }
 
 // pack is one proposed entry with unresolved commands. Their IDs are consecutive.
@@ -166,6 +170,7 @@ type pack struct {
 	bytes    int
 	term     uint64   // required term, or 0
 	position Position // zero until Raft has accepted the pack
+	timeline timeline.Entry
 }
 
 // Config holds the dependencies of a Packer. None of its functions may block.
@@ -302,7 +307,7 @@ func (p *Packer) Step(ctx context.Context) bool {
 		return true
 	}
 	bounded, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
-	position, err := p.cfg.Raft.Propose(bounded, data)
+	position, err := p.cfg.Raft.Propose(timeline.With(bounded, &batch.timeline), data)
 	cancel()
 	if err != nil && ctx.Err() != nil {
 		err = rpctypes.ErrGRPCStopped
@@ -361,7 +366,10 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 		p.nextID++
 		q.Command.Id = p.nextID
 		commands[i] = q.Command
-		w := &waiter{id: p.nextID, done: q.Done, pack: batch, at: q.at, term: term}
+		w := &waiter{id: p.nextID, done: q.Done, pack: batch, at: q.at, term: term, progress: q.Progress}
+		if q.Progress != nil {
+			q.Progress.entry.Store(&batch.timeline)
+		}
 		p.waiting[w.id] = w
 		p.order = append(p.order, w)
 	}

@@ -21,6 +21,7 @@ type appendWork struct {
 	msg      *raftpb.Message
 	snapshot *receivedSnapshot // set with a message that carries a snapshot
 	cut      *wal.SnapshotRecord
+	queued   time.Duration // by Config.Now
 }
 
 // appender batches queued log work into groups, each of which is one log write. The append goroutine owns it.
@@ -33,6 +34,7 @@ type appender struct {
 	unsynced  bool              // the log holds entries, a term or a vote that may not be durable
 	responses []*raftpb.Message
 	sentAcks  acknowledged
+	queued    time.Duration // when the oldest of the responses began to wait
 }
 
 func startAppender(n *Node) *appender {
@@ -125,6 +127,9 @@ func (a *appender) take(w appendWork) (*installWork, error) {
 		return nil, a.cut(*w.cut)
 	}
 	m := w.msg
+	if len(a.responses) == 0 {
+		a.queued = w.queued
+	}
 	if m.Snapshot != nil {
 		if err := a.write(); err != nil {
 			return nil, err
@@ -265,6 +270,7 @@ func (a *appender) deliver(msgs []*raftpb.Message) {
 	}
 	if others = a.sentAcks.news(others); len(others) > 0 {
 		a.flagEager(others)
+		reportSync(others, a.n.cfg.Now()-a.queued)
 		a.n.transport.Send(others)
 	}
 	a.n.giveLoop(own)

@@ -8,12 +8,16 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 // applyWork is a MsgStorageApply or a snapshot to install.
 type applyWork struct {
-	msg     *raftpb.Message
-	install *installWork
+	msg       *raftpb.Message
+	install   *installWork
+	timelines []*timeline.Entry // of the entries that this node has proposed
 }
 
 type installWork struct {
@@ -48,6 +52,9 @@ func (a *applyLoop) run() error {
 func (a *applyLoop) apply(w applyWork) error {
 	if w.install != nil {
 		return a.replaceState(w.install)
+	}
+	for _, entry := range w.timelines {
+		entry.Applying.Pass(stage.Now())
 	}
 	return a.applyEntries(w.msg)
 }

@@ -44,6 +44,7 @@ type loop struct {
 	outliers       outliers
 	successors     successors
 	priorities     priorities
+	timelines      timelines
 }
 
 // init connects the loop and its parts to n.
@@ -251,6 +252,7 @@ func (l *loop) tick() {
 // stepLocal passes responses from the storage goroutines to Raft.
 func (l *loop) stepLocal(msgs []*raftpb.Message) {
 	for _, m := range msgs {
+		l.timelines.observe(m)
 		_ = l.raw.Step(m) // a stale response is not an error
 		switch {
 		case m.GetType() == raftpb.MsgStorageApplyResp:
@@ -276,6 +278,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) {
 		return
 	}
+	l.timelines.observe(m)
 	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
 	if l.reads.holds(m) {
@@ -367,14 +370,14 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 		l.trimProbe(m, msgs[i+1:])
 		switch {
 		case m.GetTo() == raft.LocalAppendThread:
-			work := appendWork{msg: m}
+			work := appendWork{msg: m, queued: l.n.cfg.Now()}
 			if m.Snapshot != nil {
 				work.snapshot = l.incoming
 			}
 			l.n.condition.unwritten.Add(storedBytes(m.GetEntries()))
 			l.n.appendQ <- work // does not block: flush checked storageBusy
 		case m.GetTo() == raft.LocalApplyThread:
-			l.n.applyQ <- applyWork{msg: m}
+			l.n.applyQ <- applyWork{msg: m, timelines: l.timelines.take(m.GetEntries())}
 		case !l.conditions.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			l.sends.start(m)

@@ -9,6 +9,9 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 // Position locates a proposal in the log of the leader that accepted it. If an entry of another
@@ -21,7 +24,8 @@ type proposal struct {
 	answer chan proposalAnswer // buffered
 	// claimed decides a race. Either the loop sets it first and proposes the entry, or the caller does and
 	// withdraws it.
-	claimed atomic.Bool
+	claimed  atomic.Bool
+	timeline *timeline.Entry // may be nil
 }
 
 type proposalAnswer struct {
@@ -72,6 +76,7 @@ func confChangeEntry(cc raftpb.ConfChangeI) (*raftpb.Entry, error) {
 
 func (n *Node) proposeEntry(ctx context.Context, e *raftpb.Entry) (Position, error) {
 	p := newProposal(e)
+	p.timeline = timeline.From(ctx)
 	select {
 	case n.proposals <- p:
 	case <-ctx.Done():
@@ -159,6 +164,10 @@ func (l *loop) stepProposals(batch []*proposal) error {
 		a := proposalAnswer{pos: Position{Index: l.lastIndex, Term: l.term}}
 		if entries[i] != p.entry { // Raft replaces a refused change with an empty entry
 			a = proposalAnswer{err: ErrConfChangeRefused}
+		}
+		if p.timeline != nil {
+			p.timeline.Propose(stage.Now(), l.n.cfg.ID, l.voters)
+			l.timelines = append(l.timelines, timedEntry{a.pos, p.timeline})
 		}
 		p.answer <- a
 	}

@@ -84,6 +84,15 @@ func (t *Transport) RoundTrip(id uint64) time.Duration {
 	return slices.Min(trips)
 }
 
+// LatestRoundTrip is RoundTrip over the fewest measurements, so that it follows a change sooner.
+func (t *Transport) LatestRoundTrip(id uint64) time.Duration {
+	trips := t.link(id).trips
+	if len(trips) == 0 {
+		return 0
+	}
+	return slices.Min(trips[max(0, len(trips)-tripsMin):])
+}
+
 func (p *peer) observeRoundTrip(trip time.Duration) {
 	p.counts.roundTrip.Observe(trip.Seconds())
 	p.mu.Lock()

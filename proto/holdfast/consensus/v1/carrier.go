@@ -10,6 +10,17 @@ func (b *AnswerBatch) MovePayloads(move func([]byte) []byte) {
 	}
 	for _, a := range b.Answers {
 		a.Response, a.Message = move(a.Response), strings.Clone(a.Message)
+		a.Stages.cloneStrings()
+	}
+}
+
+func (s *Stage) cloneStrings() {
+	if s == nil {
+		return
+	}
+	s.Name, s.Outcome = strings.Clone(s.Name), strings.Clone(s.Outcome)
+	for _, child := range s.Children {
+		child.cloneStrings()
 	}
 }
 

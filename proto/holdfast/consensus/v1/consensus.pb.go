@@ -510,7 +510,7 @@ type Call struct {
 	Method Method `protobuf:"varint,2,opt,name=method,proto3,enum=holdfast.consensus.v1.Method" json:"method,omitempty"`
 	// The client's encoded request, unchanged.
 	Request []byte `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`
-	// Span context of the proxy's span; empty if not sampled.
+	// Span context of the proxy's span, which need not be sampled; may be empty.
 	SpanContext []byte `protobuf:"bytes,4,opt,name=span_context,json=spanContext,proto3" json:"span_context,omitempty"`
 	// Time until the caller's deadline, in milliseconds; 0 if there is none.
 	TimeoutMs uint32 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
@@ -542,7 +542,12 @@ type Call struct {
 	RequestBytes uint32 `protobuf:"varint,17,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
 	// With METHOD_DEFRAGMENT: succeed at once if a defragmentation has just finished and another would free nothing.
 	// Older nodes ignore it.
-	IfNeeded      bool `protobuf:"varint,25,opt,name=if_needed,json=ifNeeded,proto3" json:"if_needed,omitempty"`
+	IfNeeded bool `protobuf:"varint,25,opt,name=if_needed,json=ifNeeded,proto3" json:"if_needed,omitempty"`
+	// If not 0, the caller wants Answer.stages, and needs them if the call takes at least this long.
+	StagesAfterUs uint32 `protobuf:"varint,26,opt,name=stages_after_us,json=stagesAfterUs,proto3" json:"stages_after_us,omitempty"`
+	// If not 0, this call has no method, and asks for the stages that the call with this ID on the same
+	// stream has passed so far. Older nodes answer Unimplemented.
+	StagesOf      uint64 `protobuf:"varint,27,opt,name=stages_of,json=stagesOf,proto3" json:"stages_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,6 +706,20 @@ func (x *Call) GetIfNeeded() bool {
 		return x.IfNeeded
 	}
 	return false
+}
+
+func (x *Call) GetStagesAfterUs() uint32 {
+	if x != nil {
+		return x.StagesAfterUs
+	}
+	return 0
+}
+
+func (x *Call) GetStagesOf() uint64 {
+	if x != nil {
+		return x.StagesOf
+	}
+	return 0
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -1035,6 +1054,10 @@ type Answer struct {
 	// If not 0, the estimated size of a response that exceeds Call.response_bytes_max and is not included. Stream
 	// returns such a response to a read in parts. Such a write has not been proposed.
 	WithheldBytes int64 `protobuf:"varint,10,opt,name=withheld_bytes,json=withheldBytes,proto3" json:"withheld_bytes,omitempty"`
+	// The call's time in the node, from its arrival; see Call.stages_after_us.
+	Stages *Stage `protobuf:"bytes,11,opt,name=stages,proto3" json:"stages,omitempty"`
+	// The node has logged the call as slow, with its trace ID, so the caller should keep the trace.
+	Logged        bool `protobuf:"varint,12,opt,name=logged,proto3" json:"logged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1139,6 +1162,125 @@ func (x *Answer) GetWithheldBytes() int64 {
 	return 0
 }
 
+func (x *Answer) GetStages() *Stage {
+	if x != nil {
+		return x.Stages
+	}
+	return nil
+}
+
+func (x *Answer) GetLogged() bool {
+	if x != nil {
+		return x.Logged
+	}
+	return false
+}
+
+// A part of the time that a call has spent in a node.
+type Stage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The member that the call waited for.
+	Member uint64 `protobuf:"varint,2,opt,name=member,proto3" json:"member,omitempty"`
+	// Time from the call's arrival in the node to the start of the stage.
+	StartNs    int64  `protobuf:"varint,3,opt,name=start_ns,json=startNs,proto3" json:"start_ns,omitempty"`
+	DurationNs int64  `protobuf:"varint,4,opt,name=duration_ns,json=durationNs,proto3" json:"duration_ns,omitempty"`
+	Outcome    string `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// Number of further waits of the same kind that the duration includes.
+	Repeats uint32 `protobuf:"varint,6,opt,name=repeats,proto3" json:"repeats,omitempty"`
+	// The call went on without waiting for the end of this stage.
+	Unneeded      bool     `protobuf:"varint,7,opt,name=unneeded,proto3" json:"unneeded,omitempty"`
+	Children      []*Stage `protobuf:"bytes,8,rep,name=children,proto3" json:"children,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Stage) Reset() {
+	*x = Stage{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Stage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Stage) ProtoMessage() {}
+
+func (x *Stage) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Stage.ProtoReflect.Descriptor instead.
+func (*Stage) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Stage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Stage) GetMember() uint64 {
+	if x != nil {
+		return x.Member
+	}
+	return 0
+}
+
+func (x *Stage) GetStartNs() int64 {
+	if x != nil {
+		return x.StartNs
+	}
+	return 0
+}
+
+func (x *Stage) GetDurationNs() int64 {
+	if x != nil {
+		return x.DurationNs
+	}
+	return 0
+}
+
+func (x *Stage) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *Stage) GetRepeats() uint32 {
+	if x != nil {
+		return x.Repeats
+	}
+	return 0
+}
+
+func (x *Stage) GetUnneeded() bool {
+	if x != nil {
+		return x.Unneeded
+	}
+	return false
+}
+
+func (x *Stage) GetChildren() []*Stage {
+	if x != nil {
+		return x.Children
+	}
+	return nil
+}
+
 type StreamCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Expected cluster ID; 0 accepts any. On a mismatch the stream ends with
@@ -1152,7 +1294,7 @@ type StreamCall struct {
 
 func (x *StreamCall) Reset() {
 	*x = StreamCall{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1306,7 @@ func (x *StreamCall) String() string {
 func (*StreamCall) ProtoMessage() {}
 
 func (x *StreamCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[9]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1319,7 @@ func (x *StreamCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamCall.ProtoReflect.Descriptor instead.
 func (*StreamCall) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StreamCall) GetClusterId() uint64 {
@@ -1211,7 +1353,7 @@ type StreamPart struct {
 
 func (x *StreamPart) Reset() {
 	*x = StreamPart{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1365,7 @@ func (x *StreamPart) String() string {
 func (*StreamPart) ProtoMessage() {}
 
 func (x *StreamPart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[10]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1378,7 @@ func (x *StreamPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamPart.ProtoReflect.Descriptor instead.
 func (*StreamPart) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StreamPart) GetResponse() []byte {
@@ -1268,7 +1410,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1422,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[11]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1435,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
 }
 
 type FenceResponse struct {
@@ -1309,7 +1451,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1463,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1476,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *FenceResponse) GetClusterId() uint64 {
@@ -1411,7 +1553,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1565,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1578,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Announcement) GetKind() ServiceKind {
@@ -1561,7 +1703,7 @@ type ServiceHealth struct {
 
 func (x *ServiceHealth) Reset() {
 	*x = ServiceHealth{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1573,7 +1715,7 @@ func (x *ServiceHealth) String() string {
 func (*ServiceHealth) ProtoMessage() {}
 
 func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1586,7 +1728,7 @@ func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceHealth.ProtoReflect.Descriptor instead.
 func (*ServiceHealth) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ServiceHealth) GetProblem() string {
@@ -1650,7 +1792,7 @@ type MemoryBudget struct {
 
 func (x *MemoryBudget) Reset() {
 	*x = MemoryBudget{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1804,7 @@ func (x *MemoryBudget) String() string {
 func (*MemoryBudget) ProtoMessage() {}
 
 func (x *MemoryBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1817,7 @@ func (x *MemoryBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryBudget.ProtoReflect.Descriptor instead.
 func (*MemoryBudget) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MemoryBudget) GetSizeBytes() int64 {
@@ -1704,7 +1846,7 @@ type BusLink struct {
 
 func (x *BusLink) Reset() {
 	*x = BusLink{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1716,7 +1858,7 @@ func (x *BusLink) String() string {
 func (*BusLink) ProtoMessage() {}
 
 func (x *BusLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1729,7 +1871,7 @@ func (x *BusLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusLink.ProtoReflect.Descriptor instead.
 func (*BusLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BusLink) GetServers() string {
@@ -1799,7 +1941,7 @@ type Topology struct {
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1953,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1966,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Topology) GetClusterId() uint64 {
@@ -2006,7 +2148,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2160,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2173,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetId() uint64 {
@@ -2091,7 +2233,7 @@ type SetMemberResponse struct {
 
 func (x *SetMemberResponse) Reset() {
 	*x = SetMemberResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2245,7 @@ func (x *SetMemberResponse) String() string {
 func (*SetMemberResponse) ProtoMessage() {}
 
 func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2258,7 @@ func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberResponse.ProtoReflect.Descriptor instead.
 func (*SetMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
 }
 
 type FeedRequest struct {
@@ -2135,7 +2277,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2289,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2302,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FeedRequest) GetName() string {
@@ -2203,7 +2345,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2357,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2370,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HistoryRequest) GetAfterRevision() int64 {
@@ -2277,7 +2419,7 @@ type KeyRange struct {
 
 func (x *KeyRange) Reset() {
 	*x = KeyRange{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2431,7 @@ func (x *KeyRange) String() string {
 func (*KeyRange) ProtoMessage() {}
 
 func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2444,7 @@ func (x *KeyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
 func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *KeyRange) GetKey() []byte {
@@ -2328,7 +2470,7 @@ type PreviousValuesRequest struct {
 
 func (x *PreviousValuesRequest) Reset() {
 	*x = PreviousValuesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2340,7 +2482,7 @@ func (x *PreviousValuesRequest) String() string {
 func (*PreviousValuesRequest) ProtoMessage() {}
 
 func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2353,7 +2495,7 @@ func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesRequest.ProtoReflect.Descriptor instead.
 func (*PreviousValuesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PreviousValuesRequest) GetKeys() []*KeyAt {
@@ -2373,7 +2515,7 @@ type KeyAt struct {
 
 func (x *KeyAt) Reset() {
 	*x = KeyAt{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2527,7 @@ func (x *KeyAt) String() string {
 func (*KeyAt) ProtoMessage() {}
 
 func (x *KeyAt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2540,7 @@ func (x *KeyAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyAt.ProtoReflect.Descriptor instead.
 func (*KeyAt) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeyAt) GetKey() []byte {
@@ -2426,7 +2568,7 @@ type PreviousValuesResponse struct {
 
 func (x *PreviousValuesResponse) Reset() {
 	*x = PreviousValuesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2580,7 @@ func (x *PreviousValuesResponse) String() string {
 func (*PreviousValuesResponse) ProtoMessage() {}
 
 func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2593,7 @@ func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesResponse.ProtoReflect.Descriptor instead.
 func (*PreviousValuesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PreviousValuesResponse) GetKvs() [][]byte {
@@ -2477,7 +2619,7 @@ type LeaseTableRequest struct {
 
 func (x *LeaseTableRequest) Reset() {
 	*x = LeaseTableRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2631,7 @@ func (x *LeaseTableRequest) String() string {
 func (*LeaseTableRequest) ProtoMessage() {}
 
 func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2644,7 @@ func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableRequest.ProtoReflect.Descriptor instead.
 func (*LeaseTableRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LeaseTableRequest) GetAfterId() int64 {
@@ -2548,7 +2690,7 @@ type LeaseTableResponse struct {
 
 func (x *LeaseTableResponse) Reset() {
 	*x = LeaseTableResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2560,7 +2702,7 @@ func (x *LeaseTableResponse) String() string {
 func (*LeaseTableResponse) ProtoMessage() {}
 
 func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2573,7 +2715,7 @@ func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableResponse.ProtoReflect.Descriptor instead.
 func (*LeaseTableResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LeaseTableResponse) GetSequence() uint64 {
@@ -2629,7 +2771,7 @@ type LeaseEntry struct {
 
 func (x *LeaseEntry) Reset() {
 	*x = LeaseEntry{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2641,7 +2783,7 @@ func (x *LeaseEntry) String() string {
 func (*LeaseEntry) ProtoMessage() {}
 
 func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2654,7 +2796,7 @@ func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseEntry.ProtoReflect.Descriptor instead.
 func (*LeaseEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LeaseEntry) GetId() int64 {
@@ -2712,7 +2854,7 @@ type LeaseHeartbeatRequest struct {
 
 func (x *LeaseHeartbeatRequest) Reset() {
 	*x = LeaseHeartbeatRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2724,7 +2866,7 @@ func (x *LeaseHeartbeatRequest) String() string {
 func (*LeaseHeartbeatRequest) ProtoMessage() {}
 
 func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2737,7 +2879,7 @@ func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LeaseHeartbeatRequest) GetInstance() *v1.Instance {
@@ -2792,7 +2934,7 @@ type LeaseHeartbeatResponse struct {
 
 func (x *LeaseHeartbeatResponse) Reset() {
 	*x = LeaseHeartbeatResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +2946,7 @@ func (x *LeaseHeartbeatResponse) String() string {
 func (*LeaseHeartbeatResponse) ProtoMessage() {}
 
 func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +2959,7 @@ func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaseHeartbeatResponse) GetSequence() uint64 {
@@ -2871,7 +3013,7 @@ type ExpireLeasesRequest struct {
 
 func (x *ExpireLeasesRequest) Reset() {
 	*x = ExpireLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +3025,7 @@ func (x *ExpireLeasesRequest) String() string {
 func (*ExpireLeasesRequest) ProtoMessage() {}
 
 func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +3038,7 @@ func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ExpireLeasesRequest) GetIds() []int64 {
@@ -2947,7 +3089,7 @@ type ExpireLeasesResponse struct {
 
 func (x *ExpireLeasesResponse) Reset() {
 	*x = ExpireLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3101,7 @@ func (x *ExpireLeasesResponse) String() string {
 func (*ExpireLeasesResponse) ProtoMessage() {}
 
 func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3114,7 @@ func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExpireLeasesResponse) GetSequence() uint64 {
@@ -3012,7 +3154,7 @@ type CheckpointLeasesRequest struct {
 
 func (x *CheckpointLeasesRequest) Reset() {
 	*x = CheckpointLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3166,7 @@ func (x *CheckpointLeasesRequest) String() string {
 func (*CheckpointLeasesRequest) ProtoMessage() {}
 
 func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3179,7 @@ func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesRequest.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckpointLeasesRequest) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -3084,7 +3226,7 @@ type CheckpointLeasesResponse struct {
 
 func (x *CheckpointLeasesResponse) Reset() {
 	*x = CheckpointLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3238,7 @@ func (x *CheckpointLeasesResponse) String() string {
 func (*CheckpointLeasesResponse) ProtoMessage() {}
 
 func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3251,7 @@ func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesResponse.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckpointLeasesResponse) GetSequence() uint64 {
@@ -3128,7 +3270,7 @@ type ReadLeasesRequest struct {
 
 func (x *ReadLeasesRequest) Reset() {
 	*x = ReadLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3140,7 +3282,7 @@ func (x *ReadLeasesRequest) String() string {
 func (*ReadLeasesRequest) ProtoMessage() {}
 
 func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3153,7 +3295,7 @@ func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ReadLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadLeasesRequest) GetIds() []int64 {
@@ -3174,7 +3316,7 @@ type ReadLeasesResponse struct {
 
 func (x *ReadLeasesResponse) Reset() {
 	*x = ReadLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3186,7 +3328,7 @@ func (x *ReadLeasesResponse) String() string {
 func (*ReadLeasesResponse) ProtoMessage() {}
 
 func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3199,7 +3341,7 @@ func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ReadLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReadLeasesResponse) GetSequence() uint64 {
@@ -3235,7 +3377,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x9e\x05\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xe3\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3258,7 +3400,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\flinearizable\x18\x0f \x01(\bR\flinearizable\x12\x1a\n" +
 	"\bperiodic\x18\x10 \x01(\bR\bperiodic\x12#\n" +
 	"\rrequest_bytes\x18\x11 \x01(\rR\frequestBytes\x12\x1b\n" +
-	"\tif_needed\x18\x19 \x01(\bR\bifNeeded\"\xaf\x01\n" +
+	"\tif_needed\x18\x19 \x01(\bR\bifNeeded\x12&\n" +
+	"\x0fstages_after_us\x18\x1a \x01(\rR\rstagesAfterUs\x12\x1b\n" +
+	"\tstages_of\x18\x1b \x01(\x04R\bstagesOf\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -3279,7 +3423,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\vAnswerBatch\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x127\n" +
-	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xa4\x02\n" +
+	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xf2\x02\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
@@ -3292,7 +3436,19 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"leaseEpoch\x12!\n" +
 	"\fauth_version\x18\t \x01(\x04R\vauthVersion\x12%\n" +
 	"\x0ewithheld_bytes\x18\n" +
-	" \x01(\x03R\rwithheldBytes\"\\\n" +
+	" \x01(\x03R\rwithheldBytes\x124\n" +
+	"\x06stages\x18\v \x01(\v2\x1c.holdfast.consensus.v1.StageR\x06stages\x12\x16\n" +
+	"\x06logged\x18\f \x01(\bR\x06logged\"\xf9\x01\n" +
+	"\x05Stage\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06member\x18\x02 \x01(\x04R\x06member\x12\x19\n" +
+	"\bstart_ns\x18\x03 \x01(\x03R\astartNs\x12\x1f\n" +
+	"\vduration_ns\x18\x04 \x01(\x03R\n" +
+	"durationNs\x12\x18\n" +
+	"\aoutcome\x18\x05 \x01(\tR\aoutcome\x12\x18\n" +
+	"\arepeats\x18\x06 \x01(\rR\arepeats\x12\x1a\n" +
+	"\bunneeded\x18\a \x01(\bR\bunneeded\x128\n" +
+	"\bchildren\x18\b \x03(\v2\x1c.holdfast.consensus.v1.StageR\bchildren\"\\\n" +
 	"\n" +
 	"StreamCall\x12\x1d\n" +
 	"\n" +
@@ -3568,7 +3724,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -3582,40 +3738,41 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*LeaseRevoke)(nil),              // 9: holdfast.consensus.v1.LeaseRevoke
 	(*AnswerBatch)(nil),              // 10: holdfast.consensus.v1.AnswerBatch
 	(*Answer)(nil),                   // 11: holdfast.consensus.v1.Answer
-	(*StreamCall)(nil),               // 12: holdfast.consensus.v1.StreamCall
-	(*StreamPart)(nil),               // 13: holdfast.consensus.v1.StreamPart
-	(*FenceRequest)(nil),             // 14: holdfast.consensus.v1.FenceRequest
-	(*FenceResponse)(nil),            // 15: holdfast.consensus.v1.FenceResponse
-	(*Announcement)(nil),             // 16: holdfast.consensus.v1.Announcement
-	(*ServiceHealth)(nil),            // 17: holdfast.consensus.v1.ServiceHealth
-	(*MemoryBudget)(nil),             // 18: holdfast.consensus.v1.MemoryBudget
-	(*BusLink)(nil),                  // 19: holdfast.consensus.v1.BusLink
-	(*Topology)(nil),                 // 20: holdfast.consensus.v1.Topology
-	(*Member)(nil),                   // 21: holdfast.consensus.v1.Member
-	(*SetMemberResponse)(nil),        // 22: holdfast.consensus.v1.SetMemberResponse
-	(*FeedRequest)(nil),              // 23: holdfast.consensus.v1.FeedRequest
-	(*HistoryRequest)(nil),           // 24: holdfast.consensus.v1.HistoryRequest
-	(*KeyRange)(nil),                 // 25: holdfast.consensus.v1.KeyRange
-	(*PreviousValuesRequest)(nil),    // 26: holdfast.consensus.v1.PreviousValuesRequest
-	(*KeyAt)(nil),                    // 27: holdfast.consensus.v1.KeyAt
-	(*PreviousValuesResponse)(nil),   // 28: holdfast.consensus.v1.PreviousValuesResponse
-	(*LeaseTableRequest)(nil),        // 29: holdfast.consensus.v1.LeaseTableRequest
-	(*LeaseTableResponse)(nil),       // 30: holdfast.consensus.v1.LeaseTableResponse
-	(*LeaseEntry)(nil),               // 31: holdfast.consensus.v1.LeaseEntry
-	(*LeaseHeartbeatRequest)(nil),    // 32: holdfast.consensus.v1.LeaseHeartbeatRequest
-	(*LeaseHeartbeatResponse)(nil),   // 33: holdfast.consensus.v1.LeaseHeartbeatResponse
-	(*ExpireLeasesRequest)(nil),      // 34: holdfast.consensus.v1.ExpireLeasesRequest
-	(*ExpireLeasesResponse)(nil),     // 35: holdfast.consensus.v1.ExpireLeasesResponse
-	(*CheckpointLeasesRequest)(nil),  // 36: holdfast.consensus.v1.CheckpointLeasesRequest
-	(*CheckpointLeasesResponse)(nil), // 37: holdfast.consensus.v1.CheckpointLeasesResponse
-	(*ReadLeasesRequest)(nil),        // 38: holdfast.consensus.v1.ReadLeasesRequest
-	(*ReadLeasesResponse)(nil),       // 39: holdfast.consensus.v1.ReadLeasesResponse
-	nil,                              // 40: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	nil,                              // 41: holdfast.consensus.v1.Topology.DegradedEntry
-	(*v1.View)(nil),                  // 42: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 43: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 44: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 45: holdfast.feed.v1.Message
+	(*Stage)(nil),                    // 12: holdfast.consensus.v1.Stage
+	(*StreamCall)(nil),               // 13: holdfast.consensus.v1.StreamCall
+	(*StreamPart)(nil),               // 14: holdfast.consensus.v1.StreamPart
+	(*FenceRequest)(nil),             // 15: holdfast.consensus.v1.FenceRequest
+	(*FenceResponse)(nil),            // 16: holdfast.consensus.v1.FenceResponse
+	(*Announcement)(nil),             // 17: holdfast.consensus.v1.Announcement
+	(*ServiceHealth)(nil),            // 18: holdfast.consensus.v1.ServiceHealth
+	(*MemoryBudget)(nil),             // 19: holdfast.consensus.v1.MemoryBudget
+	(*BusLink)(nil),                  // 20: holdfast.consensus.v1.BusLink
+	(*Topology)(nil),                 // 21: holdfast.consensus.v1.Topology
+	(*Member)(nil),                   // 22: holdfast.consensus.v1.Member
+	(*SetMemberResponse)(nil),        // 23: holdfast.consensus.v1.SetMemberResponse
+	(*FeedRequest)(nil),              // 24: holdfast.consensus.v1.FeedRequest
+	(*HistoryRequest)(nil),           // 25: holdfast.consensus.v1.HistoryRequest
+	(*KeyRange)(nil),                 // 26: holdfast.consensus.v1.KeyRange
+	(*PreviousValuesRequest)(nil),    // 27: holdfast.consensus.v1.PreviousValuesRequest
+	(*KeyAt)(nil),                    // 28: holdfast.consensus.v1.KeyAt
+	(*PreviousValuesResponse)(nil),   // 29: holdfast.consensus.v1.PreviousValuesResponse
+	(*LeaseTableRequest)(nil),        // 30: holdfast.consensus.v1.LeaseTableRequest
+	(*LeaseTableResponse)(nil),       // 31: holdfast.consensus.v1.LeaseTableResponse
+	(*LeaseEntry)(nil),               // 32: holdfast.consensus.v1.LeaseEntry
+	(*LeaseHeartbeatRequest)(nil),    // 33: holdfast.consensus.v1.LeaseHeartbeatRequest
+	(*LeaseHeartbeatResponse)(nil),   // 34: holdfast.consensus.v1.LeaseHeartbeatResponse
+	(*ExpireLeasesRequest)(nil),      // 35: holdfast.consensus.v1.ExpireLeasesRequest
+	(*ExpireLeasesResponse)(nil),     // 36: holdfast.consensus.v1.ExpireLeasesResponse
+	(*CheckpointLeasesRequest)(nil),  // 37: holdfast.consensus.v1.CheckpointLeasesRequest
+	(*CheckpointLeasesResponse)(nil), // 38: holdfast.consensus.v1.CheckpointLeasesResponse
+	(*ReadLeasesRequest)(nil),        // 39: holdfast.consensus.v1.ReadLeasesRequest
+	(*ReadLeasesResponse)(nil),       // 40: holdfast.consensus.v1.ReadLeasesResponse
+	nil,                              // 41: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	nil,                              // 42: holdfast.consensus.v1.Topology.DegradedEntry
+	(*v1.View)(nil),                  // 43: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 44: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 45: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 46: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -3625,58 +3782,60 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	6,  // 4: holdfast.consensus.v1.Call.credentials:type_name -> holdfast.consensus.v1.Credentials
 	7,  // 5: holdfast.consensus.v1.Credentials.session:type_name -> holdfast.consensus.v1.Session
 	6,  // 6: holdfast.consensus.v1.Authorization.credentials:type_name -> holdfast.consensus.v1.Credentials
-	25, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
+	26, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
 	3,  // 8: holdfast.consensus.v1.AnswerBatch.hello:type_name -> holdfast.consensus.v1.Hello
 	11, // 9: holdfast.consensus.v1.AnswerBatch.answers:type_name -> holdfast.consensus.v1.Answer
-	5,  // 10: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
-	1,  // 11: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
-	17, // 12: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
-	19, // 13: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
-	18, // 14: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	40, // 15: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	21, // 16: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	16, // 17: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	42, // 18: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	41, // 19: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
-	25, // 20: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	27, // 21: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	42, // 22: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	31, // 23: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	43, // 24: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	42, // 25: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
-	2,  // 26: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	44, // 27: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 28: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	12, // 29: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	16, // 30: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	23, // 31: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	24, // 32: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	26, // 33: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	29, // 34: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	32, // 35: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	34, // 36: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	36, // 37: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	21, // 38: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	38, // 39: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 40: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	10, // 41: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	13, // 42: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	20, // 43: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	45, // 44: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	45, // 45: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	28, // 46: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	30, // 47: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	33, // 48: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	35, // 49: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	37, // 50: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	22, // 51: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	39, // 52: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	11, // 53: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	41, // [41:54] is the sub-list for method output_type
-	28, // [28:41] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	12, // 10: holdfast.consensus.v1.Answer.stages:type_name -> holdfast.consensus.v1.Stage
+	12, // 11: holdfast.consensus.v1.Stage.children:type_name -> holdfast.consensus.v1.Stage
+	5,  // 12: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
+	1,  // 13: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
+	18, // 14: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
+	20, // 15: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
+	19, // 16: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	41, // 17: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	22, // 18: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	17, // 19: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	43, // 20: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	42, // 21: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	26, // 22: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	28, // 23: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	43, // 24: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	32, // 25: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	44, // 26: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	43, // 27: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	2,  // 28: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	45, // 29: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 30: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	13, // 31: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	17, // 32: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	24, // 33: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	25, // 34: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	27, // 35: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	30, // 36: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	33, // 37: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	35, // 38: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	37, // 39: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	22, // 40: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	39, // 41: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 42: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 43: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	14, // 44: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	21, // 45: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	46, // 46: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	46, // 47: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	29, // 48: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	31, // 49: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	34, // 50: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	36, // 51: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	38, // 52: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	23, // 53: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	40, // 54: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 55: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	43, // [43:56] is the sub-list for method output_type
+	30, // [30:43] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -3685,20 +3844,20 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 		return
 	}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[3].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[14].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[17].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[20].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[27].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[15].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[18].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[21].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[28].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[29].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[30].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   39,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -526,11 +526,13 @@ type SlowRequest struct {
 	// Name of the gRPC code.
 	Code  string `protobuf:"bytes,6,opt,name=code,proto3" json:"code,omitempty"`
 	Bytes uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// 32 hex digits; empty if the request was not sampled for tracing.
+	// 32 hex digits; empty if the request has no trace.
 	TraceId string `protobuf:"bytes,8,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	Proxy   string `protobuf:"bytes,9,opt,name=proxy,proto3" json:"proxy,omitempty"`
 	// The end of the range that starts at key, cut likewise. Empty for a single key, and from older proxies.
-	RangeEnd      []byte `protobuf:"bytes,10,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
+	RangeEnd []byte `protobuf:"bytes,10,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
+	// The stage that took the most time, and its member, such as "fsync node-1". Empty if it is not known.
+	LongestStage  string `protobuf:"bytes,11,opt,name=longest_stage,json=longestStage,proto3" json:"longest_stage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -633,6 +635,13 @@ func (x *SlowRequest) GetRangeEnd() []byte {
 		return x.RangeEnd
 	}
 	return nil
+}
+
+func (x *SlowRequest) GetLongestStage() string {
+	if x != nil {
+		return x.LongestStage
+	}
+	return ""
 }
 
 type Period struct {
@@ -1059,7 +1068,7 @@ const file_holdfast_status_v1_usage_proto_rawDesc = "" +
 	"\n" +
 	"PrefixLoad\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12/\n" +
-	"\x05rates\x18\x02 \x01(\v2\x19.holdfast.status.v1.RatesR\x05rates\"\x9b\x02\n" +
+	"\x05rates\x18\x02 \x01(\v2\x19.holdfast.status.v1.RatesR\x05rates\"\xc0\x02\n" +
 	"\vSlowRequest\x12\x15\n" +
 	"\x06age_ms\x18\x01 \x01(\x04R\x05ageMs\x12\x1f\n" +
 	"\vduration_us\x18\x02 \x01(\x04R\n" +
@@ -1072,7 +1081,8 @@ const file_holdfast_status_v1_usage_proto_rawDesc = "" +
 	"\btrace_id\x18\b \x01(\tR\atraceId\x12\x14\n" +
 	"\x05proxy\x18\t \x01(\tR\x05proxy\x12\x1b\n" +
 	"\trange_end\x18\n" +
-	" \x01(\fR\brangeEnd\"\xd1\x01\n" +
+	" \x01(\fR\brangeEnd\x12#\n" +
+	"\rlongest_stage\x18\v \x01(\tR\flongestStage\"\xd1\x01\n" +
 	"\x06Period\x12\x14\n" +
 	"\x05calls\x18\x01 \x03(\x02R\x05calls\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x02R\x06failed\x12A\n" +

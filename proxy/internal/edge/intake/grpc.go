@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 // transportStream is the stream that gRPC puts into the context of a call. gRPC's own decoder reads the size of a message
@@ -51,8 +53,9 @@ func (s *Server) wrap(handler grpc.MethodHandler) grpc.MethodHandler {
 			return handler(impl, ctx, decode, next)
 		}
 		c := &call{server: s, stream: stream, release: func() {}}
+		c.arrival.Context, c.arrival.Began = ctx, stage.Now()
 		defer func() { c.release() }()
-		return handler(impl, ctx, func(request any) error { return c.decode(ctx, request) }, next)
+		return handler(impl, &c.arrival, func(request any) error { return c.decode(&c.arrival, request) }, next)
 	}
 }
 
@@ -62,6 +65,8 @@ type call struct {
 	stream  transportStream
 	header  [5]byte // a flag for compression, and the size
 	release func()
+	// arrival has the stages until the request has been received, which the handler adds to its own.
+	arrival stage.Record
 }
 
 func (c *call) decode(ctx context.Context, request any) (err error) {

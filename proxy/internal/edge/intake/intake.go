@@ -10,6 +10,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -55,7 +56,8 @@ func (in *Intake) Admit(ctx context.Context, bytesMax int64, receive func() (byt
 		return func() {}, err
 	}
 	if !in.Queue.TryAcquire(bytesMax) {
-		if err := in.Queue.Acquire(ctx, fair.Claim{Client: in.clientOf(ctx), Cost: bytesMax, HeldBytes: int(in.WindowBytes)}); err != nil {
+		claim := fair.Claim{Client: in.clientOf(ctx), Cost: bytesMax, HeldBytes: int(in.WindowBytes)}
+		if err := stage.Acquire(ctx, in.Queue, claim); err != nil {
 			return func() {}, err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -30,7 +31,7 @@ func withClient[T any](ctx context.Context, api API, run func(*clientv3.Client) 
 	conn := callerConn{conn: api.Conn, values: api.OnBehalf(ctx)}
 	client := clientv3.NewCtxClient(context.WithoutCancel(ctx)) // the recipes clean up with this context
 	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
-	client.Watcher = clientv3.NewWatchFromWatchClient(pb.NewWatchClient(conn), client)
+	client.Watcher = recordedWaits{clientv3.NewWatchFromWatchClient(pb.NewWatchClient(conn), client)}
 	client.Lease = unrenewed{grants: pb.NewLeaseClient(conn)}
 	defer func() { _ = client.Close() }() // it only reports that its context has ended
 	return run(client)
@@ -46,6 +47,15 @@ func withSession[T any](ctx context.Context, api API, lease int64, run func(*con
 		}
 		return run(session)
 	})
+}
+
+// recordedWaits records each watch as a stage of the caller's call. A recipe watches the key ahead of its
+// own, and cancels the watch when that key has gone.
+type recordedWaits struct{ clientv3.Watcher }
+
+func (w recordedWaits) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
+	context.AfterFunc(ctx, stage.Begin(ctx, stage.Stage{Name: stage.LockWait, Key: key}))
+	return w.Watcher.Watch(ctx, key, opts...)
 }
 
 // callerConn makes calls with the identity (the context values) of one client's call.

@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"sync"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -90,7 +91,7 @@ func (a *Authorizer) WithUser(ctx context.Context, credentials *consensusv1.Cred
 	case a.names.lookups <- struct{}{}:
 		go func() {
 			defer func() { <-a.names.lookups }()
-			use(a.User(ctx, credentials))
+			use(a.User(stage.With(ctx, nil), credentials))
 		}()
 	default:
 		use("")

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/credit"
 )
 
@@ -48,6 +49,9 @@ type Waiter[A Answer] interface {
 	// nil or wraps ErrNotSent or ErrLost.
 	Done(answer A, err error)
 }
+
+// departer is a Waiter that learns when its call leaves the send queue.
+type departer interface{ Departed(now stage.Time) }
 
 // Limits bounds a Stream. QueueBytes also limits all unanswered calls, sent or not; calls of up to
 // SmallBytes are exempt. An overloaded peer stops accepting batches, so without this limit small
@@ -236,8 +240,12 @@ func (s *Stream[Q, A]) depart(entries []*entry[Q, A]) (calls []Q, cancelled []ui
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	now := stage.Now()
 	for _, e := range entries {
 		if !e.gone {
+			if waiter, ok := e.waiter.(departer); ok {
+				waiter.Departed(now)
+			}
 			e.sent = true
 			calls = append(calls, e.call)
 		}

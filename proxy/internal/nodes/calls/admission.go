@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -106,7 +107,7 @@ func (a *attempts) notAdmitted() bool {
 
 // send passes the call to a node. A write that finds no capacity queues for it; a read does not, because another node can answer it.
 // Small writes skip the queue, as they skip the limit on bytes in flight.
-func (a *attempts) send(node node, transport transport, endpoint string, w batch.Waiter[*consensusv1.Answer]) (id uint64, err error) {
+func (a *attempts) send(node node, transport transport, endpoint string, w *flight) (id uint64, err error) {
 	bytes, queue := a.call.size(), node.queue()
 	if a.admission.heads != queue {
 		a.admission.release()
@@ -117,7 +118,11 @@ func (a *attempts) send(node node, transport transport, endpoint string, w batch
 			return id, err
 		}
 	}
-	return a.sendQueued(queue, transport, endpoint, bytes, w)
+	id, err = a.sendQueued(queue, transport, endpoint, bytes, w)
+	if _, local := transport.(*own); local { // a stream reports this itself
+		w.Departed(stage.Now())
+	}
+	return id, err
 }
 
 // sendQueued waits in a queue until the write is sent. It returns batch.ErrFull at the admission deadline, and batch.ErrNotSent if

@@ -19,6 +19,9 @@ import (
 func (a *attempts) ask(to routing.Candidate, table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
 	r := a.client.rounds.Get().(*round) //nolint:forcetypeassert // the pool holds nothing else
 	defer func() {
+		for f := r.live(); f != nil; f = r.live() {
+			a.recordAbandoned(f, r.abandon(f))
+		}
 		if r.close() {
 			a.client.rounds.Put(r)
 		}
@@ -45,6 +48,7 @@ func (a *attempts) launch(r *round, to routing.Candidate) (err error) {
 	}
 	if err != nil {
 		a.query.Fail(to.Endpoint)
+		a.recordFlight(f, nil, outcomeOf(err))
 		return err
 	}
 	r.flights = append(r.flights, f)
@@ -130,7 +134,10 @@ func (a *attempts) follow(r *round, table *routing.Table, settleBy time.Time) (o
 
 // leave gives up on a flight.
 func (a *attempts) leave(r *round, f *flight) routing.Outcome {
-	if a.query.Fail(f.Endpoint); r.abandon(f) {
+	a.query.Fail(f.Endpoint)
+	sent := r.abandon(f)
+	a.recordAbandoned(f, sent)
+	if sent {
 		return routing.Lost
 	}
 	return routing.NotSent
@@ -181,6 +188,7 @@ func (a *attempts) judge(r result) (*consensusv1.Answer, routing.Outcome) {
 	a.client.countTraffic(f.Endpoint, len(a.call.Request)+len(answer.GetResponse()))
 	a.client.config.Topology.SawAuth(access.Version(answer.GetAuthVersion()))
 	a.admission.answered(f.node, outcome)
+	a.recordFlight(f, answer, outcome)
 	if outcome != routing.Answered {
 		a.query.Fail(f.Endpoint)
 	} else if !a.confirms(f.known, answer) {

@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -94,14 +96,16 @@ type Client struct {
 	nodes   sync.Map
 	answers answers
 	// waiting is the total size in bytes of the writes in admission queues.
-	waiting atomic.Int64
+	waiting    atomic.Int64
+	explaining *rate.Limiter
 }
 
 // New returns a Client. Streams are opened on first use.
 func New(config Config) *Client {
 	return &Client{
-		config: config,
-		rounds: sync.Pool{New: func() any { return newRound() }},
+		config:     config,
+		explaining: rate.NewLimiter(explainPerSecond, explainPerSecond),
+		rounds:     sync.Pool{New: func() any { return newRound() }},
 	}
 }
 

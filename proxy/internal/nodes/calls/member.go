@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -17,6 +18,7 @@ import (
 // until ctx is done. It is for operations on one member's database, which may take minutes. The
 // error is a gRPC status.
 func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consensusv1.Answer, error) {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.Attempt, Member: c.config.Topology.Table().Node(endpoint).ID})()
 	transport, err := c.node(endpoint).transport(call.Large)
 	if err != nil && clock.Pause(ctx, batch.ReopenAfter) == nil { // the error may be that of an earlier call
 		transport, err = c.node(endpoint).transport(call.Large)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -67,6 +68,7 @@ type attempts struct {
 	client *Client
 	call   *Call
 	ctx    context.Context // lives as long as the call
+	record *stage.Record   // nil if no client waits for the call
 	began  time.Time
 	// over is the call's deadline, unless its context ends earlier.
 	over time.Time
@@ -94,7 +96,7 @@ func (c *Client) begin(ctx context.Context, call *Call) attempts {
 		timeout = noTimeout
 	}
 	return attempts{
-		client: c, call: call, ctx: ctx, began: now, over: now.Add(timeout), idle: now,
+		client: c, call: call, ctx: ctx, record: stage.From(ctx), began: now, over: now.Add(timeout), idle: now,
 		query: routing.Query{Class: call.Class, Work: call.Work, Turn: rand.Uint32()},
 	}
 }
@@ -123,7 +125,8 @@ func (a *attempts) message() *consensusv1.Call {
 	if d, ok := a.ctx.Deadline(); ok && d.Before(end) {
 		end = d
 	}
-	left := time.Until(end).Milliseconds()
+	now := time.Now()
+	left := end.Sub(now).Milliseconds()
 	return &consensusv1.Call{
 		Method: a.call.Method, Request: a.call.Request, SpanContext: a.call.SpanContext,
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
@@ -131,7 +134,7 @@ func (a *attempts) message() *consensusv1.Call {
 		Linearizable: a.call.Work == routing.Snapshot && a.call.Class == routing.Linearizable,
 		Credentials:  a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,
-		Periodic: a.call.Periodic,
+		Periodic: a.call.Periodic, StagesAfterUs: a.stagesAfterUs(stage.At(now)),
 	}
 }
 
@@ -141,6 +144,7 @@ func (a *attempts) wait(pause time.Duration, changed <-chan struct{}) bool {
 	if pause == 0 {
 		return true
 	}
+	defer stage.Begin(a.ctx, a.pauseStage())()
 	left := a.left()
 	timer := time.NewTimer(min(pause, left))
 	defer timer.Stop()

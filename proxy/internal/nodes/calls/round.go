@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
@@ -23,6 +24,10 @@ type flight struct {
 	// ended means that the call no longer waits for the flight, and landed that its result has been received.
 	ended, landed bool
 	done          chan<- result
+	// began, departed and hedge are for the flight's stage.
+	began    stage.Time
+	departed stage.Mark
+	hedge    bool
 }
 
 type result struct {
@@ -57,7 +62,7 @@ func (r *round) next(to routing.Candidate) *flight {
 	if len(r.flights) > 0 {
 		f = &flight{}
 	}
-	*f = flight{Candidate: to, done: r.done}
+	*f = flight{Candidate: to, done: r.done, began: stage.Now(), hedge: len(r.flights) > 0}
 	return f
 }
 
@@ -80,11 +85,8 @@ func (r *round) abandon(f *flight) (sent bool) {
 	return f.transport.Cancel(f.id)
 }
 
-// close abandons the remaining flights, and reports whether the round can be reused.
+// close reports whether a round without live flights can be reused.
 func (r *round) close() bool {
-	for f := r.live(); f != nil; f = r.live() {
-		r.abandon(f)
-	}
 	clear(r.flights)
 	r.flights = r.flights[:0]
 	return !r.abandoned

@@ -12,8 +12,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -75,6 +77,9 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt
 	if err := parent.Err(); err != nil {
 		return true, status.FromContextError(err).Err()
 	}
+	var trailer metadata.MD
+	began := stage.Now()
+	defer func() { a.recordStream(endpoint, began, trailer, err) }()
 	conn, err := a.client.config.Pool.Get(endpoint)
 	if err != nil {
 		return false, rpctypes.ErrGRPCTimeoutDueToConnectionLost
@@ -101,6 +106,7 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt
 	for err == nil {
 		var part *consensusv1.StreamPart
 		if part, err = stream.Recv(); err != nil {
+			trailer = stream.Trailer()
 			break
 		}
 		if !begun && !firstPart.Stop() {

@@ -17,7 +17,7 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	next.ClusterID, next.Leader, next.Term, next.LeaderBusy = state.ClusterID, state.Leader, state.Term, false
 	next.Nodes, next.Hubs = nil, hubs(state)
 	if t.HasLeader() {
-		next.LeaderlessSince = now
+		next.LeaderlessSince, next.LastLeader = now, t.Leader
 	}
 	for _, report := range state.Reports {
 		next.View = NewerView(next.View, report.GetView())

@@ -16,6 +16,8 @@ type Table struct {
 	// Leader is 0 if no leader is known for the highest term, and LeaderlessSince is then when that began.
 	Leader, Term    uint64
 	LeaderlessSince time.Time
+	// LastLeader is the member that has led until then.
+	LastLeader uint64
 	// LeaderBusy is set while the leader has no spare CPU.
 	LeaderBusy bool
 	// Timing has the longest of the proxy's own settings and those that the nodes report.

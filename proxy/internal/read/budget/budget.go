@@ -18,6 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -130,7 +131,7 @@ func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, erro
 		b.crowd.Add(1)
 		defer b.crowd.Add(-1)
 	}
-	if err := r.queue.Acquire(ctx, claim); err != nil {
+	if err := stage.Acquire(ctx, r.queue, claim); err != nil {
 		return nil, err
 	}
 	return r, nil

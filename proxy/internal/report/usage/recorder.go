@@ -55,6 +55,8 @@ type Sample struct {
 	Took     time.Duration
 	Code     codes.Code
 	Trace    trace.TraceID
+	// LongestStage may be empty, and matters only if the call is AmongSlowest.
+	LongestStage string
 }
 
 // Recorder holds the recent load of one proxy. It is safe for concurrent use. A nil Recorder samples nothing.
@@ -121,13 +123,16 @@ func (r *Recorder) Weight(bytes int, took time.Duration) float64 {
 	}
 	every, chances := r.every.Load(), int64(1+bytes/sampleBytes)
 	switch {
-	case chances >= every, int64(took) > r.slow.Load():
+	case chances >= every, r.AmongSlowest(took):
 		return 1
 	case rand.Int64N(every) < chances:
 		return float64(every) / float64(chances)
 	}
 	return 0
 }
+
+// AmongSlowest reports whether a call of this duration would be listed. It takes no lock.
+func (r *Recorder) AmongSlowest(took time.Duration) bool { return int64(took) > r.slow.Load() }
 
 // Add records a sample.
 func (r *Recorder) Add(now time.Time, s Sample) {
@@ -176,7 +181,7 @@ func cut(text string) string {
 }
 
 func (r *Recorder) addSlow(now time.Time, s Sample) {
-	if int64(s.Took) <= r.slow.Load() {
+	if !r.AmongSlowest(s.Took) {
 		return
 	}
 	s.Key = slices.Clone(s.Key[:min(len(s.Key), textBytesMax)])
@@ -245,6 +250,7 @@ func (c slowCall) proto(now time.Time, proxy string) *statusv1.SlowRequest {
 	request := &statusv1.SlowRequest{
 		AgeMs: uint64(max(0, now.Sub(c.ended).Milliseconds())), DurationUs: uint64(c.Took.Microseconds()), Method: c.Method, Key: c.Key,
 		RangeEnd: c.RangeEnd, Client: c.Client.proto(), Code: c.Code.String(), Bytes: uint64(c.Bytes), Proxy: proxy,
+		LongestStage: c.LongestStage,
 	}
 	if c.Trace.IsValid() {
 		request.TraceId = c.Trace.String()

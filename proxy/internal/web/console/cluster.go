@@ -118,6 +118,7 @@ func (c console) load(ctx context.Context, _ *http.Request) (any, error) {
 			slow := object{
 				"ms": float64(s.GetDurationUs()) / 1000, "age": s.GetAgeMs() / 1000, "method": s.GetMethod(), "key": showKey(s.GetKey()),
 				"client": client(s.GetClient()), "code": s.GetCode(), "bytes": s.GetBytes(), "trace": s.GetTraceId(), "proxy": s.GetProxy(),
+				"stage": s.GetLongestStage(),
 			}
 			if len(s.GetRangeEnd()) > 0 {
 				slow["prefix"] = showKey(commonPrefix(s.GetKey(), s.GetRangeEnd()))

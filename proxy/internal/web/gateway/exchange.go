@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
 	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -87,7 +88,7 @@ func (x *exchange) Reserve(ctx context.Context, size int, beforeWait func()) err
 		if beforeWait != nil {
 			beforeWait()
 		}
-		if err := queue.Acquire(ctx, fair.Claim{Client: client, Cost: cost}); err != nil {
+		if err := stage.Acquire(ctx, queue, fair.Claim{Client: client, Cost: cost}); err != nil {
 			if x.readOnly || ctx.Err() != nil {
 				endExcuse()
 				return err

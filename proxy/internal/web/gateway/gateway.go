@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/services/direct"
@@ -41,6 +42,9 @@ type Config struct {
 	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
 	CertAuth func() bool
 	Refused  Refusals
+	// Unreceived, if not nil, is told of a call that has failed while it waited for memory. ctx has the
+	// call's stages, peer and metadata.
+	Unreceived func(ctx context.Context, method string, err error)
 	// Memory may be nil.
 	Memory *Memory
 }
@@ -115,19 +119,32 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 
 // serveCharged is serveCall with the copies of large messages charged to Config.Memory.
 func (g *gateway) serveCharged(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
-	ctx := peer.NewContext(r.Context(), client)
+	ctx, values := peer.NewContext(r.Context(), client), peer.NewContext(context.Background(), client)
+	if !websocket.IsWebSocketUpgrade(r) { // there the request arrives later
+		arrival := &stage.Record{Context: values, Began: stage.Now()}
+		ctx, values = stage.With(ctx, arrival), arrival
+	}
 	x := newExchange(w, g.config.Memory, r.URL.Path == "/v3/kv/range")
 	defer x.end()
 	if strings.HasPrefix(r.URL.Path, "/v3/kv/") && !websocket.IsWebSocketUpgrade(r) {
 		release, err := g.config.Memory.receive(ctx, r, g.codec.bytesMax)
 		if x.releaseRequest = sync.OnceFunc(release); err != nil {
+			g.unreceived(ctx, r, err)
 			writeError(ctx, g.routes, g.codec, w, r, err)
 			return
 		}
 	}
-	values := read.WithCopies(peer.NewContext(context.Background(), client), x)
+	values = read.WithCopies(values, x)
 	ctx = inprocess.WithStreamCopies(context.WithValue(ctx, exchangeKey{}, x), x)
 	g.serveCall(x, r.WithContext(direct.WithValues(ctx, values)))
+}
+
+func (g *gateway) unreceived(ctx context.Context, r *http.Request, cause error) {
+	method := methodsByPath()[r.URL.Path]
+	ctx, err := runtime.AnnotateIncomingContext(ctx, g.routes, r, method)
+	if err == nil && method != "" && g.config.Unreceived != nil {
+		g.config.Unreceived(ctx, method, cause)
+	}
 }
 
 func (g *gateway) serveCall(w http.ResponseWriter, r *http.Request) {

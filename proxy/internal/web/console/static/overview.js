@@ -95,12 +95,12 @@ export async function slow(page) {
   const trace = (/** @type {string} */ id) => id && jaeger
     ? h('a', {href: `${jaeger}/trace/${encodeURIComponent(id)}`, target: '_blank', rel: 'noreferrer'}, h('code', {}, id.slice(0, 8))) : h('code', {}, id);
   every(page, 2, async () => {
-    /** @type {{incomplete: string, slowest: {ms: number, age: number, method: string, key: Shown, prefix?: Shown, client: Client, code: string, bytes: number, trace: string}[]}} */
+    /** @type {{incomplete: string, slowest: {ms: number, age: number, method: string, key: Shown, prefix?: Shown, client: Client, code: string, bytes: number, stage: string, trace: string}[]}} */
     const {incomplete, slowest} = await get(page, 'load');
     redraw(page.main, card('slow', 'Slowest requests', incomplete || 'last minute, all proxies',
-      table(['#Took', '#Ago', 'Method', 'Key', 'Client', 'Result', '#Size', 'Trace'], slowest.map(s =>
+      table(['#Took', '#Ago', 'Method', 'Key', 'Client', 'Result', '#Size', 'Longest stage', 'Trace'], slowest.map(s =>
         [`${number(s.ms)} ms`, `${s.age} s`, s.method, s.prefix ? rangeLink(s.prefix) : s.key.size > 0 && keyLink(s.key),
-          client(s.client), s.code, bytes(s.bytes), trace(s.trace)]),
+          client(s.client), s.code, bytes(s.bytes), s.stage, trace(s.trace)]),
       'No recent calls.')));
   });
 }

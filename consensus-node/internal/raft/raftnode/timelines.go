@@ -1,0 +1,57 @@
+package raftnode
+
+import (
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/internal/stage"
+)
+
+// timelines holds the timelines of this node's proposals until their entries are passed to apply. The
+// loop owns it.
+type timelines []timedEntry
+
+type timedEntry struct {
+	Position
+	*timeline.Entry
+}
+
+// reportSync tells the leader how long this follower has needed to make entries durable, so that a
+// trace can tell its disk from the network. The microseconds travel in the Vote field of its
+// acknowledgements, which Raft does not use in that message.
+func reportSync(msgs []*raftpb.Message, took time.Duration) {
+	for _, m := range msgs {
+		if m.GetType() == raftpb.MsgAppResp {
+			m.Vote = new(uint64(took.Microseconds()))
+		}
+	}
+}
+
+// observe records m if it acknowledges entries. The leader's own log sends such messages too.
+func (t *timelines) observe(m *raftpb.Message) {
+	if len(*t) == 0 || m.GetType() != raftpb.MsgAppResp || m.GetReject() {
+		return
+	}
+	now := stage.Now()
+	for _, e := range *t {
+		if e.Term == m.GetTerm() && e.Index <= m.GetIndex() {
+			e.Acknowledge(now, m.GetFrom(), time.Duration(m.GetVote())*time.Microsecond)
+		}
+	}
+}
+
+// take removes and returns the timelines up to the last of the entries, which are ready for apply.
+func (t *timelines) take(entries []*raftpb.Entry) (taken []*timeline.Entry) {
+	*t = slices.DeleteFunc(*t, func(e timedEntry) bool {
+		if e.Index > entries[len(entries)-1].GetIndex() {
+			return false
+		}
+		e.Ready.Pass(stage.Now())
+		taken = append(taken, e.Entry)
+		return true
+	})
+	return taken
+}

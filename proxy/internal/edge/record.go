@@ -1,0 +1,179 @@
+package edge
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
+	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// operation is a kind of call that has a record.
+type operation struct {
+	// name is "service/method", and the name of the span.
+	name   string
+	method methods.Method // zero if package methods does not list it
+	// unary calls go to the slow log. An endless call lasts until its client ends it, so it is never slow.
+	unary, endless bool
+	// polled is set if Holdfast's own tools call it continually.
+	polled bool
+}
+
+func newOperation(service, name string, unary bool) *operation {
+	op := &operation{name: service + "/" + name, unary: unary, endless: name == "Observe"}
+	if m := methodNamed(name); m.Service == service {
+		op.method = m
+	}
+	op.polled = op.method.Polled || strings.HasPrefix(service, "holdfast.status.")
+	return op
+}
+
+// record is the state of one client call from its arrival, and its context.
+type record struct {
+	stage.Record
+	op *operation
+	// x has the messages of a call that passes through encoded, and decoded those of any other.
+	x       Request
+	decoded struct{ request, response any }
+	// outer is the record that the context had, if any: either that of the call that makes this one, which is
+	// then also caller, or that of the transport, which has the waits before the request was received.
+	outer  *stage.Record
+	caller *record
+	// received is when the request had been read and decoded.
+	received stage.Time
+	// span is nil if the call has no trace ID yet. It need not be sampled.
+	span trace.Span
+	// now is the one reading of the wall clock by which the spans are dated. It is zero while tracing is off.
+	now time.Time
+}
+
+type recordKey struct{}
+
+// Value implements context.Context.
+func (r *record) Value(key any) any {
+	if _, ok := key.(recordKey); ok {
+		return r
+	}
+	return r.Record.Value(key)
+}
+
+// recordOf returns the record of a call, or nil.
+func recordOf(ctx context.Context) *record {
+	r, _ := ctx.Value(recordKey{}).(*record)
+	return r
+}
+
+// arrive starts the record of a call. The caller must pass it to finish.
+func (e *Edge) arrive(ctx context.Context, op *operation) *record {
+	r := &record{op: op, outer: stage.From(ctx)}
+	if r.outer != nil {
+		r.caller, r.Began = recordOf(ctx), r.outer.Began
+	}
+	if r.outer == nil || r.caller != nil {
+		r.Began = stage.Now()
+	}
+	r.Context = ctx
+	if r.caller == nil { // the steps of a lock are of interest if it waits later
+		r.DetailFrom = r.Began.Add(e.config.SlowAfter / 2)
+	}
+	return r
+}
+
+// receive records that the request has been received, and decides whether the call is sampled.
+func (e *Edge) receive(r *record, request any) {
+	r.decoded.request = request
+	if e.config.Tracer == nil {
+		r.received = stage.Now()
+		return
+	}
+	r.now = time.Now()
+	r.received = stage.At(r.now)
+	parent := r.parent()
+	if (r.caller != nil || r.routine()) && !trace.SpanContextFromContext(parent).IsSampled() {
+		return
+	}
+	r.span = e.startSpan(parent, r)
+	if r.sampled() {
+		r.DetailFrom = 0
+	} else if e.kept == nil {
+		r.span = nil // no log may name this trace
+	}
+}
+
+// parent returns a context with the parent of the call's span, if it has one.
+func (r *record) parent() context.Context {
+	if r.caller != nil {
+		return trace.ContextWithSpanContext(context.Background(), r.caller.spanContext())
+	}
+	if incoming := telemetry.Incoming(r); incoming != context.Context(r) {
+		return incoming
+	}
+	return context.Background() // the SDK searches the context several times
+}
+
+var serverKind = trace.WithSpanKind(trace.SpanKindServer)
+
+// startSpan starts the call's server span, dated at its arrival.
+func (e *Edge) startSpan(parent context.Context, r *record, more ...trace.SpanStartOption) trace.Span {
+	arrived := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.Began))
+	_, span := e.config.Tracer.Start(parent, r.op.name, append(more, serverKind, arrived)...) //nolint:spancheck // the report ends it
+	return span                                                                               //nolint:spancheck // as above
+}
+
+// routine reports whether the call is one that an idle system makes: a poll by a backup or a migration, or a
+// read by the console. Such a call starts no trace unless it is slow.
+func (r *record) routine() bool {
+	if r.polls() {
+		return true
+	}
+	conn := connectionOf(r)
+	return conn != nil && conn.unrecorded && !r.op.method.MayWrite
+}
+
+// polls reports whether the call is a poll. Backups and migrations poll the revision by reading the lowest key.
+func (r *record) polls() bool {
+	if r.op.method.ID != consensusv1.Method_METHOD_RANGE {
+		return r.op.polled
+	}
+	key, end := keys.First(r.op.method.ID, r.x.call.Request)
+	return string(key) == usage.LowestKey && len(end) == 0
+}
+
+// spanContext returns the context of the call's span, or else of its caller's. It is invalid if there is neither.
+func (r *record) spanContext() (none trace.SpanContext) {
+	switch {
+	case r == nil:
+		return none
+	case r.span == nil:
+		return r.caller.spanContext()
+	}
+	return r.span.SpanContext()
+}
+
+// encodedSpan returns the span context for other services, or nil. A node gets that of a call that is not
+// sampled too, for its slow log.
+func (r *record) encodedSpan() []byte { return telemetry.EncodeSpanContext(r.spanContext()) }
+
+func (r *record) sampled() bool { return r.span != nil && r.span.SpanContext().IsSampled() }
+
+// whole returns the stage of the whole call.
+func (r *record) whole(ended stage.Time) stage.Stage {
+	receive := stage.Stage{Name: stage.Receive, Start: r.Began, End: r.received}
+	if r.caller == nil {
+		receive.Children = r.outer.Stages()
+	}
+	return stage.Stage{Name: stage.Handle, Start: r.Began, End: ended, Children: append([]stage.Stage{receive}, r.Stages()...)}
+}
+
+// Unreceived reports a call of the named method that has failed before it reached the Chain.
+func (e *Edge) Unreceived(ctx context.Context, method string, err error) {
+	e.finish(e.arrive(ctx, newOperation(methodNamed(method).Service, method, true)), err)
+}

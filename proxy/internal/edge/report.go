@@ -1,0 +1,205 @@
+package edge
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// The reasons for which a trace is kept although the call was not sampled. Each has its own rate limit, so
+// that a client that repeats a mistake hides neither slow calls nor failures.
+const (
+	keptSlow     = "slow"
+	keptFailed   = "failed"
+	keptRejected = "rejected"
+
+	keptPerSecond, keptBurst = 10, 100
+)
+
+// keptFor returns the option with which the sampler of package telemetry accepts any span, unless its ratio is 0.
+func keptFor(reason string) trace.SpanStartOption { return trace.WithAttributes(attribute.String("holdfast.kept", reason)) }
+
+// newKeptLimits returns the limit for each reason, or nil if the tracer, which may be nil, keeps no traces.
+func newKeptLimits(tracer trace.Tracer) map[string]*rate.Limiter {
+	if tracer == nil {
+		return nil
+	}
+	if _, probe := tracer.Start(context.Background(), "probe", keptFor(keptSlow)); !probe.IsRecording() {
+		return nil // the probe is never ended, and so never exported
+	}
+	limits := map[string]*rate.Limiter{}
+	for _, reason := range []string{keptSlow, keptFailed, keptRejected} {
+		limits[reason] = rate.NewLimiter(keptPerSecond, keptBurst)
+	}
+	return limits
+}
+
+// report is what remains to be written about a call that has ended. It does not retain the call's messages.
+type report struct {
+	whole stage.Stage
+	now   time.Time // see record.now
+	// Each of span, line and sample is nil if the call does not go there.
+	span   trace.Span
+	line   func(context.Context, ...any)
+	sample *usage.Sample
+	// attrs are further attributes of the line.
+	attrs         []any
+	user, address string
+}
+
+// finish makes a call's trace, slow log line and load sample from its record, as far as it has them. It does not
+// block. It returns the call's duration, and its trace if that is exported.
+func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceID) {
+	if r.received == 0 {
+		e.receive(r, nil)
+	}
+	ended := stage.Now()
+	took = ended.Sub(r.Began)
+	out := report{sample: e.sampleCall(r, took, err)}
+	if r.sampled() {
+		out.span = r.span
+	}
+	if r.caller != nil {
+		step := r.whole(ended)
+		step.Name, step.Outcome, step.Exported = r.op.name, status.Code(err).String(), r.sampled()
+		r.caller.Add(step)
+		r.caller.Inherit(&r.Record)
+	} else if slow := e.config.Slow.Slow(took) && !r.op.endless; slow || err != nil || r.Logged.Load() {
+		e.keep(r, &out, took, slow, err)
+	}
+	if out.span != nil {
+		id = out.span.SpanContext().TraceID()
+		e.describe(r, out.span, err)
+	}
+	switch {
+	case out.span != nil, out.line != nil, out.sample != nil && e.config.Usage.AmongSlowest(took) && !r.Empty():
+		out.whole, out.now = r.whole(ended), r.now
+		e.writeSoon(r.Context, out, r.Incomplete.Load())
+	case out.sample != nil:
+		e.addSample(r, out.sample)
+	}
+	return took, id
+}
+
+// keep gives the report of a slow or failed call its line and its span, within the rate limits. A trace that a
+// slow log names is always kept, because that log has its own limit.
+func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err error) {
+	if slow && r.op.unary {
+		out.line = e.config.Slow.Reserve(took, "/"+r.op.name, r.op.method.ID, r.x.call.Request)
+		out.attrs = r.logAttrs(err)
+	}
+	if out.span != nil || e.kept == nil {
+		return
+	}
+	reason := keptSlow
+	switch {
+	case out.line != nil, r.Logged.Load():
+	case r.routine(), r.op.endless && r.Err() != nil:
+		return
+	case slow && !r.op.unary && e.kept[keptSlow].Allow():
+	case err == nil:
+		return
+	default:
+		reason = keptRejected
+		if stage.ServerFault(err) {
+			reason = keptFailed
+		}
+		if !e.kept[reason].Allow() {
+			return
+		}
+	}
+	parent := r.parent()
+	if !trace.SpanContextFromContext(parent).IsValid() { // a node may have logged this trace ID
+		parent = trace.ContextWithSpanContext(parent, trace.SpanContext{}.WithTraceID(r.spanContext().TraceID()))
+	}
+	if span := e.startSpan(parent, r, keptFor(reason)); span.IsRecording() {
+		out.span = span
+	}
+}
+
+func (r *record) logAttrs(err error) []any {
+	attrs := []any{"code", status.Code(err).String()}
+	if err == nil && r.x.call.Method != 0 {
+		attrs = append(attrs, "response_bytes", r.x.Size())
+	}
+	if client, ok := peer.FromContext(r); ok {
+		attrs = append(attrs, "remote", client.Addr.String())
+	}
+	return attrs
+}
+
+// describe adds the call's messages and outcome to its span.
+func (e *Edge) describe(r *record, span trace.Span, err error) {
+	shown, x := e.config.TraceKeys, &r.x
+	attrs := slices.Concat(telemetry.RPCAttributes(r.op.name), shown.Decoded(r.decoded.request), shown.Decoded(r.decoded.response))
+	if method := x.call.Method; method != 0 {
+		attrs = append(attrs, shown.Request(method, x.call.Request)...)
+		if err == nil && r.op.unary {
+			attrs = append(attrs, spans.Response(method, x.reply.Data, x.Size(), x.reply.Revision)...)
+		}
+	}
+	span.SetAttributes(attrs...)
+	spans.SetOutcome(span, err)
+}
+
+// writeSoon writes a report once the user of ctx is known and, if the record is incomplete, a node has had the
+// time to add its stages. Usually that is at once.
+func (e *Edge) writeSoon(ctx context.Context, out report, incomplete bool) {
+	_, out.address = e.originOf(ctx)
+	e.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) { //nolint:contextcheck // the call has ended
+		out.user = user
+		if incomplete {
+			time.AfterFunc(e.config.Topology.Timing().Of(calls.ExplainWithin), func() { e.writeReport(&out) })
+		} else {
+			e.writeReport(&out)
+		}
+	})
+}
+
+func (e *Edge) writeReport(out *report) {
+	whole := out.whole.Settled()
+	longest, took := whole.Longest()
+	writer := spans.Writer{Tracer: e.config.Tracer, Keys: e.config.TraceKeys, Member: e.memberOf, Now: out.now}
+	var exported trace.SpanContext
+	if out.span != nil {
+		exported = out.span.SpanContext()
+		out.span.SetAttributes(spans.Client(out.user, out.address)...)
+		writer.End(out.span, &whole, longest, took)
+	}
+	if out.line != nil {
+		attrs := slices.Concat(out.attrs, stage.LogAttrs(longest.Name, e.memberOf(longest), took))
+		out.line(trace.ContextWithSpanContext(context.Background(), exported), attrs...)
+	}
+	if sample := out.sample; sample != nil {
+		sample.Client.User, sample.Trace, sample.LongestStage = out.user, exported.TraceID(), writer.Label(longest)
+		e.config.Usage.Add(time.Now(), *sample)
+	}
+}
+
+// memberOf returns the name of the process that a stage belongs to.
+func (e *Edge) memberOf(s *stage.Stage) string {
+	if s.Member == 0 {
+		return spans.Text(cmp.Or(s.Instance, e.config.Name))
+	}
+	state, _ := e.config.Topology.State()
+	for i := range state.Members {
+		if m := &state.Members[i]; m.ID == s.Member && m.Name != "" {
+			return spans.Text(m.Name)
+		}
+	}
+	return strconv.FormatUint(s.Member, 16)
+}

@@ -1,0 +1,106 @@
+package edge
+
+import (
+	"context"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/proxy/internal/lease"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+)
+
+// A bidirectional stream can last for months, so it has no record. While tracing is on, each keepalive
+// and each creation of a watch has one instead.
+var (
+	keepAliveOperation = newOperation("etcdserverpb.Lease", "LeaseKeepAlive", false)
+	watchOperation     = newOperation("etcdserverpb.Watch", "Watch", false)
+)
+
+// keepAliveTrace returns the Trace of a stream, or nil if tracing is off.
+func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
+	if e.config.Tracer == nil {
+		return nil
+	}
+	return func(id int64) (span []byte, _ func(string, int64, error)) {
+		r := e.arrive(ctx, keepAliveOperation)
+		e.receive(r, nil)
+		if r.sampled() {
+			span = r.encodedSpan()
+		}
+		return span, func(owner string, ttlS int64, err error) {
+			if now := stage.Now(); now >= r.DetailFrom || err != nil {
+				r.decoded.response = &pb.LeaseKeepAliveResponse{ID: id, TTL: ttlS}
+				r.Add(stage.Stage{Name: stage.LeaseOwner, Instance: owner, Start: r.received, End: now})
+			}
+			e.finish(r, err)
+		}
+	}
+}
+
+// watchCreations is a Watch stream that records each creation of a watch, from its request to its response.
+// Those responses are in the order of their requests.
+type watchCreations struct {
+	grpc.ServerStream
+	edge *Edge
+
+	mu      sync.Mutex
+	pending []*record // the stream's limit on unanswered requests applies
+}
+
+// RecvMsg starts a record if it receives a create request.
+func (w *watchCreations) RecvMsg(message any) error {
+	if err := w.ServerStream.RecvMsg(message); err != nil {
+		return err
+	}
+	var request pb.WatchRequest
+	if proto.Unmarshal(message.(*wire.Frame).Data, &request) == nil && request.GetCreateRequest() != nil {
+		r := w.edge.arrive(w.Context(), watchOperation)
+		w.edge.receive(r, request.GetCreateRequest())
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.pending = append(w.pending, r)
+	}
+	return nil
+}
+
+// SendMsg ends the oldest record if it sends the response to a create request.
+func (w *watchCreations) SendMsg(message any) error {
+	const createdField = 3 // of WatchResponse
+	data := message.(*wire.Frame).Data
+	w.mu.Lock()
+	if len(w.pending) > 0 && wire.PeekVarint(data, createdField) != 0 {
+		response := &pb.WatchResponse{}
+		err := proto.Unmarshal(data, response)
+		if response.GetCanceled() {
+			err = status.Error(codes.Canceled, response.GetCancelReason())
+		}
+		w.finishOldest(response, err)
+	}
+	w.mu.Unlock()
+	return w.ServerStream.SendMsg(message)
+}
+
+// end ends the remaining records with the error of the stream.
+func (w *watchCreations) end(err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for len(w.pending) > 0 {
+		w.finishOldest(nil, err)
+	}
+}
+
+// finishOldest ends the oldest record. The caller holds w.mu.
+func (w *watchCreations) finishOldest(response any, err error) {
+	r := w.pending[0]
+	w.pending[0] = nil
+	w.pending = w.pending[1:]
+	r.decoded.response = response
+	r.Add(stage.Stage{Name: stage.ReadBarrier, Start: r.received, End: stage.Now()})
+	w.edge.finish(r, err)
+}
