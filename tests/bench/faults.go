@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/internal/impair"
@@ -43,8 +44,9 @@ func (f *faultSettings) check() error {
 
 // rig holds the parts of faults that must be in place before the nodes start.
 type rig struct {
-	disks   map[string]*impair.Disk
-	network *relay.Network
+	disks     map[string]*impair.Disk
+	network   *relay.Network
+	collector *grpc.Server // of traces; may be nil
 }
 
 // layOut returns the system's layout with the relays and disks that the row needs. The caller closes the rig,
@@ -68,7 +70,11 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 			g.disks[name] = disk
 		}
 	}
-	return sys.layout(s, r, data, ports), nil
+	layout := sys.layout(s, r, data, ports)
+	if r.traced && !slices.Contains(s.against, s.bin) {
+		return layout, g.collect(ctx, layout)
+	}
+	return layout, nil
 }
 
 // relay starts a relay before each process that others dial, and adds its port to via.
@@ -105,6 +111,9 @@ func (g *rig) wrap(layout runner.Layout) {
 }
 
 func (g *rig) close() (err error) {
+	if g.collector != nil {
+		g.collector.Stop()
+	}
 	if g.network != nil {
 		g.network.Close()
 	}

@@ -36,6 +36,7 @@ type row struct {
 	onRequest   bool                      // takes too long to run with all rows
 	recorded    bool                      // needs -recording
 	replica     bool                      // the split system has a read replica
+	traced      bool                      // the current build exports traces
 	limited     bool                      // the result is the least memory limit under which the row succeeds
 	oursOnly    bool                      // exceeds etcd's capacity
 	sameOnEtcd  bool                      // differs from its base only by ownArgs
@@ -109,6 +110,7 @@ func rows() []row {
 	three = append(append(three, backupRows()...), undoRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
+	three = append(three, tracingRows()...)
 	three = append(append(three, usageRows()...), memoryRows()...)
 	all := make([]row, 0, 2*len(three))
 	for _, r := range three {
