@@ -159,6 +159,7 @@ services:
       args: {<<: *build-args, SERVICE: lease-service}
     environment:
       <<: *inner
+      HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     depends_on: *with-consensus
 
@@ -181,6 +182,7 @@ services:
       # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
       HOLDFAST_DRAIN_TIMEOUT: 5s
+      HOLDFAST_TRACE_KEYS: ${HOLDFAST_TRACE_KEYS:-full}
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
     # The same check as HAProxy's. During an alarm, reads still work and clients must be able to
     # connect to disarm it.
@@ -279,7 +281,11 @@ services:
     volumes:
       - ./deploy/jaeger/config.yaml:/etc/jaeger/config.yaml:ro
     tmpfs: [/tmp]
-    ports: ["127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}:16686"]
+    ports:
+      - "127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}:16686"
+      # For the spans of your own application.
+      - "127.0.0.1:${HOLDFAST_OTLP_GRPC_PORT:-4317}:4317"
+      - "127.0.0.1:${HOLDFAST_OTLP_HTTP_PORT:-4318}:4318"
 
   prometheus:
     <<: *service
@@ -296,6 +302,7 @@ services:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
       - --storage.tsdb.retention.time=2d
+      - --enable-feature=exemplar-storage
     healthcheck:
       test: ["CMD", "/health", "http://127.0.0.1:9090/-/healthy"]
       interval: 3s

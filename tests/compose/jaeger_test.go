@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
 )
 
 // traceTimeout bounds the way of a span to Jaeger's answers: batches in the service and in Jaeger, and a slow machine.
@@ -23,9 +24,13 @@ const traceTimeout = 60 * time.Second
 type jaegerTrace struct {
 	TraceID string `json:"traceID"`
 	Spans   []struct {
-		ID         string `json:"spanID"`
-		Name       string `json:"operationName"`
-		Process    string `json:"processID"`
+		ID      string `json:"spanID"`
+		Name    string `json:"operationName"`
+		Process string `json:"processID"`
+		Tags    []struct {
+			Key   string `json:"key"`
+			Value any    `json:"value"`
+		} `json:"tags"`
 		References []struct {
 			Kind string `json:"refType"`
 			Span string `json:"spanID"`
@@ -54,9 +59,9 @@ func (j *jaegerTrace) String() string {
 	return out.String()
 }
 
-// traces asks Jaeger for the newest traces in which the service has an operation.
-func (e *engine) traces(ctx context.Context, service, operation string) ([]jaegerTrace, error) {
-	query := url.Values{"service": {service}, "operation": {operation}, "limit": {"100"}, "lookback": {"1h"}}
+// traces asks Jaeger for the newest traces that match a query.
+func (e *engine) traces(ctx context.Context, query url.Values) ([]jaegerTrace, error) {
+	query.Set("limit", "100")
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+e.address("HOLDFAST_JAEGER_PORT")+"/api/traces?"+query.Encode(), http.NoBody)
 	if err != nil {
 		return nil, err
@@ -85,7 +90,7 @@ func (e *engine) traced(t *testing.T, service, operation string, services ...str
 	defer cancel()
 	var last string
 	for {
-		traces, err := e.traces(ctx, service, operation)
+		traces, err := e.traces(ctx, url.Values{"service": {service}, "operation": {operation}})
 		last = fmt.Sprint(len(traces), " traces, ", err)
 		for _, trace := range traces {
 			last = trace.String()
@@ -129,4 +134,45 @@ func leaveTraces(t *testing.T, client *clientv3.Client) {
 		}
 	}
 	require.Fail(t, "the watch ended before the lease did", "%v", ctx.Err())
+}
+
+// tag returns the first value of an attribute in the trace, or nil.
+func (j *jaegerTrace) tag(key string) any {
+	for _, s := range j.Spans {
+		for _, tag := range s.Tags {
+			if tag.Key == key {
+				return tag.Value
+			}
+		}
+	}
+	return nil
+}
+
+// slowPutIsFound delays a put that is not sampled by pausing both followers, and finds it by its key.
+func (e *engine) slowPutIsFound(t *testing.T, client *clientv3.Client) {
+	t.Helper()
+	const key, id = "/slow/put", "5af7651916cd43dd8448eb211c80319c"
+	leader := e.member(t, client, true)
+	followers := slices.DeleteFunc([]string{"consensus-1", "consensus-2", "consensus-3"}, func(name string) bool { return name == leader })
+	containers := []string{e.containers(t, followers[0])[0], e.containers(t, followers[1])[0]}
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", "00-"+id+"-b7ad6b7169203331-00")
+	e.must(t, append([]string{"docker", "pause"}, containers...)...)
+	ctx, cancel := context.WithTimeout(ctx, 600*time.Millisecond) // less than the leader waits for a quorum
+	defer cancel()
+	_, err := client.Put(ctx, key, "v")
+	e.must(t, append([]string{"docker", "unpause"}, containers...)...)
+	require.Error(t, err)
+
+	var found []jaegerTrace
+	require.Eventually(t, func() bool {
+		found, err = e.traces(t.Context(), url.Values{"service": {"proxy"}, "tag": {"holdfast.key:" + key}})
+		return err == nil && len(found) > 0
+	}, traceTimeout, pollPause)
+	put := &found[0]
+	t.Logf("the slow put in Jaeger:\n%s", put)
+	require.Equal(t, id, put.TraceID)
+	require.Equal(t, "ack", put.tag("holdfast.longest_stage"))
+	require.Contains(t, followers, put.tag("holdfast.longest_stage.member"))
+	host := e.must(t, "docker", "inspect", "--format", "{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}", containers[0])
+	require.Equal(t, strings.TrimSpace(host), put.tag("client.address"), "the client's address, not the balancer's")
 }
