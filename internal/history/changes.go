@@ -17,11 +17,13 @@ import (
 // Changes implements [Source].
 func (c *Cluster) Changes(ctx context.Context, q Query) iter.Seq2[Change, error] {
 	return Sequence(func(emit func(Change) bool) error {
+		asked := q
 		q, err := c.bound(ctx, q)
 		if err != nil || q.Since >= q.Until {
 			return err
 		}
-		err = c.listChanges(ctx, q, func(change Change) bool {
+		// With the head as its limit, the list would omit an undo that is still running.
+		err = c.listChanges(ctx, asked, func(change Change) bool {
 			q.Until = change.Revision - 1 // the next page may come from a member of an earlier release
 			return emit(change)
 		})

@@ -226,7 +226,8 @@ func TestUndo(t *testing.T) {
 			w.undo(t, http.MethodPost, revision))
 		require.Len(t, w.values(t, "/many/"), 1500)
 		require.Equal(t, []string{written + "=new"}, w.values(t, written))
-		require.Regexp(t, fmt.Sprintf(`^\{"changes":\[\{[^{]*\{[^{]*"created":1499,[^{]*"undo":\{"reverts":"%d"\}\},\{"revision":"%d"`,
+		require.Regexp(t, fmt.Sprintf(`^\{"changes":\[\{[^{]*\{[^{]*"created":1499,[^{]*`+
+			`"undo":\{"reverts":"%d"\}\},\{"revision":"%d"`,
 			revision, revision+2), w.get(t, http.StatusOK, "/api/timeline"), "its transactions are one row")
 		require.Equal(t, "restored 0, deleted 1499, unchanged 0, skipped []", w.undo(t, http.MethodPost, revision+10))
 	})

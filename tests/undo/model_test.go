@@ -121,6 +121,12 @@ func (m *model) learn(undo int64) {
 			set(r.state, key, entry{string(event.Kv.GetValue()), event.Kv.GetLease()})
 		}
 	}
+	// A lease that an undo has granted again would expire during a slow run.
+	leases, err := m.client.Leases(ctx)
+	require.NoError(m.t, err)
+	for _, lease := range leases.Leases {
+		m.must(m.client.KeepAliveOnce(ctx, lease.ID))
+	}
 }
 
 func set(state map[string]entry, key string, e entry) {

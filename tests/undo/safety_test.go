@@ -84,6 +84,7 @@ func TestAnUndoIsOneChange(t *testing.T) {
 		undo := launch.Start(t, s.command("undo", "last", "--yes"), timeout)
 		<-written
 		between := s.put("/app/between", "kept")
+		require.Contains(t, s.run(success, "history"), "(undo of revision", "it is listed while it runs")
 		require.Equal(t, success, undo.ExitCode(t))
 		last := s.revision()
 		require.Less(t, between, last)
@@ -95,7 +96,8 @@ func TestAnUndoIsOneChange(t *testing.T) {
 			c.Start(t, name)
 		}
 		older := fmt.Sprintf(`%d .* created /app/between\n%d .* deleted 2,000 keys`, between, deleted)
-		require.Regexp(t, fmt.Sprintf(`CHANGE\n%d .* 20 kB  created 2,000 keys under /app/ \(undo of revision %d, in revisions %d to %[1]d\)\n`,
+		require.Regexp(t, fmt.Sprintf(`CHANGE\n%d .* 20 kB  created 2,000 keys under /app/ `+
+			`\(undo of revision %d, in revisions %d to %[1]d\)\n`,
 			last, deleted, deleted+1)+older, s.run(success, "history"))
 		require.Regexp(t, `CHANGE\n`+older, s.run(success, "history", "--until", between))
 		require.Regexp(t, `(?s)is itself an undo.*would delete 2,000 keys`, s.run(success, "undo", "last", "--dry-run"))

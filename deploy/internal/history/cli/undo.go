@@ -138,7 +138,8 @@ func (p *proposal) checkSecond(ctx context.Context, source history.Source, keys 
 	if last == 0 {
 		return nil
 	}
-	kept := fmt.Sprintf("time includes revision %d, which was written in that second; to undo it too, pass --since %d", last, last-1)
+	kept := fmt.Sprintf("time includes revision %d, which was written in that second; "+
+		"to undo it too, pass --since %d", last, last-1)
 	if first != last {
 		kept = fmt.Sprintf("time includes revisions %d to %d, which were written in that second; "+
 			"to undo one of them too, pass the revision before it as --since", first, last)
