@@ -15,6 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/logging"
 	"github.com/holdfastdb/holdfast/services/network"
 )
 
@@ -25,10 +27,13 @@ type processBus struct {
 	nats   *server.Server
 	url    string // URL of the embedded server, with credentials that allow publishing
 	logger *slog.Logger
+
+	backlog *busBacklog // of the embedded server
+	limits  bus.Limits  // of the connections to it
 }
 
 // newProcessBus starts the bus. Without --bus-listen, the bus is in memory and opens no port.
-func newProcessBus(s busSettings, n *network.Network, logger *slog.Logger) (*processBus, error) {
+func newProcessBus(s busSettings, n *network.Network, memory *fair.Budget, logger *slog.Logger) (*processBus, error) {
 	if s.listen == "" {
 		return &processBus{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
 	}
@@ -37,6 +42,8 @@ func newProcessBus(s busSettings, n *network.Network, logger *slog.Logger) (*pro
 	if err != nil {
 		return nil, err
 	}
+	options.MaxPending = int64(memory.Scale(backlogBytes))
+	options.WriteDeadline = backlogWriteTimeout
 	nats, err := server.NewServer(options)
 	if err != nil {
 		return nil, failure.Wrap(failure.Config, fmt.Sprintf("cannot start the NATS server for --bus-listen %s", s.listen), err)
@@ -48,7 +55,12 @@ func newProcessBus(s busSettings, n *network.Network, logger *slog.Logger) (*pro
 		return nil, failure.New(failure.Config, fmt.Sprintf("cannot listen on --bus-listen %s: free the port or choose another", s.listen))
 	}
 	address := url.URL{Scheme: "nats", User: url.UserPassword(program, password), Host: nats.Addr().String()}
-	return &processBus{nats: nats, url: address.String(), logger: logger}, nil
+	backlog := &busBacklog{
+		server: nats, limitBytes: options.MaxPending, logger: logger, warnings: logging.Limiter{Interval: time.Minute},
+	}
+	memory.Track("bus_subscribers", backlog.heldBytes.Load)
+	limits := bus.Limits{}.Scaled(memory.Scale)
+	return &processBus{nats: nats, url: address.String(), logger: logger, backlog: backlog, limits: limits}, nil
 }
 
 // serverOptions returns the options of a server on which only the holder of password can publish.
@@ -88,7 +100,7 @@ func (l *processBus) connect(name string) (bus.Bus, error) {
 	if l.memory != nil {
 		return l.memory.Connect(), nil
 	}
-	return bus.NewNATS(bus.NATSConfig{URL: l.url, Name: name, Logger: l.logger, InProcess: l.nats})
+	return bus.NewNATS(bus.NATSConfig{URL: l.url, Name: name, Logger: l.logger, InProcess: l.backlog, Limits: l.limits})
 }
 
 // close shuts down the embedded server. Call it after its users have stopped.

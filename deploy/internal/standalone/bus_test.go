@@ -22,7 +22,7 @@ func TestBadBusUsersFile(t *testing.T) {
 	} {
 		path := filepath.Join(t.TempDir(), "users")
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		_, err := newProcessBus(busSettings{listen: "127.0.0.1:0", usersFile: path}, nil, slog.New(slog.DiscardHandler))
+		_, err := newProcessBus(busSettings{listen: "127.0.0.1:0", usersFile: path}, nil, nil, slog.New(slog.DiscardHandler))
 		require.ErrorContains(t, err, want)
 		require.ErrorContains(t, err, path)
 		require.NotContains(t, err.Error(), "s3c")

@@ -74,7 +74,7 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	if err := cmp.Or(clientErr, peerErr, metricsErr); err != nil {
 		return nil, lifecycle.StartError(ctx, err)
 	}
-	if a.changes, err = newProcessBus(s.bus, a.Network, component(a.Logger, "bus")); err != nil {
+	if a.changes, err = newProcessBus(s.bus, a.Network, a.Memory, component(a.Logger, "bus")); err != nil {
 		return nil, err
 	}
 	a.Defer(a.changes.close)

@@ -1,0 +1,67 @@
+package standalone
+
+import (
+	"bufio"
+	"fmt"
+	"log/slog"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+func TestSubscribersThatStopReadingStayWithinTheBudget(t *testing.T) {
+	const stalled, messageBytes, timeout = 12, 128 << 10, 30 * time.Second
+	budget := fair.NewBudget(128 << 20)
+	b, err := newProcessBus(busSettings{listen: "127.0.0.1:0"}, nil, budget, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer b.close()
+	publisher, err := b.connect("publisher")
+	require.NoError(t, err)
+	defer publisher.Close()
+	require.Eventually(t, publisher.Connected, timeout, time.Millisecond)
+
+	reader, err := nats.Connect(b.nats.Addr().String(), nats.NoReconnect())
+	require.NoError(t, err)
+	defer reader.Close()
+	messages, err := reader.SubscribeSync("changes")
+	require.NoError(t, err)
+	require.NoError(t, reader.Flush())
+	for range stalled {
+		conn, err := net.Dial("tcp", b.nats.Addr().String())
+		require.NoError(t, err)
+		defer conn.Close()
+		fmt.Fprint(conn, "CONNECT {}\r\nSUB changes 1\r\nPING\r\n")
+		for lines := bufio.NewScanner(conn); lines.Text() != "PONG"; {
+			require.True(t, lines.Scan(), lines.Err())
+		}
+	}
+
+	exchange := func(bytes int) {
+		require.NoError(t, publisher.Publish("changes", nil, make([]byte, bytes)))
+		_, err := messages.NextMsg(timeout)
+		require.NoError(t, err, "a subscriber that reads gets every message")
+	}
+	var reported int64
+	for began := time.Now(); b.nats.NumClients() > 2; {
+		require.Less(t, time.Since(began), timeout, "the stalled subscribers stay connected")
+		exchange(messageBytes)
+		list, err := b.nats.Connz(nil)
+		require.NoError(t, err)
+		var pending int64
+		for _, conn := range list.Conns {
+			pending += int64(conn.Pending)
+		}
+		require.Less(t, pending, budget.Size()/8+2*stalled*messageBytes)
+		reported = max(reported, budget.Held()["bus_subscribers"])
+	}
+	require.Greater(t, reported, int64(messageBytes))
+	require.Eventually(t, func() bool {
+		return publisher.Publish("heartbeat", nil, nil) == nil && budget.Held()["bus_subscribers"] == 0
+	}, timeout, 50*time.Millisecond, "the memory returns to the budget")
+	exchange(1)
+}
