@@ -155,7 +155,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no connection to NATS"
-          description: Watches continue over direct streams. Lease events are not delivered.
+          description: Watches continue over direct streams. Lease events wait, and are dropped once their queue is full.
       - alert: HoldfastCertificateExpiresSoon
         expr: holdfast_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -169,7 +169,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast-watch-hub, instance: h}
             exp_annotations:
               summary: h has no connection to NATS
-              description: Watches continue over direct streams. Lease events are not delivered.
+              description: Watches continue over direct streams. Lease events wait, and are dropped once their queue is full.
       - eval_time: 2m
         alertname: HoldfastLeaseServiceLate
         exp_alerts:

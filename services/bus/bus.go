@@ -19,7 +19,7 @@
 //     after messages that follow the gap, and a message lost before it reaches the subscriber is
 //     not reported. Treat onGap as a prompt to check for missing data; only revisions or sequence numbers in
 //     the messages can prove that nothing is missing.
-//   - Messages are not replayed after an interruption.
+//   - Messages are not replayed after an interruption, except those of PublishAtLeastOnce.
 //
 // # Caller's responsibilities
 //
@@ -42,7 +42,8 @@ type Cause string
 const (
 	// SlowConsumer means that the subscription's queue was full and messages were dropped.
 	SlowConsumer Cause = "slow_consumer"
-	// Disconnect means that the connection was lost. No messages arrive until it is restored.
+	// Disconnect means that the connection was lost, or that the server has refused the subscription.
+	// No messages arrive until it is restored.
 	Disconnect Cause = "disconnect"
 	// Reconnect means that the connection was restored. Messages published in the meantime were
 	// lost.

@@ -13,5 +13,8 @@ func Link(b Bus) *consensusv1.BusLink {
 	if !ok || nats.inProcess {
 		return nil
 	}
-	return &consensusv1.BusLink{Servers: strings.ToValidUTF8(nats.servers, "?"), Connected: nats.Connected()}
+	return &consensusv1.BusLink{
+		Servers: strings.ToValidUTF8(nats.servers, "?"), Connected: nats.Connected(),
+		Denied: nats.denials.current(), Received: nats.received.Load(),
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/url"
@@ -70,8 +71,12 @@ type natsBus struct {
 	up      atomic.Bool  // avoids conn's lock, which a write to a slow server can hold
 	carries atomic.Int64 // maximum payload size
 	dropped atomic.Uint64
-	written chan struct{} // closed when the write goroutine has exited
+	written chan struct{} // closed when both write goroutines have exited
 	over    chan struct{} // closed when the connection is no longer needed
+
+	unconfirmed *queue // the messages of PublishAtLeastOnce
+	received    atomic.Uint64
+	denials     denials
 
 	warnings  logging.Limiter
 	inProcess bool        // the server is embedded
@@ -92,6 +97,7 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	}
 	b.carries.Store(PayloadBytesMax)
 	b.queue = newQueue(b.limits.PublishMessagesMax, b.limits.PublishBytesMax)
+	b.unconfirmed = newQueue(math.MaxInt, b.limits.PublishBytesMax/2)
 	opts := b.options(config.Name)
 	if config.InProcess != nil {
 		opts = append(opts, nats.InProcessServer(config.InProcess))
@@ -112,7 +118,13 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	if config.Metrics != nil {
 		b.show(config.Metrics)
 	}
-	go b.write()
+	go func() {
+		var writers sync.WaitGroup
+		writers.Go(b.writeUnconfirmed)
+		b.write()
+		writers.Wait()
+		close(b.written)
+	}()
 	go b.keep(config.URL, identity, opts)
 	return b, nil
 }
@@ -273,6 +285,7 @@ func (b *natsBus) setConnection(c *nats.Conn) []*natsSubscription {
 // asyncError handles the errors that nats.go reports asynchronously.
 func (b *natsBus) asyncError(_ *nats.Conn, sub *nats.Subscription, err error) {
 	if sub == nil || !errors.Is(err, nats.ErrSlowConsumer) {
+		b.noteRefusal(err)
 		b.warn(err.Error(), "bus error", err)
 		return
 	}
@@ -307,22 +320,24 @@ func (b *natsBus) currentLocked() []*natsSubscription {
 	return slices.Collect(maps.Keys(b.subscriptions))
 }
 
-// write drains the send queue. No other goroutine publishes on the connection, because a slow
+// write drains the send queue. Callers never publish on the connection themselves, because a slow
 // server can keep the connection's lock held.
 func (b *natsBus) write() {
-	defer close(b.written)
 	for {
 		_, messages, ok := b.queue.take()
 		if !ok {
 			return
 		}
 		for _, m := range messages {
-			err := b.conn.Load().PublishMsg(&nats.Msg{Subject: m.Subject, Header: nats.Header(m.Header), Data: m.Payload})
-			if err != nil {
+			if send(b.conn.Load(), m) != nil {
 				b.dropped.Add(1)
 			}
 		}
 	}
+}
+
+func send(conn *nats.Conn, m Message) error {
+	return conn.PublishMsg(&nats.Msg{Subject: m.Subject, Header: nats.Header(m.Header), Data: m.Payload})
 }
 
 func (b *natsBus) Publish(subject string, header Header, payload []byte) error {
@@ -342,7 +357,8 @@ func (b *natsBus) PublishValue(subject string, header Header, value Value) error
 	return b.Publish(subject, header, payload)
 }
 
-func (b *natsBus) enqueue(m Message) error {
+// check returns the reason why m can never be sent, or nil.
+func (b *natsBus) check(m Message) error {
 	switch {
 	case !validSubject(m.Subject):
 		return ErrSubject
@@ -350,7 +366,15 @@ func (b *natsBus) enqueue(m Message) error {
 		return ErrTooLarge
 	case b.stopped.Load():
 		return ErrClosed
-	case !b.up.Load():
+	}
+	return nil
+}
+
+func (b *natsBus) enqueue(m Message) error {
+	if err := b.check(m); err != nil {
+		return err
+	}
+	if !b.up.Load() {
 		return ErrDisconnected
 	}
 	return b.queue.put(m)
@@ -374,6 +398,7 @@ func (b *natsBus) Close() error {
 		_ = s.Unsubscribe()
 	}
 	b.queue.close(false)
+	b.unconfirmed.close(false)
 	select {
 	case <-b.written:
 		if b.up.Load() {
@@ -383,7 +408,7 @@ func (b *natsBus) Close() error {
 		b.queue.close(true)
 	}
 	close(b.over)
-	b.conn.Load().Close() // unblocks the write goroutine
+	b.conn.Load().Close() // unblocks the write goroutines
 	<-b.written
 	return nil
 }

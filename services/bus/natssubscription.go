@@ -61,6 +61,7 @@ func (s *natsSubscription) attach(c *nats.Conn) {
 }
 
 func (s *natsSubscription) receive(m *nats.Msg) {
+	s.bus.received.Add(1)
 	s.mu.Lock()
 	if !s.stopped {
 		// nats.go reports only the first drop until the subscription has caught up; the counter has them all.

@@ -53,6 +53,8 @@ type Client struct {
 
 	mu    sync.Mutex // serializes updates of state
 	state latest[State]
+
+	busSilence busSilence
 }
 
 // New returns a Client. It connects to no node until Run is called.

@@ -30,17 +30,19 @@ func (s *Service) announceLocked(events []decider.Event) {
 		if s.cfg.Bus == nil {
 			continue
 		}
+		s.announced++
 		message := &leasev1.Event{
 			Version: eventVersion, ClusterId: cluster, Instance: s.cfg.Instance.GetName(), Sequence: event.Sequence,
 			Kind: event.Kind, Lease: event.Lease, TtlS: event.TTLS, RemainingTtlS: event.RemainingS, Revision: event.Revision,
+			Incarnation: s.cfg.Instance.GetIncarnation(), Number: s.announced,
 		}
 		data, err := message.MarshalVT()
 		if err != nil {
 			s.cfg.Logger.Error("failed to encode a lease event", "lease", event.Lease, "error", err)
 			continue
 		}
-		// Delivery is best effort, and the bus counts dropped messages.
-		_ = s.cfg.Bus.Publish(subject, traceHeader(event.Span), data)
+		// The bus counts a message that it drops, and subscribers miss its number.
+		_ = bus.PublishAtLeastOnce(s.cfg.Bus, subject, traceHeader(event.Span), data)
 	}
 }
 

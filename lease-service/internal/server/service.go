@@ -73,6 +73,8 @@ type Service struct {
 	streams map[*stream]struct{}
 	// revisited is the epoch in which the parked requests were last reconsidered.
 	revisited uint64
+	// announced is the number of the last lease event.
+	announced uint64
 	// These mark calls in flight: ExpireLeases, the read that ends renewal blocks, and the
 	// CheckpointLeases calls that clear and record checkpoints.
 	deciding, settling, clearing, recording bool

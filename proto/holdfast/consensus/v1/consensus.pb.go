@@ -1838,8 +1838,15 @@ func (x *MemoryBudget) GetHeldBytes() map[string]int64 {
 type BusLink struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The configured servers, without credentials.
-	Servers       string `protobuf:"bytes,1,opt,name=servers,proto3" json:"servers,omitempty"`
-	Connected     bool   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	Servers   string `protobuf:"bytes,1,opt,name=servers,proto3" json:"servers,omitempty"`
+	Connected bool   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	// The permissions that the server has refused in the last few seconds, such as "publish on SUBJECT".
+	// Releases up to 0.5 omit this and the following fields.
+	Denied []string `protobuf:"bytes,3,rep,name=denied,proto3" json:"denied,omitempty"`
+	// The number of messages that the process has received.
+	Received uint64 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"`
+	// The service is connected and knows a leader, but the leader's heartbeats do not arrive.
+	Silent        bool `protobuf:"varint,5,opt,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1884,6 +1891,27 @@ func (x *BusLink) GetServers() string {
 func (x *BusLink) GetConnected() bool {
 	if x != nil {
 		return x.Connected
+	}
+	return false
+}
+
+func (x *BusLink) GetDenied() []string {
+	if x != nil {
+		return x.Denied
+	}
+	return nil
+}
+
+func (x *BusLink) GetReceived() uint64 {
+	if x != nil {
+		return x.Received
+	}
+	return 0
+}
+
+func (x *BusLink) GetSilent() bool {
+	if x != nil {
+		return x.Silent
 	}
 	return false
 }
@@ -3500,10 +3528,13 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"held_bytes\x18\x02 \x03(\v22.holdfast.consensus.v1.MemoryBudget.HeldBytesEntryR\theldBytes\x1a<\n" +
 	"\x0eHeldBytesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"A\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x8d\x01\n" +
 	"\aBusLink\x12\x18\n" +
 	"\aservers\x18\x01 \x01(\tR\aservers\x12\x1c\n" +
-	"\tconnected\x18\x02 \x01(\bR\tconnected\"\xa7\a\n" +
+	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
+	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
+	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xa7\a\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +

@@ -916,6 +916,10 @@ type Event struct {
 	TtlS          int64  `protobuf:"varint,7,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
 	RemainingTtlS int64  `protobuf:"varint,8,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
 	Revision      int64  `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Differs for each start of the instance. Releases up to 0.5 omit it and the number.
+	Incarnation uint64 `protobuf:"varint,10,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Counts the events of one incarnation from 1, so a subscriber that sees it skip has missed some.
+	Number        uint64 `protobuf:"varint,11,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1013,6 +1017,20 @@ func (x *Event) GetRevision() int64 {
 	return 0
 }
 
+func (x *Event) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Event) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 var File_holdfast_lease_v1_lease_proto protoreflect.FileDescriptor
 
 const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
@@ -1066,7 +1084,7 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\tRemaining\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x124\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1a.holdfast.lease.v1.OutcomeR\aoutcome\x12&\n" +
-	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\"\x94\x02\n" +
+	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\"\xce\x02\n" +
 	"\x05Event\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1077,7 +1095,10 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\x05lease\x18\x06 \x01(\x03R\x05lease\x12\x13\n" +
 	"\x05ttl_s\x18\a \x01(\x03R\x04ttlS\x12&\n" +
 	"\x0fremaining_ttl_s\x18\b \x01(\x03R\rremainingTtlS\x12\x1a\n" +
-	"\brevision\x18\t \x01(\x03R\brevision*8\n" +
+	"\brevision\x18\t \x01(\x03R\brevision\x12 \n" +
+	"\vincarnation\x18\n" +
+	" \x01(\x04R\vincarnation\x12\x16\n" +
+	"\x06number\x18\v \x01(\x04R\x06number*8\n" +
 	"\x03Ask\x12\x13\n" +
 	"\x0fASK_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bASK_STOP\x10\x01\x12\x0e\n" +

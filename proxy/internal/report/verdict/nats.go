@@ -36,5 +36,34 @@ func (c cluster) nats() ([]*statusv1.Instance, []*statusv1.Finding) {
 		row.Health, row.Reason = unhealthy, "not connected: "+cutOff.names()
 		f = finding(degraded, "Check --nats-url, the credentials and the network there.", "NATS is unreachable from %s: "+effect, cutOff.names())
 	}
-	return []*statusv1.Instance{row}, present(f)
+	denied := users.natsDenials()
+	if denied != nil && f == nil {
+		row.Health, row.Reason = unhealthy, "permissions are missing"
+	}
+	silent := users.where(func(i Instance) bool { return i.bus().GetSilent() })
+	if len(silent) > 0 && row.GetHealth() == healthy { // the other findings would explain it
+		row.Health, row.Reason = unhealthy, "no messages arrive at "+silent.names()
+		f = finding(degraded, "Check the routes between the NATS servers, and that all processes use one NATS account.",
+			"NATS delivers no messages to %s: "+effect, silent.names())
+	}
+	return []*statusv1.Instance{row}, present(f, denied)
+}
+
+// natsDenials returns a finding that names the permissions that NATS refuses, or nil.
+func (c cluster) natsDenials() *statusv1.Finding {
+	var permissions []string
+	for _, i := range c {
+		permissions = append(permissions, i.bus().GetDenied()...)
+	}
+	if len(permissions) == 0 {
+		return nil
+	}
+	slices.Sort(permissions)
+	var refusals []string
+	for _, permission := range slices.Compact(permissions) {
+		refused := c.where(func(i Instance) bool { return slices.Contains(i.bus().GetDenied(), permission) })
+		refusals = append(refusals, refused.names()+" may not "+permission)
+	}
+	return finding(degraded, "Grant them to the NATS users of these processes, which need no restart.",
+		"NATS refuses permissions: %s", strings.Join(refusals, "; "))
 }
