@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
@@ -25,12 +25,14 @@ func TestSubscribersThatStopReadingStayWithinTheBudget(t *testing.T) {
 	defer publisher.Close()
 	require.Eventually(t, publisher.Connected, timeout, time.Millisecond)
 
-	reader, err := nats.Connect(b.nats.Addr().String(), nats.NoReconnect())
+	reader, err := bus.NewNATS(bus.NATSConfig{URL: b.nats.Addr().String(), Logger: b.logger})
 	require.NoError(t, err)
 	defer reader.Close()
-	messages, err := reader.SubscribeSync("changes")
+	messages := make(chan bus.Message, 1)
+	_, err = reader.Subscribe("changes", func(m bus.Message) { messages <- m }, func(bus.Cause) {})
 	require.NoError(t, err)
-	require.NoError(t, reader.Flush())
+	subscribed := func() bool { return b.nats.GlobalAccount().SubscriptionInterest("changes") }
+	require.Eventually(t, subscribed, timeout, time.Millisecond)
 	for range stalled {
 		conn, err := net.Dial("tcp", b.nats.Addr().String())
 		require.NoError(t, err)
@@ -43,8 +45,11 @@ func TestSubscribersThatStopReadingStayWithinTheBudget(t *testing.T) {
 
 	exchange := func(bytes int) {
 		require.NoError(t, publisher.Publish("changes", nil, make([]byte, bytes)))
-		_, err := messages.NextMsg(timeout)
-		require.NoError(t, err, "a subscriber that reads gets every message")
+		select {
+		case <-messages:
+		case <-time.After(timeout):
+			require.FailNow(t, "a subscriber that reads must get every message")
+		}
 	}
 	var reported int64
 	for began := time.Now(); b.nats.NumClients() > 2; {
