@@ -260,6 +260,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 		QueueBytes:  n.deps.Memory.Scale(propose.QueueBytesMax),
 		Saturated:   n.processors.Saturated,
 		UsableLevel: n.levels.Usable,
+		RoundTrip:   n.transport.LatestRoundTrip,
 		Stamp:       func(entry *journalv1.Entry) { n.machine.Times.Stamp(entry, n.leads()) },
 	})
 	n.ring = outbox.NewRing(node.RingState(machine.View()), n.feedBufferBytes())
@@ -287,7 +288,7 @@ func (n *Node) buildAPI() {
 	member := &backend.Backend{
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Memory: n.deps.Memory, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
-		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program), Name: n.cfg.Name, LatestRoundTrip: n.transport.LatestRoundTrip,
+		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program), Name: n.cfg.Name,
 		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,

@@ -26,7 +26,9 @@ func TestLongestAddsUpOwnTimeAndSkipsWhatWasNotNeeded(t *testing.T) {
 
 func TestANodesStagesArePlacedWithoutItsClock(t *testing.T) {
 	const clock = 1 << 50
-	inNode := Stage{Name: Handle, Member: 7, Start: clock, End: clock + 60, Children: []Stage{{Name: Fsync, Start: clock + 10}}}
+	inNode := Stage{
+		Name: Handle, Member: 7, Start: clock, End: clock + 60, Children: []Stage{{Name: Fsync, Start: clock + 10}},
+	}
 	inNode = inNode.Settled()
 	require.Equal(t, []Stage{
 		{Name: Transit, Member: 7, Start: 100, End: 120},
@@ -62,7 +64,9 @@ func TestARecordIsBoundedAndLosesNoTime(t *testing.T) {
 }
 
 func TestServerFault(t *testing.T) {
-	for _, err := range []error{nil, rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrLeaseNotFound, rpctypes.ErrGRPCCompacted, context.Canceled} {
+	for _, err := range []error{
+		nil, rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrLeaseNotFound, rpctypes.ErrGRPCCompacted, context.Canceled,
+	} {
 		require.False(t, ServerFault(err), err)
 	}
 	for _, err := range []error{rpctypes.ErrGRPCTimeout, rpctypes.ErrNoLeader, rpctypes.ErrGRPCNoSpace, fair.ErrRefused} {

@@ -137,9 +137,11 @@ func (c *Config) DeclareClients(set *config.Set) {
 		f.Uint8Var(&c.PrefixDepth, "load-prefix-depth", defaultPrefixDepth,
 			"Number of key segments by which holdfast top groups load; 2 gives /registry/pods/. 0 turns the load statistics off.")
 		f.StringVar(&c.TrustedForwarders, "trusted-forwarders", "",
-			"Comma-separated addresses or CIDR networks of load balancers. Their X-Forwarded-For header gives the client address for the audit log, traces and holdfast top.")
+			"Comma-separated addresses or CIDR networks of load balancers. "+
+				"Their X-Forwarded-For header gives the client address for the audit log, traces and holdfast top.")
 		c.traceKeys = config.NewChoice(string(spans.FullKeys), string(spans.KeyPrefixes), string(spans.NoKeys))
-		f.Var(c.traceKeys, "trace-keys", "How much of a key traces show: up to 256 bytes, its first two segments, or nothing.")
+		f.Var(c.traceKeys, "trace-keys",
+			"How much of a key traces show: up to 256 bytes, its first two segments, or nothing.")
 		c.keepalive.declare(f)
 	})
 	c.HTTP.declare(set)

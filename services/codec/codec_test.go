@@ -79,7 +79,9 @@ func answers(fill byte, size int) *consensusv1.AnswerBatch {
 	return &consensusv1.AnswerBatch{
 		Hello: &consensusv1.Hello{Name: text},
 		Answers: []*consensusv1.Answer{
-			{Id: 1, Response: bytes.Repeat([]byte{fill}, size)}, {Id: 2, Message: text}, {Id: 3, Response: []byte(text)},
+			{Id: 1, Response: bytes.Repeat([]byte{fill}, size)},
+			{Id: 2, Message: text},
+			{Id: 3, Response: []byte(text)},
 			{Id: 4, Stages: &consensusv1.Stage{Name: text, Children: []*consensusv1.Stage{{Outcome: text}}}},
 		},
 	}

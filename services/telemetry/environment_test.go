@@ -63,7 +63,8 @@ func TestWhichEndpointsUseTLS(t *testing.T) {
 		{"HOST", "", false},
 	} {
 		t.Run(c.flag+c.variables, func(t *testing.T) {
-			tel, listener := startSilent(t, c.variables+" OTEL_BSP_SCHEDULE_DELAY=1", telemetry.Config{OTLPEndpoint: c.flag, SampleRatio: 1})
+			tel, listener := startSilent(t, c.variables+" OTEL_BSP_SCHEDULE_DELAY=1",
+				telemetry.Config{OTLPEndpoint: c.flag, SampleRatio: 1})
 			require.True(t, tel.Enabled())
 			_, span := tel.TracerProvider().Tracer("test").Start(t.Context(), "put")
 			span.End()
@@ -100,13 +101,15 @@ func TestSamplersAndKeptSpans(t *testing.T) {
 			defer kept.End()
 			_, child := tracer.Start(ctx, "fsync")
 			defer child.End()
-			require.Equal(t, []bool{want.ordinary, want.kept, want.kept}, []bool{ordinary.IsRecording(), kept.IsRecording(), child.IsRecording()})
+			require.Equal(t, []bool{want.ordinary, want.kept, want.kept},
+				[]bool{ordinary.IsRecording(), kept.IsRecording(), child.IsRecording()})
 		})
 	}
 }
 
 func TestTheQueueFollowsItsVariable(t *testing.T) {
-	tel, _ := startSilent(t, "_ENDPOINT=http://HOST _TIMEOUT=0 OTEL_BSP_MAX_QUEUE_SIZE=10", telemetry.Config{SampleRatio: 1})
+	tel, _ := startSilent(t, "_ENDPOINT=http://HOST _TIMEOUT=0 OTEL_BSP_MAX_QUEUE_SIZE=10",
+		telemetry.Config{SampleRatio: 1})
 	for range 25 {
 		_, span := tel.TracerProvider().Tracer("test").Start(t.Context(), "put")
 		span.End()

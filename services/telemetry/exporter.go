@@ -118,7 +118,8 @@ func (e environment) scheme() string {
 		return "https"
 	}
 	if exporterSetting("HEADERS") != "" {
-		e.logger.Warn("traces and their headers are sent without TLS: start the OTLP endpoint with https://, or with http:// to accept that")
+		e.logger.Warn("traces and their headers are sent without TLS: " +
+			"start the OTLP endpoint with https://, or with http:// to accept that")
 	}
 	return "http"
 }

@@ -39,8 +39,11 @@ var hasExemplars atomic.Bool
 func MetricsHandler(registry *prometheus.Registry) http.Handler {
 	handlers := map[bool]http.Handler{}
 	for _, exemplars := range []bool{false, true} {
-		handlers[exemplars] = promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, EnableOpenMetrics: exemplars})
+		handlers[exemplars] = promhttp.HandlerFor(registry,
+			promhttp.HandlerOpts{Registry: registry, EnableOpenMetrics: exemplars})
 	}
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handlers[hasExemplars.Load()].ServeHTTP(w, r) })
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handlers[hasExemplars.Load()].ServeHTTP(w, r)
+	})
 	return withWriteTimeout(promhttp.InstrumentMetricHandler(registry, handler), writeTimeout)
 }

@@ -44,8 +44,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// The defaults of the exporter's limits. Spans are dropped when the queue is full, because tracing must never slow down a
-// request.
+// The defaults of the exporter's limits. Spans are dropped when the queue is full, because tracing must
+// never slow down a request.
 const (
 	queueSpansMax = 8192
 	batchDelay    = time.Second

@@ -33,7 +33,9 @@ type discardSpans struct {
 }
 
 // Export implements the collector's service.
-func (discardSpans) Export(context.Context, *collectorv1.ExportTraceServiceRequest) (*collectorv1.ExportTraceServiceResponse, error) {
+func (discardSpans) Export(
+	context.Context, *collectorv1.ExportTraceServiceRequest,
+) (*collectorv1.ExportTraceServiceResponse, error) {
 	return &collectorv1.ExportTraceServiceResponse{}, nil
 }
 

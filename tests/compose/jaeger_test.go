@@ -153,7 +153,9 @@ func (e *engine) slowPutIsFound(t *testing.T, client *clientv3.Client) {
 	t.Helper()
 	const key, id = "/slow/put", "5af7651916cd43dd8448eb211c80319c"
 	leader := e.member(t, client, true)
-	followers := slices.DeleteFunc([]string{"consensus-1", "consensus-2", "consensus-3"}, func(name string) bool { return name == leader })
+	followers := slices.DeleteFunc([]string{"consensus-1", "consensus-2", "consensus-3"}, func(name string) bool {
+		return name == leader
+	})
 	containers := []string{e.containers(t, followers[0])[0], e.containers(t, followers[1])[0]}
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "traceparent", "00-"+id+"-b7ad6b7169203331-00")
 	e.must(t, append([]string{"docker", "pause"}, containers...)...)
@@ -173,6 +175,7 @@ func (e *engine) slowPutIsFound(t *testing.T, client *clientv3.Client) {
 	require.Equal(t, id, put.TraceID)
 	require.Equal(t, "ack", put.tag("holdfast.longest_stage"))
 	require.Contains(t, followers, put.tag("holdfast.longest_stage.member"))
-	host := e.must(t, "docker", "inspect", "--format", "{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}", containers[0])
+	host := e.must(t, "docker", "inspect", "--format",
+		"{{range .NetworkSettings.Networks}}{{.Gateway}}{{end}}", containers[0])
 	require.Equal(t, strings.TrimSpace(host), put.tag("client.address"), "the client's address, not the balancer's")
 }

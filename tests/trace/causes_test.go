@@ -133,16 +133,19 @@ func (r *rig) explains(t *testing.T, call func(), stage string, members ...strin
 	for _, s := range spans {
 		require.True(t, s.start >= root.start && s.end <= root.end, "%s lies outside the call", s.name)
 	}
-	require.Regexp(t, fmt.Sprintf(`"slow request".*"longest_stage":%q,"longest_stage_member":%q.*"trace_id":%q`, stage, member, root.trace), r.Output(t))
+	const line = `"slow request".*"key":%q.*"longest_stage":%q,"longest_stage_member":%q.*"trace_id":%q`
+	require.Regexp(t, fmt.Sprintf(line, key, stage, member, root.trace), r.Output(t))
 	return spans
 }
 
 // accounted returns the time that is covered by stages that name a cause, as opposed to containing other stages.
 func accounted(spans []span) (sum time.Duration) {
 	var until time.Duration
-	for _, s := range slices.SortedFunc(slices.Values(spans), func(a, b span) int { return cmp.Compare(a.start, b.start) }) {
+	containers := []string{"", "attempt", "hedge", "handle", "shared_read", "receive"}
+	byStart := func(a, b span) int { return cmp.Compare(a.start, b.start) }
+	for _, s := range slices.SortedFunc(slices.Values(spans), byStart) {
 		stage := s.get("holdfast.stage")
-		if !slices.Contains([]string{"", "attempt", "hedge", "handle", "shared_read", "receive"}, stage) && !strings.Contains(stage, "/") {
+		if !slices.Contains(containers, stage) && !strings.Contains(stage, "/") {
 			sum += max(0, s.end-max(s.start, until))
 			until = max(until, s.end)
 		}
@@ -181,7 +184,8 @@ func slowLeaderDisk(t *testing.T, r *rig) {
 	require.NoError(t, err)
 	slowest := load.GetLoad().GetSlowest()
 	listed := slowest[slices.IndexFunc(slowest, func(s *statusv1.SlowRequest) bool { return string(s.GetKey()) == key })]
-	require.Equal(t, []string{"fsync " + r.leader, spans[0].trace}, []string{listed.GetLongestStage(), listed.GetTraceId()})
+	require.Equal(t, []string{"fsync " + r.leader, spans[0].trace},
+		[]string{listed.GetLongestStage(), listed.GetTraceId()})
 }
 
 func slowFollowerDisks(t *testing.T, r *rig) {
@@ -197,7 +201,9 @@ func farFollowers(t *testing.T, r *rig) {
 	for _, name := range r.followers {
 		r.network.Inject(relay.Fault{From: r.leader, To: name, Mutual: true, Distance: 40 * time.Millisecond})
 		// Only new connections get the distance.
-		end := r.network.Inject(relay.Fault{From: r.leader, To: name, Mutual: true, OnlyEstablished: true, Mode: relay.Refused})
+		end := r.network.Inject(relay.Fault{
+			From: r.leader, To: name, Mutual: true, OnlyEstablished: true, Mode: relay.Refused,
+		})
 		time.Sleep(4 * time.Second) // the round trip is measured once a second
 		end()
 	}
@@ -212,7 +218,8 @@ func frozenFollowers(t *testing.T, r *rig) {
 func readWithoutQuorum(t *testing.T, r *rig) {
 	r.freezeFollowers(t, 500*time.Millisecond)
 	spans := r.explains(t, func() { r.get(t, key) }, "read_index", r.leader)
-	require.Regexp(t, `"apply request took too long".*"longest_stage":"read_index".*"trace_id":"`+spans[0].trace, r.Output(t))
+	require.Regexp(t,
+		`"apply request took too long".*"longest_stage":"read_index".*"trace_id":"`+spans[0].trace, r.Output(t))
 }
 
 // The leader has not answered when the call ends, so the proxy has to ask it for the stages.
@@ -254,7 +261,8 @@ func (r *rig) post(ctx context.Context, path string, request any, headers ...str
 	if err != nil {
 		return err
 	}
-	post, err := http.NewRequestWithContext(ctx, http.MethodPost, r.ClientURL(r.proxy)+path, strings.NewReader(string(body)))
+	post, err := http.NewRequestWithContext(ctx, http.MethodPost, r.ClientURL(r.proxy)+path,
+		strings.NewReader(string(body)))
 	if err != nil {
 		return err
 	}
@@ -308,7 +316,8 @@ func laggingReplica(t *testing.T, r *rig) {
 	if replica == "s4" {
 		r.client = r.ClientAt(t, r.ClientURL(replica))
 	}
-	own, err := pb.NewMaintenanceClient(r.Conn(t, harness.MemberURL(r.Cluster, replica))).Status(bounded(t), &pb.StatusRequest{})
+	own, err := pb.NewMaintenanceClient(r.Conn(t, harness.MemberURL(r.Cluster, replica))).
+		Status(bounded(t), &pb.StatusRequest{})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
 		got, err := r.client.Get(t.Context(), "first")

@@ -26,7 +26,8 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
-// has requires attributes of a span. pairs has names, without the prefix "holdfast." if they start with a dot, and values.
+// has requires attributes of a span. pairs has names, without the prefix "holdfast."
+// if they start with a dot, and values.
 func has(t *testing.T, s span, pairs ...any) {
 	t.Helper()
 	for pair := range slices.Chunk(pairs, 2) {
@@ -50,7 +51,8 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		_, err = client.Get(ctx, "p", clientv3.WithPrefix(), clientv3.WithLimit(5))
 		require.NoError(t, err)
 		_, err = client.Txn(ctx).If(clientv3.Compare(clientv3.Value("if"), "=", value)).
-			Then(clientv3.OpPut("then", value, clientv3.WithLease(lease.ID)), clientv3.OpGet("a")).Else(clientv3.OpDelete("else")).Commit()
+			Then(clientv3.OpPut("then", value, clientv3.WithLease(lease.ID)), clientv3.OpGet("a")).
+			Else(clientv3.OpDelete("else")).Commit()
 		require.NoError(t, err)
 		_, err = client.Put(ctx, "mistake", value, clientv3.WithLease(404))
 		require.Error(t, err)
@@ -73,6 +75,7 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		has(t, byKey("json"), "client.address", "192.0.2.7", "user.name", "root")
 		has(t, only(t, named(spans, "etcdserverpb.Lease/LeaseGrant")), ".lease.hex", fmt.Sprintf("%016x", lease.ID))
 		has(t, only(t, named(spans, "etcdserverpb.Lease/LeaseKeepAlive")), ".lease.id", lease.ID, ".lease.ttl_s", 60)
+		require.Contains(t, show(r.collector.of(only(t, named(spans, "etcdserverpb.Auth/UserAdd")).trace)), "fsync "+r.leader)
 		has(t, byKey("mistake"), "rpc.response.status_code", "NOT_FOUND", "error.type", "")
 		for _, s := range r.collector.of(byKey("mistake").trace) {
 			require.False(t, s.failed, s.name)
@@ -134,7 +137,8 @@ func TestSlowAndFailedCallsAreKeptUpToARate(t *testing.T) {
 		defer response.Body.Close()
 		page, err := io.ReadAll(response.Body)
 		require.NoError(t, err)
-		exemplars := regexp.MustCompile(`grpc_server_handling_seconds_bucket.* # {trace_id="(\w+)"}`).FindAllSubmatch(page, -1)
+		exemplars := regexp.MustCompile(`grpc_server_handling_seconds_bucket.* # {trace_id="(\w+)"}`).
+			FindAllSubmatch(page, -1)
 		require.NotEmpty(t, exemplars)
 		for _, exemplar := range exemplars {
 			require.NotEmpty(t, r.collector.of(string(exemplar[1])))

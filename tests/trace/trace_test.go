@@ -224,8 +224,11 @@ func TestNoReceiver(t *testing.T) {
 
 func TestTheManualsClientIsTheParentOfItsCalls(t *testing.T) {
 	collector := listen(t)
-	c := framework.Standalone(t, framework.Options{OTLPEndpoint: collector.address, Args: []string{"--otlp-sample-ratio=0"}})
-	example := exec.CommandContext(t.Context(), "go", "run", "./example", "-endpoint", c.Endpoints()[0], "-collector", "http://"+collector.address)
+	c := framework.Standalone(t, framework.Options{
+		OTLPEndpoint: collector.address, Args: []string{"--otlp-sample-ratio=0"},
+	})
+	example := exec.CommandContext(t.Context(), "go", "run", "./example", "-endpoint",
+		c.Endpoints()[0], "-collector", "http://"+collector.address)
 	example.Stderr = t.Output()
 	id, err := example.Output()
 	require.NoError(t, err)

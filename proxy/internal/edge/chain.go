@@ -58,7 +58,7 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 		if audited {
 			decode = e.auditingUnread(ctx, m.MethodName, decode)
 		}
-		response, err := m.Handler(impl, r, decode, nest(ofServer, chain))
+		response, err := m.Handler(impl, r, decode, nest(ofServer, chain)) //nolint:contextcheck // r wraps ctx
 		r.decoded.response = response
 		took, exemplar := e.finish(r, err)
 		counts.handled(took, exemplar, err)
@@ -96,7 +96,9 @@ func (e *Edge) wrapStream(service string, s grpc.StreamDesc) grpc.StreamHandler 
 		kind = "bidi_stream"
 	}
 	counts := e.config.Metrics.method(service, s.StreamName, kind)
-	info := &grpc.StreamServerInfo{FullMethod: "/" + op.name, IsClientStream: s.ClientStreams, IsServerStream: s.ServerStreams}
+	info := &grpc.StreamServerInfo{
+		FullMethod: "/" + op.name, IsClientStream: s.ClientStreams, IsServerStream: s.ServerStreams,
+	}
 	return func(impl any, under grpc.ServerStream) (err error) {
 		counts.started.Inc()
 		began := time.Now()

@@ -121,7 +121,9 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
 		x := request.(*Request)
-		x.call = calls.Call{Method: m.ID, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan()}
+		x.call = calls.Call{
+			Method: m.ID, Request: x.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan(),
+		}
 		r.describe(&x.call, e.config.Topology.Table())
 		var err error
 		if e.config.Audit == nil {

@@ -69,7 +69,7 @@ func (o *Observer) Sent(ctx context.Context, bytes, events int, writes [][]byte)
 	}
 	var started []trace.Span
 	for _, write := range o.delivered.add(writes) {
-		_, span := o.tracer.Start(trace.ContextWithRemoteSpanContext(ctx, write), "send etcdserverpb.Watch", //nolint:spancheck // see below
+		_, span := o.tracer.Start(trace.ContextWithRemoteSpanContext(ctx, write), "send etcdserverpb.Watch",
 			trace.WithSpanKind(trace.SpanKindProducer), trace.WithLinks(trace.Link{SpanContext: write}), trace.WithAttributes(
 				attribute.String("messaging.operation.name", "send"),
 				attribute.String("messaging.destination.name", "etcdserverpb.Watch"),
@@ -78,7 +78,7 @@ func (o *Observer) Sent(ctx context.Context, bytes, events int, writes [][]byte)
 			))
 		started = append(started, span)
 	}
-	return func() { //nolint:spancheck // it ends them
+	return func() {
 		for _, span := range started {
 			span.End()
 		}

@@ -88,6 +88,8 @@ func (e *Edge) arrive(ctx context.Context, op *operation) *record {
 }
 
 // receive records that the request has been received, and decides whether the call is sampled.
+//
+//nolint:contextcheck // the record is the context
 func (e *Edge) receive(r *record, request any) {
 	r.decoded.request = request
 	if e.config.Tracer == nil {
@@ -122,10 +124,12 @@ func (r *record) parent() context.Context {
 var serverKind = trace.WithSpanKind(trace.SpanKindServer)
 
 // startSpan starts the call's server span, dated at its arrival.
+//
+//nolint:spancheck // the report ends it
 func (e *Edge) startSpan(parent context.Context, r *record, more ...trace.SpanStartOption) trace.Span {
 	arrived := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.Began))
-	_, span := e.config.Tracer.Start(parent, r.op.name, append(more, serverKind, arrived)...) //nolint:spancheck // the report ends it
-	return span                                                                               //nolint:spancheck // as above
+	_, span := e.config.Tracer.Start(parent, r.op.name, append(more, serverKind, arrived)...)
+	return span
 }
 
 // routine reports whether the call is one that an idle system makes: a poll by a backup or a migration, or a
@@ -170,7 +174,9 @@ func (r *record) whole(ended stage.Time) stage.Stage {
 	if r.caller == nil {
 		receive.Children = r.outer.Stages()
 	}
-	return stage.Stage{Name: stage.Handle, Start: r.Began, End: ended, Children: append([]stage.Stage{receive}, r.Stages()...)}
+	return stage.Stage{
+		Name: stage.Handle, Start: r.Began, End: ended, Children: append([]stage.Stage{receive}, r.Stages()...),
+	}
 }
 
 // Unreceived reports a call of the named method that has failed before it reached the Chain.

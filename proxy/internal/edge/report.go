@@ -12,8 +12,10 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
@@ -31,7 +33,9 @@ const (
 )
 
 // keptFor returns the option with which the sampler of package telemetry accepts any span, unless its ratio is 0.
-func keptFor(reason string) trace.SpanStartOption { return trace.WithAttributes(attribute.String("holdfast.kept", reason)) }
+func keptFor(reason string) trace.SpanStartOption {
+	return trace.WithAttributes(attribute.String("holdfast.kept", reason))
+}
 
 // newKeptLimits returns the limit for each reason, or nil if the tracer, which may be nil, keeps no traces.
 func newKeptLimits(tracer trace.Tracer) map[string]*rate.Limiter {
@@ -63,6 +67,8 @@ type report struct {
 
 // finish makes a call's trace, slow log line and load sample from its record, as far as it has them. It does not
 // block. It returns the call's duration, and its trace if that is exported.
+//
+//nolint:contextcheck // the record is the context
 func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceID) {
 	if r.received == 0 {
 		e.receive(r, nil)
@@ -99,7 +105,8 @@ func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceI
 // slow log names is always kept, because that log has its own limit.
 func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err error) {
 	if slow && r.op.unary {
-		out.line = e.config.Slow.Reserve(took, "/"+r.op.name, r.op.method.ID, r.x.call.Request)
+		method, request := r.loggedRequest()
+		out.line = e.config.Slow.Reserve(took, "/"+r.op.name, method, request)
 		out.attrs = r.logAttrs(err)
 	}
 	if out.span != nil || e.kept == nil {
@@ -131,6 +138,20 @@ func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err e
 	}
 }
 
+// loggedRequest returns the encoded request, and the method by which the slow log finds its key. The name of a
+// lock or an election is in the same field as the key of a put.
+func (r *record) loggedRequest() (method consensusv1.Method, request []byte) {
+	message, ok := r.decoded.request.(proto.Message)
+	if !ok {
+		return r.op.method.ID, r.x.call.Request
+	}
+	if _, named := message.(interface{ GetName() []byte }); named {
+		method = consensusv1.Method_METHOD_PUT
+	}
+	request, _ = proto.Marshal(message) // it has just been decoded
+	return method, request
+}
+
 func (r *record) logAttrs(err error) []any {
 	attrs := []any{"code", status.Code(err).String()}
 	if err == nil && r.x.call.Method != 0 {
@@ -145,7 +166,8 @@ func (r *record) logAttrs(err error) []any {
 // describe adds the call's messages and outcome to its span.
 func (e *Edge) describe(r *record, span trace.Span, err error) {
 	shown, x := e.config.TraceKeys, &r.x
-	attrs := slices.Concat(telemetry.RPCAttributes(r.op.name), shown.Decoded(r.decoded.request), shown.Decoded(r.decoded.response))
+	attrs := slices.Concat(telemetry.RPCAttributes(r.op.name), shown.Decoded(r.decoded.request),
+		shown.Decoded(r.decoded.response))
 	if method := x.call.Method; method != 0 {
 		attrs = append(attrs, shown.Request(method, x.call.Request)...)
 		if err == nil && r.op.unary {
@@ -160,7 +182,8 @@ func (e *Edge) describe(r *record, span trace.Span, err error) {
 // time to add its stages. Usually that is at once.
 func (e *Edge) writeSoon(ctx context.Context, out report, incomplete bool) {
 	_, out.address = e.originOf(ctx)
-	e.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) { //nolint:contextcheck // the call has ended
+	credentials := credentialsOf(ctx, connectionOf(ctx))
+	e.config.Rights.WithUser(ctx, credentials, func(user string) { //nolint:contextcheck // the call has ended
 		out.user = user
 		if incomplete {
 			time.AfterFunc(e.config.Topology.Timing().Of(calls.ExplainWithin), func() { e.writeReport(&out) })

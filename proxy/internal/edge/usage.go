@@ -43,7 +43,9 @@ func (e *Edge) sampleCall(r *record, took time.Duration, err error) *usage.Sampl
 	if !recorded {
 		return nil
 	}
-	sample := &usage.Sample{Client: client, Bytes: bytes, Weight: weight, Method: r.op.method.Name, Took: took, Code: status.Code(err)}
+	sample := &usage.Sample{
+		Client: client, Bytes: bytes, Weight: weight, Method: r.op.method.Name, Took: took, Code: status.Code(err),
+	}
 	sample.Key, sample.RangeEnd = rangeOf(&x.call)
 	return sample
 }

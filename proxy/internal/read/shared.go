@@ -88,7 +88,7 @@ func (r *Reader) fetchShared(ctx context.Context, all []*sharer) (Reply, error) 
 			s.fetch.Store(fetch)
 		}
 	}
-	return r.Alone(fetch, &call)
+	return r.Alone(fetch, &call) //nolint:contextcheck // fetch wraps ctx
 }
 
 // sharer is one call that waits for a shared fetch.

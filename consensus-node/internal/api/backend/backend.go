@@ -98,9 +98,8 @@ type Backend struct {
 	Compress bool
 	// RoundTrip, if set, returns the round trip to a member, or 0 if it is not known.
 	RoundTrip func(id uint64) time.Duration
-	// LatestRoundTrip is like RoundTrip, and Name is the member's name. Both are for the stages of calls.
-	LatestRoundTrip func(id uint64) time.Duration
-	Name            string
+	// Name is the member's name, for the slow log.
+	Name string
 	// RanAsReplica, if set, reports whether a member had --replica when this node last reached it.
 	RanAsReplica func(id uint64) bool
 }

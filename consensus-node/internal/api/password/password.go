@@ -15,6 +15,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 const (
@@ -119,6 +121,7 @@ func (q *queue) acquire(ctx context.Context) error {
 	if q.waiting.Add(1) > waitingMax {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
+	defer stage.Begin(ctx, stage.Stage{Name: stage.Queue + "passwords"})()
 	select {
 	case q.running <- struct{}{}:
 		return nil

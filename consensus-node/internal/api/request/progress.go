@@ -3,6 +3,7 @@ package request
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,9 +53,9 @@ func (p *progress) stages(b *backend.Backend, now stage.Time) *stage.Stage {
 		stages = append(stages, stage.Stage{Name: stage.ApplyWait, Start: indexed, End: running})
 	}
 	if submitted := p.submitted.Time(); submitted != 0 {
-		write := p.write.Stages(submitted, b.LatestRoundTrip)
+		write := b.Packer.Stages(&p.write, submitted)
 		last := len(write) - 1 // a physical compaction waits within it
-		stages = append(write[:last], stage.Enclose(stages, write[last])...)
+		stages = slices.Concat(write[:last], stage.Enclose(stages, write[last]))
 	}
 	whole := stage.Stage{Name: stage.Handle, Member: b.MemberID, Start: p.Began, End: now, Children: stages}
 	return new(whole.Settled())

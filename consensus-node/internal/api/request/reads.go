@@ -218,7 +218,9 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		return
 	}
 	if bytes := withheldBytes(err); bytes > 0 {
-		r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), WithheldBytes: bytes, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
+		r.answerRead(r.call, &consensusv1.Answer{
+			Id: r.call.GetId(), WithheldBytes: bytes, Revision: revision, AuthVersion: uint64(view.Auth.Version()),
+		})
 		return
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package propose
 import (
 	"context"
 	"sync/atomic"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
 	"github.com/holdfastdb/holdfast/internal/stage"
@@ -18,16 +17,15 @@ type Progress struct {
 	entry atomic.Pointer[timeline.Entry]
 }
 
-// Stages returns the stages so far of a write that was submitted at the given time. roundTrip is as
-// for timeline.Entry.Stages.
-func (p *Progress) Stages(submitted stage.Time, roundTrip func(uint64) time.Duration) []stage.Stage {
+// Stages returns the stages so far of a write that was submitted at the given time.
+func (p *Packer) Stages(write *Progress, submitted stage.Time) []stage.Stage {
 	packing := stage.Stage{Name: stage.Packing, Start: submitted}
-	entry := p.entry.Load()
+	entry := write.entry.Load()
 	if entry == nil || entry.Proposed.Time() == 0 {
 		return []stage.Stage{packing}
 	}
 	packing.End = entry.Proposed.Time()
-	return append([]stage.Stage{packing}, entry.Stages(roundTrip)...)
+	return append([]stage.Stage{packing}, entry.Stages(p.cfg.RoundTrip)...)
 }
 
 // CallOf returns the context of the call that waits for a command on this node, or nil.

@@ -196,6 +196,8 @@ type Config struct {
 	UsableLevel func() feature.Level
 	// Stamp, if set, adds the time to an entry just before it is proposed.
 	Stamp func(*journalv1.Entry)
+	// RoundTrip returns the latest round trip to a member, for the stages of writes. Nil means 0.
+	RoundTrip func(member uint64) time.Duration
 }
 
 // New returns a Packer. Call Run to start it.
@@ -206,6 +208,9 @@ func New(cfg Config) *Packer {
 	}
 	if cfg.Full == nil {
 		cfg.Full = never
+	}
+	if cfg.RoundTrip == nil {
+		cfg.RoundTrip = func(uint64) time.Duration { return 0 }
 	}
 	if cfg.LevelOf == nil {
 		cfg.LevelOf = feature.Of

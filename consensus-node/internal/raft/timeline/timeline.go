@@ -106,7 +106,9 @@ func (e *Entry) ackStage(follower uint64, roundTrip time.Duration) stage.Stage {
 		s.Children = []stage.Stage{{Name: stage.Network, Member: follower, Start: s.Start, End: s.Start.Add(network)}}
 	}
 	if synced > 0 {
-		s.Children = append(s.Children, stage.Stage{Name: stage.Fsync, Member: follower, Start: s.End.Add(-synced), End: s.End})
+		s.Children = append(s.Children, stage.Stage{
+			Name: stage.Fsync, Member: follower, Start: s.End.Add(-synced), End: s.End,
+		})
 	}
 	return s
 }

@@ -55,6 +55,7 @@ func (s *Server) wrap(handler grpc.MethodHandler) grpc.MethodHandler {
 		c := &call{server: s, stream: stream, release: func() {}}
 		c.arrival.Context, c.arrival.Began = ctx, stage.Now()
 		defer func() { c.release() }()
+		//nolint:contextcheck // the arrival wraps ctx
 		return handler(impl, &c.arrival, func(request any) error { return c.decode(&c.arrival, request) }, next)
 	}
 }

@@ -50,8 +50,8 @@ type Waiter[A Answer] interface {
 	Done(answer A, err error)
 }
 
-// departer is a Waiter that learns when its call leaves the send queue.
-type departer interface{ Departed(now stage.Time) }
+// timedWaiter is a Waiter that learns when its call leaves the send queue.
+type timedWaiter interface{ Departed(now stage.Time) }
 
 // Limits bounds a Stream. QueueBytes also limits all unanswered calls, sent or not; calls of up to
 // SmallBytes are exempt. An overloaded peer stops accepting batches, so without this limit small
@@ -243,7 +243,7 @@ func (s *Stream[Q, A]) depart(entries []*entry[Q, A]) (calls []Q, cancelled []ui
 	now := stage.Now()
 	for _, e := range entries {
 		if !e.gone {
-			if waiter, ok := e.waiter.(departer); ok {
+			if waiter, ok := e.waiter.(timedWaiter); ok {
 				waiter.Departed(now)
 			}
 			e.sent = true

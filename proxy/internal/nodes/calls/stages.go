@@ -26,7 +26,8 @@ const sendQueue = stage.Queue + "send"
 
 // outcomeNames describes the attempts that did not end with a response.
 var outcomeNames = map[routing.Outcome]string{
-	routing.NotProposed: "refused", routing.NotSent: "not sent", routing.Lost: "connection lost", routing.Full: "no capacity",
+	routing.NotProposed: "refused", routing.NotSent: "not sent",
+	routing.Lost: "connection lost", routing.Full: "no capacity",
 }
 
 // stagesAfterUs returns Call.stages_after_us for a message that is sent now.
@@ -45,7 +46,9 @@ func (f *flight) sent() stage.Time { return cmp.Or(f.departed.Time(), f.began) }
 
 // stageOf returns the stage of a flight that ends now. queued means that it has never left the proxy.
 func (a *attempts) stageOf(f *flight, outcome string, queued bool) stage.Stage {
-	s := stage.Stage{Name: stage.Attempt, Member: a.memberAt(f.Endpoint), Start: f.began, End: stage.Now(), Outcome: outcome}
+	s := stage.Stage{
+		Name: stage.Attempt, Member: a.memberAt(f.Endpoint), Start: f.began, End: stage.Now(), Outcome: outcome,
+	}
 	switch {
 	case a.call.Method == consensusv1.Method_METHOD_CHECK, a.call.Method == consensusv1.Method_METHOD_AUTHORIZE:
 		s.Name = stage.Check

@@ -35,8 +35,11 @@ const (
 
 var (
 	rangeFields = []field{
-		{3, "holdfast.request.limit", false}, {4, asked, false}, {7, "holdfast.request.serializable", true},
-		{8, "holdfast.request.keys_only", true}, {9, "holdfast.request.count_only", true},
+		{3, "holdfast.request.limit", false},
+		{4, asked, false},
+		{7, "holdfast.request.serializable", true},
+		{8, "holdfast.request.keys_only", true},
+		{9, "holdfast.request.count_only", true},
 	}
 	requestFields = map[consensusv1.Method][]field{
 		consensusv1.Method_METHOD_RANGE:              rangeFields,
@@ -107,7 +110,8 @@ func Response(method consensusv1.Method, response []byte, size int, revision int
 
 // txn returns the shape of a transaction: the length of each list, and the first operation of each branch.
 func (k Keys) txn(request []byte) []attribute.KeyValue {
-	lists := [...]string{1: "holdfast.txn.compare", 2: "holdfast.txn.success", 3: "holdfast.txn.failure"} // by field number
+	// The index is the field number.
+	lists := [...]string{1: "holdfast.txn.compare", 2: "holdfast.txn.success", 3: "holdfast.txn.failure"}
 	attrs := []attribute.KeyValue{attribute.Bool("holdfast.txn.read_only", wire.TxnReadOnly(request))}
 	var counts [len(lists)]int
 	wire.EachBytes(request, func(list protowire.Number, element []byte) bool {
