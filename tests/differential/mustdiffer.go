@@ -130,15 +130,15 @@ func MustDiffer() []Exception {
 			What: []string{"Downgrade that begins"}, instead: noDowngrade,
 			Reason: "Holdfast is rolled back by restarting its members, so it returns Unimplemented",
 		},
+		{ // this check reads the fragment field, so it precedes the exception that clears it
+			What: []string{"WatchResponse.header.revision"}, watch: anyNewerRevision,
+			Reason: "it depends on the grouping of events; it is compared on creation, is never below an event's revision, " +
+				"and covers no event that is still to come",
+		},
 		{
 			What: []string{"WatchResponse.fragment"}, watch: func(_ *watchLog, r *pb.WatchResponse) { r.Fragment = false },
 			Reason: "the number of events per response, the order between watches and the frequency of empty responses may differ; " +
 				"each watch's events and their order must match",
-		},
-		{
-			What: []string{"WatchResponse.header.revision"}, watch: anyNewerRevision,
-			Reason: "it is the system's revision when it sent the events or the progress notification; it is compared on creation, " +
-				"is never below an event's revision, and no event at or below a notification's revision follows",
 		},
 		{
 			What: []string{"Event.prev_kv at or below the compact revision"}, watch: noCompactedPrev,

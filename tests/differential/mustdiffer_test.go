@@ -275,4 +275,6 @@ func TestEveryFieldOfAWatchIsCompared(t *testing.T) {
 	require.Empty(t, differences(listen(apart), listen(received)))
 	apart[1].Header.Revision = 6
 	require.NotEmpty(t, differences(listen(apart), listen(received)), "an event above its header's revision")
+	apart[1].Header.Revision, apart[1].Fragment = 8, false
+	require.NotEmpty(t, differences(listen(apart), listen(received)), "an event at 8 after a header at 8")
 }

@@ -30,10 +30,10 @@ func RunWatchRound(ctx context.Context, pair *Pair, gen *Generator, steps int) (
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := &WatchRound{pair: pair, gen: gen}
-	if r.ours, err = openWatchLog(ctx, pair.Ours); err != nil {
+	if r.ours, err = openWatchLog(ctx, pair.Ours, false); err != nil {
 		return nil, nil, err
 	}
-	if r.etcd, err = openWatchLog(ctx, pair.Etcd); err != nil {
+	if r.etcd, err = openWatchLog(ctx, pair.Etcd, true); err != nil {
 		return nil, nil, err
 	}
 	r.ours.compacted(gen.compact)

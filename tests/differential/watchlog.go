@@ -16,6 +16,8 @@ import (
 // watchLog holds a watch stream and its responses, by watch ID.
 type watchLog struct {
 	stream pb.Watch_WatchClient
+	// oracle is set for etcd, whose headers cover later events if a watch is over 1,000 revisions behind.
+	oracle bool
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed and replaced on each response
@@ -24,7 +26,7 @@ type watchLog struct {
 	last     int64    // ID of the latest created watch
 	ended    map[int64]bool
 	progress int64           // revision of the last stream-wide progress notification
-	floor    map[int64]int64 // latest progress revision per watch; events must be above it
+	floor    map[int64]int64 // what each watch's headers have covered; events must be above it
 	compact  int64
 	err      error
 	broken   []string // guarantees that a response violated
@@ -35,13 +37,14 @@ func newWatchLog() *watchLog {
 }
 
 // openWatchLog opens a watch stream, which ends when ctx is done.
-func openWatchLog(ctx context.Context, conn grpc.ClientConnInterface) (*watchLog, error) {
+func openWatchLog(ctx context.Context, conn grpc.ClientConnInterface, oracle bool) (*watchLog, error) {
 	stream, err := pb.NewWatchClient(conn).Watch(ctx, grpc.ForceCodec(verbatim{}))
 	if err != nil {
 		return nil, err
 	}
 	l := newWatchLog()
 	l.stream = stream
+	l.oracle = oracle
 	go func() {
 		for {
 			r, err := stream.Recv()
@@ -98,11 +101,14 @@ func (l *watchLog) checkRevision(r *pb.WatchResponse) {
 			l.broken = append(l.broken, fmt.Sprintf("watch %d: event %v above its header's revision %d", id, e, head))
 		}
 		if floor := l.floor[id]; e.GetKv().GetModRevision() <= floor {
-			l.broken = append(l.broken, fmt.Sprintf("watch %d: event %v after progress at %d", id, e, floor))
+			l.broken = append(l.broken, fmt.Sprintf("watch %d: event %v after a header at %d", id, e, floor))
 		}
 	}
 	if !r.GetCanceled() && len(r.GetEvents()) == 0 {
 		l.notice(id, head)
+	}
+	if len(r.GetEvents()) > 0 && !r.GetFragment() && !l.oracle {
+		l.floor[id] = head
 	}
 }
 

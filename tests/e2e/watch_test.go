@@ -33,11 +33,12 @@ func event(e *mvccpb.Event) string {
 	return fmt.Sprintf("%s %s=%s@%d", e.Type, e.Kv.Key, e.Kv.Value, e.Kv.ModRevision)
 }
 
-// collect reads events until there are count.
+// collect reads events until there are count. A client must be able to resume after any header.
 func collect(t *testing.T, watch clientv3.WatchChan, count int) []*clientv3.Event {
 	t.Helper()
 	ctx := bounded(t)
 	var events []*clientv3.Event
+	var covered int64
 	for len(events) < count {
 		select {
 		case r, ok := <-watch:
@@ -45,6 +46,10 @@ func collect(t *testing.T, watch clientv3.WatchChan, count int) []*clientv3.Even
 			require.NoError(t, r.Err())
 			for _, e := range r.Events {
 				require.LessOrEqual(t, e.Kv.ModRevision, r.Header.Revision)
+				require.Greater(t, e.Kv.ModRevision, covered, "an earlier header covered this event")
+			}
+			if !r.Created {
+				covered = r.Header.Revision
 			}
 			events = append(events, r.Events...)
 		case <-ctx.Done():

@@ -157,6 +157,7 @@ func streamFragments(t *testing.T, s *system) {
 			require.Len(t, e.PrevKv.Value, mebibyte)
 			got++
 		}
+		require.Equal(t, deleted.Header.Revision, r.Header.Revision, "clientv3 keeps the first fragment's header")
 		require.LessOrEqual(t, len(r.Events)*mebibyte, boundBytes)
 		require.Equal(t, got < count, r.Fragment, "all but the last are fragments")
 	}

@@ -223,6 +223,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 		"wrong previous value": {func(s *sample) { event(s.all, 1).Prev = &KV{Key: "a", Value: "0"} }, "has the previous value"},
 		"previous of nothing":  {func(s *sample) { event(s.all, 0).Prev = &KV{Key: "a"} }, "has the previous value"},
 		"previous not asked":   {func(s *sample) { event(s.past, 0).Prev = &KV{Key: "a"} }, "that nobody asked for"},
+		"high header":          {func(s *sample) { s.all.deliveries[0].Revision = 3 }, "came after a header at 3"},
 		"low header":           {func(s *sample) { s.all.deliveries[1].Revision = 2 }, "the header says 2, below the event at 3"},
 		"compacted for nothing": {func(s *sample) {
 			s.AddCompaction(Compaction{Revision: 9})

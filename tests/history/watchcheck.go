@@ -25,6 +25,8 @@ type watchCheck struct {
 	// notification.
 	next     int64
 	bookmark int64
+	// header is the header revision of the last response with events.
+	header int64
 }
 
 func (c *watchCheck) run() {
@@ -52,6 +54,10 @@ func (c *watchCheck) run() {
 
 // events checks one response with events.
 func (c *watchCheck) events(d Delivery, number int) {
+	if len(d.Events) > 0 && d.Events[0].Mod <= c.header && !c.r.CompactsPrevious {
+		c.f.add("%s, response %d: %v came after a header at %d", c.w.Name, number, d.Events[0], c.header)
+	}
+	c.header = d.Revision
 	resumable := c.next
 	for rest := d.Events; len(rest) > 0; {
 		revision := rest[0].Mod

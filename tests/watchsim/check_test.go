@@ -61,10 +61,12 @@ func (w *watch) missing(world *world, upTo int64) int64 {
 
 // took takes in a response with events and says what is wrong with it.
 func (w *watch) took(world *world, r *pb.WatchResponse, bytesIn int) error {
-	if r.GetHeader().GetRevision() < w.header {
-		return fmt.Errorf("the header fell from %d to %d", w.header, r.GetHeader().GetRevision())
+	// The events are checked to be in order, so such headers rise and cover no event that is still to come.
+	header, last := r.GetHeader().GetRevision(), r.GetEvents()[len(r.GetEvents())-1].GetKv().GetModRevision()
+	if header != last {
+		return fmt.Errorf("the header says %d, but the last event is at %d", header, last)
 	}
-	w.header = r.GetHeader().GetRevision()
+	w.header = max(w.header, header)
 	if r.GetFragment() && !w.fragment {
 		return fmt.Errorf("a fragment that nobody asked for")
 	}
@@ -85,9 +87,6 @@ func (w *watch) took(world *world, r *pb.WatchResponse, bytesIn int) error {
 		}
 		events = events[n:]
 		revisions++
-		if revision > w.header {
-			return fmt.Errorf("the header %d is below the event at %d", w.header, revision)
-		}
 	}
 	if revisions > 1 && bytesIn > responseBytesMax {
 		return fmt.Errorf("%d revisions were joined to %d bytes", revisions, bytesIn)

@@ -116,8 +116,9 @@ type Core struct {
 	owed  *Watch
 	spare *run // kept for reuse, since a watch's queue usually holds one element
 	// fragments holds the unsent fragments for the watch at the front of ready, and fragmented their events.
-	fragments  []wire.Parts
-	fragmented *wire.Events
+	fragments        []wire.Parts
+	fragmented       *wire.Events
+	fragmentRevision int64
 	// parts and held are scratch space for one response.
 	parts [][]byte
 	held  []*wire.Events

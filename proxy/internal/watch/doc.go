@@ -3,10 +3,12 @@
 // client (Next) and effects for the hubs (Take).
 //
 // For each watch, events are sent in order, exactly once and without gaps, in complete revisions
-// unless the client asked for fragments. No header is below the revision of the created response,
-// and no event at or below the revision of a progress notification follows it. Limits bounds the
-// memory: if the client does not read, a watch is unregistered from its hub until the client has
-// read enough. The same happens while the Memory that all streams share is used up.
+// unless the client asked for fragments. The header of a response with events has the revision of
+// its last event, because programs resume after it. No other header is below that of the created
+// response, and no event at or below the revision of a progress notification follows it.
+//
+// Limits bounds the memory: if the client does not read, a watch is unregistered from its hub until
+// the client has read enough. The same happens while the Memory that all streams share is used up.
 //
 // The caller must execute the effects in order before passing further input to the Core, report
 // each hub stream's intervals in arrival order, and call Next only when it can send a response.

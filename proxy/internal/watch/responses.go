@@ -163,6 +163,7 @@ func (c *Core) events(w *Watch) Response {
 	}
 	c.sent(w, last, size)
 	response.Head = c.head(w)
+	response.Head.Header.Revision = last
 	return response
 }
 
@@ -196,7 +197,7 @@ func (c *Core) split(w *Watch, r *run) Response {
 	if r.from == r.to {
 		c.shift(w).Release()
 	}
-	w.sentRevision = max(w.sentRevision, revision)
+	c.fragmentRevision = revision
 	response := c.nextFragment(w)
 	response.Spans, response.Events = spans, events
 	return response
@@ -208,8 +209,9 @@ func (c *Core) nextFragment(w *Watch) Response {
 	if c.fragments = c.fragments[1:]; len(c.fragments) == 0 {
 		c.dropFragments() // do not retain the revision while the stream is idle
 	}
-	c.sent(w, w.sentRevision, parts.Size())
+	c.sent(w, c.fragmentRevision, parts.Size())
 	head := c.head(w)
+	head.Header.Revision = c.fragmentRevision
 	head.Fragment = len(c.fragments) > 0
 	return Response{Head: head, Parts: parts, Held: []*wire.Events{events}}
 }
