@@ -78,11 +78,28 @@ func (cs *clientStream) updateRights(ctx context.Context) error {
 		return err
 	}
 	cs.with(false, func(c *watch.Core) { //nolint:contextcheck // streams to hubs are shared
+		if !c.SetRights(rights) {
+			return
+		}
+		cs.revoked = true
 		// clientv3 closes a cancelled watch without an error. On a new stream it logs in again, and
 		// reports why a watch is refused.
-		if c.SetRights(rights) && len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 {
+		if len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 {
 			cs.over = errRightsChanged
 		}
 	})
+	return nil
+}
+
+// endIfRevoked returns the error that ends a stream whose last watches have lost their permission, once
+// their cancellations are sent. The Python clients ignore a cancellation, and would wait for ever. The
+// caller holds cs.mu.
+func (cs *clientStream) endIfRevoked() error {
+	if cs.core.Watches() > 0 {
+		cs.revoked = false
+	}
+	if cs.revoked && cs.core.Backlog() == 0 {
+		return errRightsChanged
+	}
 	return nil
 }

@@ -122,9 +122,12 @@ func TestARevokedWatchLosesItsBufferedEvents(t *testing.T) {
 		g.requests <- createRequest(t, "a")
 		refused := g.next()
 		require.True(t, refused.GetCreated() && refused.GetCanceled())
+		require.Empty(t, g.ended, "the stream stays open while it has a watch")
 		g.permit()
 		require.True(t, g.next().GetCanceled())
-		require.Empty(t, g.ended, "the stream stays open")
+		synctest.Wait()
+		require.Len(t, g.ended, 1, "a client that ignores the cancellation would wait for ever")
+		require.Equal(t, errRightsChanged, <-g.ended)
 	})
 }
 

@@ -110,6 +110,7 @@ type clientStream struct {
 	awaitingBarrier    bool  // a barrier has been requested and not yet handled
 	progressing        bool  // the progress goroutine is running
 	fetchingRights     bool  // the refreshRights goroutine is running
+	revoked            bool  // see endIfRevoked
 	closed             bool
 	withheldSince      *time.Time // when events began to wait for confirmed rights
 
@@ -364,11 +365,11 @@ func (cs *clientStream) next() (s step, err error) {
 		cs.settle(false)
 	}
 	if s.found {
-		s.last = cs.core.Idle() && len(cs.inbox) == 0 && cs.core.Suspended() == 0
+		s.last = cs.core.Idle() && len(cs.inbox) == 0 && cs.core.Suspended() == 0 && !cs.revoked
 		return s, nil
 	}
 	s.wanted = cs.core.Wanted()
-	return s, nil
+	return s, cs.endIfRevoked()
 }
 
 // work processes one request and writes one response. more means that there may be more to do, and
