@@ -34,6 +34,19 @@ func newCodec(requestBytesMax int) *codec {
 	}}
 }
 
+// Marshal encodes a response, and ends a message of a stream with a newline. grpc-gateway would write
+// the newline separately, which can make it an HTTP chunk. etcd3gw parses each chunk as one message.
+func (c *codec) Marshal(response any) ([]byte, error) {
+	data, err := c.JSONPb.Marshal(response)
+	if _, unary := response.(proto.Message); unary || err != nil { // a stream wraps its messages in maps
+		return data, err
+	}
+	return append(data, '\n'), nil
+}
+
+// Delimiter returns nothing, because Marshal has added the newline.
+func (*codec) Delimiter() []byte { return nil }
+
 // NewDecoder returns a decoder of consecutive requests.
 func (c *codec) NewDecoder(body io.Reader) runtime.Decoder {
 	limited := &limitedReader{reader: body}

@@ -32,6 +32,8 @@ type exchange struct {
 	releaseRequest func()
 	// readOnly is set if the call has no effect, so that its response may be refused.
 	readOnly bool
+	// endIntercept is set if the connection passes its writes through write; see interceptable.
+	endIntercept func()
 
 	// mu guards the fields below. The call that reserves memory can outlive the request.
 	mu     sync.Mutex
@@ -46,11 +48,28 @@ type exchange struct {
 	hangUp func() error
 }
 
-func newExchange(w http.ResponseWriter, memory *Memory, readOnly bool) *exchange {
-	return &exchange{
+// interceptable is an HTTP/1 connection of package grpcserver. A large message is split into parts at
+// the connection, so that it remains one HTTP chunk or WebSocket frame.
+type interceptable interface {
+	InterceptWrites(func(write func([]byte) (int, error), data []byte) (int, error)) (stop func())
+}
+
+type connKey struct{}
+
+// ConnContext must be part of the http.Server.ConnContext of a gateway that has a Memory.
+func ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, conn)
+}
+
+func newExchange(ctx context.Context, w http.ResponseWriter, memory *Memory, readOnly bool) *exchange {
+	x := &exchange{
 		ResponseWriter: w, memory: memory, readOnly: readOnly, releaseRequest: func() {},
 		hangUp: func() error { return http.NewResponseController(w).SetWriteDeadline(time.Now()) },
 	}
+	if conn, ok := ctx.Value(connKey{}).(interceptable); ok {
+		x.endIntercept = conn.InterceptWrites(x.write)
+	}
+	return x
 }
 
 // exchangeKey is the key of the exchange in the context of its request.
@@ -130,6 +149,9 @@ func (x *exchange) resize(cost int64) bool {
 
 // end releases the memory.
 func (x *exchange) end() {
+	if x.endIntercept != nil {
+		x.endIntercept()
+	}
 	x.releaseRequest()
 	x.mu.Lock()
 	x.ended = true
@@ -141,8 +163,14 @@ func (x *exchange) end() {
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
 // Write fails if the client stops reading a response whose memory others wait for.
-func (x *exchange) Write(data []byte) (int, error) { return x.write(x.ResponseWriter.Write, data) }
+func (x *exchange) Write(data []byte) (int, error) {
+	if x.endIntercept != nil {
+		return x.ResponseWriter.Write(data)
+	}
+	return x.write(x.ResponseWriter.Write, data)
+}
 
+// write writes a charged response in parts, and gives the client partTimeout for each.
 func (x *exchange) write(write func([]byte) (int, error), data []byte) (written int, _ error) {
 	for len(data) > partBytes && x.restartStall() {
 		n, err := write(data[:partBytes])
@@ -185,7 +213,7 @@ func (x *exchange) stalled() {
 	}
 }
 
-// Hijack implements http.Hijacker, for a WebSocket. Writes to the connection follow the rule of Write.
+// Hijack implements http.Hijacker, for a WebSocket.
 func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffered, err := http.NewResponseController(x.ResponseWriter).Hijack()
 	if err != nil {
@@ -194,13 +222,5 @@ func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.hangUp = conn.Close
-	return hijacked{conn, x}, buffered, nil
+	return conn, buffered, nil
 }
-
-// hijacked is the connection of an exchange.
-type hijacked struct {
-	net.Conn
-	exchange *exchange
-}
-
-func (h hijacked) Write(data []byte) (int, error) { return h.exchange.write(h.Conn.Write, data) }

@@ -124,7 +124,7 @@ func (g *gateway) serveCharged(w http.ResponseWriter, r *http.Request, client *p
 		arrival := &stage.Record{Context: values, Began: stage.Now()}
 		ctx, values = stage.With(ctx, arrival), arrival
 	}
-	x := newExchange(w, g.config.Memory, r.URL.Path == "/v3/kv/range")
+	x := newExchange(ctx, w, g.config.Memory, r.URL.Path == "/v3/kv/range")
 	defer x.end()
 	if strings.HasPrefix(r.URL.Path, "/v3/kv/") && !websocket.IsWebSocketUpgrade(r) {
 		release, err := g.config.Memory.receive(ctx, r, g.codec.bytesMax)
