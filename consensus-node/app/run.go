@@ -116,6 +116,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 		return err
 	}
 	observed.Options = responses.ServerOptions()
+	observed.IgnoreHalfClose = true
 	admin := p.Network.Serve(observed, adminListeners...)
 	n.server.RegisterAdmin(admin, p.Network.ClientCertAuth(), responses)
 	ready := lifecycle.Part{Name: "ready line", Run: func(ctx context.Context) error { n.announceReady(ctx, admin, p); return nil }}

@@ -152,7 +152,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		return nil, err
 	}
 	p.server = deps.Network.Serve(grpcserver.Config{
-		Logger: deps.Logger, HTTP: handler, HTTPConnContext: httpConnections(),
+		Logger: deps.Logger, HTTP: handler, HTTPConnContext: httpConnections(), IgnoreHalfClose: true,
 		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		KeepaliveMinTime: config.keepalive.minTime, KeepaliveInterval: config.keepalive.pingInterval(), KeepaliveTimeout: config.keepalive.timeout,

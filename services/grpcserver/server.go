@@ -62,6 +62,10 @@ type Config struct {
 	// Unary and Stream are the interceptors, the first one outermost.
 	Unary  []grpc.UnaryServerInterceptor
 	Stream []grpc.StreamServerInterceptor
+	// IgnoreHalfClose answers a unary call as soon as its request has arrived, as etcd does, even if the
+	// client never ends its side of the stream. Such calls pass the stream interceptors instead of the
+	// unary ones.
+	IgnoreHalfClose bool
 	// Workers is the number of goroutines kept for running calls, which avoids growing a new stack
 	// for each call. An idle worker uses 2 KiB. When all are busy, a call gets its own goroutine. 0
 	// keeps none, which suits servers with a few long-lived streams.
@@ -99,7 +103,7 @@ func New(config Config, listeners ...net.Listener) *Server {
 	}
 	s.http.Protocols.SetHTTP1(true)
 	s.http.ConnState = trackIdle
-	healthpb.RegisterHealthServer(s.grpc, s.health)
+	healthpb.RegisterHealthServer(s, s.health)
 	s.SetServing(false)
 	for _, l := range listeners {
 		m := newMux(config.Logger, l)
@@ -198,6 +202,9 @@ func options(c Config) []grpc.ServerOption {
 // RegisterService implements grpc.ServiceRegistrar for the generated RegisterXServer functions. It
 // must be called before Serve.
 func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	if s.config.IgnoreHalfClose {
+		desc = withoutHalfClose(desc)
+	}
 	s.grpc.RegisterService(desc, impl)
 }
 

@@ -72,7 +72,7 @@ type call struct {
 
 func (c *call) decode(ctx context.Context, request any) (err error) {
 	if err := c.stream.ReadMessageHeader(c.header[:]); errors.Is(err, io.EOF) {
-		return status.Error(codes.Internal, "cardinality violation: received no request message from non-client-streaming RPC")
+		return err
 	} else if err != nil {
 		return streamError(err)
 	}
@@ -93,16 +93,11 @@ func (c *call) decode(ctx context.Context, request any) (err error) {
 	return err
 }
 
-// finish decodes and frees the request's data, and checks that no other request follows.
+// finish decodes and frees the request's data.
 func (c *call) finish(data mem.BufferSlice, request any) error {
 	defer data.Free()
 	if err := c.server.Codec.Unmarshal(data, request); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
-	}
-	if err := c.stream.ReadMessageHeader(c.header[:]); err == nil {
-		return status.Error(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
-	} else if !errors.Is(err, io.EOF) {
-		return streamError(err)
 	}
 	return nil
 }

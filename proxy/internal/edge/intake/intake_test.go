@@ -159,15 +159,11 @@ func TestAStoppedSenderBlocksNoOther(t *testing.T) {
 	})
 }
 
-func TestMalformedCallsGetTheErrorsOfGRPC(t *testing.T) {
-	small := &pb.PutRequest{Key: []byte("key")}
-	for name, requests := range map[string][]any{
-		"no request": nil, "two requests": {small, small},
-		"too large": {&pb.PutRequest{Value: make([]byte, requestBytesMax)}},
-	} {
-		for _, compressor := range []string{encoding.Identity, gzip.Name} {
-			t.Run(name+", "+compressor, func(t *testing.T) { requireErrorOfGRPC(t, requests, grpc.UseCompressor(compressor)) })
-		}
+// tests/e2e compares calls with no request, or with several, against etcd.
+func TestAnOversizedRequestGetsTheErrorOfGRPC(t *testing.T) {
+	requests := []any{&pb.PutRequest{Value: make([]byte, requestBytesMax)}}
+	for _, compressor := range []string{encoding.Identity, gzip.Name} {
+		t.Run(compressor, func(t *testing.T) { requireErrorOfGRPC(t, requests, grpc.UseCompressor(compressor)) })
 	}
 }
 
