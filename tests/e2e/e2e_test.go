@@ -32,6 +32,16 @@ type system struct {
 	client *clientv3.Client
 	// oracle is set if the system is etcd.
 	oracle bool
+	// front is the URL of a grpc-proxy in front of the cluster, or empty.
+	front string
+}
+
+// Endpoints returns the URLs that clients use.
+func (s *system) Endpoints() []string {
+	if s.front != "" {
+		return []string{s.front}
+	}
+	return s.Cluster.Endpoints()
 }
 
 // testCase is one thing that clients may ask.
@@ -48,22 +58,33 @@ const notifyInterval = time.Second
 
 // The runtimes take turns: together their large values can stall a slow disk for longer than a request may take.
 func TestSuite(t *testing.T) {
-	cases := slices.Concat(kvCases(), txnCases(), errorCases(), watchCases(), watchStreamCases(), watchEdgeCases(), leaseCases(), memberCases(), streamCases(), etcdctlCases(), alarmCases())
+	cases := slices.Concat(kvCases(), txnCases(), errorCases(), halfCloseCases(), watchCases(), watchResumeCases(),
+		watchStreamCases(), watchEdgeCases(), leaseCases(), memberCases(), streamCases(), etcdctlCases(), alarmCases())
 	for _, runtime := range framework.Runtimes() {
 		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
 			continue
 		}
 		t.Run(runtime.Name, func(t *testing.T) {
-			c := runtime.Start(t, framework.Options{Args: []string{"--watch-progress-notify-interval", notifyInterval.String()}})
-			s := &system{Cluster: c, client: c.Client(t), oracle: runtime.Oracle}
-			for _, one := range cases {
-				t.Run(one.name, func(t *testing.T) {
-					if one.parallel {
-						t.Parallel()
-					}
-					one.run(t, s)
-				})
+			startSystem(t, runtime).run(t, cases)
+		})
+	}
+}
+
+func startSystem(t *testing.T, runtime framework.Runtime) *system {
+	t.Helper()
+	c := runtime.Start(t, framework.Options{Args: []string{"--watch-progress-notify-interval", notifyInterval.String()}})
+	return &system{Cluster: c, client: c.Client(t), oracle: runtime.Oracle}
+}
+
+// run runs each case as a subtest.
+func (s *system) run(t *testing.T, cases []testCase) {
+	t.Helper()
+	for _, one := range cases {
+		t.Run(one.name, func(t *testing.T) {
+			if one.parallel {
+				t.Parallel()
 			}
+			one.run(t, s)
 		})
 	}
 }

@@ -1,5 +1,5 @@
 // Package locks_test runs the Lock and Election services of Holdfast and of etcd through the same steps.
-// Holdfast runs in simulated time.
+// Holdfast runs in simulated time, except behind a real `etcd grpc-proxy`.
 package locks_test
 
 import (
@@ -44,31 +44,54 @@ type system struct {
 	elections v3electionpb.ElectionClient
 }
 
-func TestLockAndElection(t *testing.T) {
+var starts = map[string]func(testing.TB, framework.Options) *framework.Cluster{
+	"etcd": framework.Etcd, "standalone": framework.Standalone, "split": framework.Split,
+}
+
+func options() framework.Options {
 	short := []string{"--auth-token-ttl=1", "--bcrypt-cost=4"}
-	for name, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
-		"etcd": framework.Etcd, "standalone": framework.Standalone, "split": framework.Split,
-	} {
+	return framework.Options{Extra: map[string][]string{"s1": short, "n1": short, "n2": short, "n3": short}}
+}
+
+func TestLockAndElection(t *testing.T) {
+	for name, start := range starts {
 		sim.RunIf(t, name != "etcd", name, func(t *testing.T) {
-			c := start(t, framework.Options{Extra: map[string][]string{"s1": short, "n1": short, "n2": short, "n3": short}})
-			conn := c.Conn(t, c.Endpoints()[0])
-			for _, step := range []struct {
-				name string
-				run  func(system)
-			}{
-				{"one queue with clientv3", oneQueue},
-				{"errors", errorTexts},
-				{"election", election},
-				{"lease ends while waiting", leaseEnds},
-				{"cancelled waiter", cancelledWaiter},
-				{"auth", withAuth},
-			} {
-				sim.Step(t, step.name, func(t *testing.T) {
-					ctx, cancel := context.WithTimeout(t.Context(), timeout)
-					defer cancel()
-					step.run(system{t, c, ctx, name == "etcd", c.Client(t), v3lockpb.NewLockClient(conn), v3electionpb.NewElectionClient(conn)})
-				})
-			}
+			c := start(t, options())
+			runSteps(t, c, c.Endpoints()...)
+		})
+	}
+}
+
+func TestThroughGRPCProxy(t *testing.T) {
+	for name, start := range starts {
+		t.Run(name, func(t *testing.T) {
+			c := start(t, options())
+			runSteps(t, c, harness.GRPCProxy(t, c))
+		})
+	}
+}
+
+func runSteps(t *testing.T, c *framework.Cluster, endpoints ...string) {
+	t.Helper()
+	conn := c.Conn(t, endpoints[0])
+	for _, step := range []struct {
+		name string
+		run  func(system)
+	}{
+		{"one queue with clientv3", oneQueue},
+		{"errors", errorTexts},
+		{"election", election},
+		{"lease ends while waiting", leaseEnds},
+		{"cancelled waiter", cancelledWaiter},
+		{"auth", withAuth},
+	} {
+		sim.Step(t, step.name, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			step.run(system{
+				T: t, Cluster: c, ctx: ctx, oracle: c.Name == "etcd", client: c.ClientAt(t, endpoints...),
+				locks: v3lockpb.NewLockClient(conn), elections: v3electionpb.NewElectionClient(conn),
+			})
 		})
 	}
 }
