@@ -28,6 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -105,6 +106,7 @@ type Proxy struct {
 	fresh    *freshness.Checker
 	leases   *lease.Instances
 	edge     *edge.Edge
+	gate     *startgate.Gate
 	intake   *intake.Intake
 	json     *gateway.Memory
 	copies   *fair.Queue // of compressed responses
@@ -158,7 +160,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		KeepaliveMinTime: config.keepalive.minTime, KeepaliveInterval: config.keepalive.pingInterval(), KeepaliveTimeout: config.keepalive.timeout,
 		Options: []grpc.ServerOption{
 			grpc.ForceServerCodecV2(codec),
-			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth())),
+			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth(), p.gate)),
 			grpc.MaxSendMsgSize(math.MaxInt32),
 			grpc.StaticStreamWindowSize(p.intake.WindowBytes),
 		},
@@ -166,7 +168,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	server := compress.Server{ServiceRegistrar: p.server, Codec: codec, Copies: p.copies, Closed: edge.ConnectionClosed}
 	chain := p.edge.Chain(intake.Server{ServiceRegistrar: server, Intake: p.intake, Codec: codec, RequestBytesMax: requestBytesMax}, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
-	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf})
+	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf, Admit: p.edge.AwaitJoined})
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
 	statusv1.RegisterBackupsServer(chain, &overview.Backups{Cluster: p.topology.Client, Permit: p.edge.PermitRoot})
 	statusv1.RegisterUsageServer(chain, p.usage)
@@ -211,6 +213,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	deps.Metrics.MustRegister(p.topology.CrossZone)
 	p.prober = topology.NewProber(p.topology)
 	p.topology.SetElection(p.config.election())
+	p.gate = startgate.New(p.topology)
 	p.calls = calls.New(calls.Config{
 		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Limits: batch.DefaultLimits(), Memory: deps.Memory,
 	})
@@ -236,7 +239,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
 			ClientOf: func(ctx context.Context) fair.Client { return p.edge.ClientOf(ctx) },
 		}),
-		Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
+		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),
 		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: p.config.shownKeys(),
 		Watches: fanout.NewServer(fanout.Config{
@@ -384,6 +387,11 @@ func (p *Proxy) readiness(ctx context.Context) {
 		condition, judged := p.fresh.Health()
 		state, _ := p.topology.State()
 		serving := table.ReachesLeader() && state.Conflict() == nil && (announced || joined(state, p.config.Own))
+		if serving || p.config.Own == "" && len(state.Reports) > 0 { // a separate proxy needs only to reach a node
+			p.gate.Open()
+		} else {
+			p.gate.Observe()
+		}
 		healthy := serving && condition == freshness.Current
 		member := announced && p.config.Own != "" && (condition == freshness.Current || condition == freshness.NoQuorum)
 		p.server.SetServing((healthy || member) && !p.http.Draining())

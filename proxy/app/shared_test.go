@@ -17,7 +17,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// The only node stays at revision 5, and one connection has seen revision 9.
+// The only node has lost its leader and stays at revision 5, and one connection has seen revision 9.
 func TestAReaderThatIsAheadDelaysNoOther(t *testing.T) {
 	eachBinding(t, func(t *testing.T, r *rig) {
 		r.addNodes(1)
@@ -38,6 +38,8 @@ func TestAReaderThatIsAheadDelaysNoOther(t *testing.T) {
 		ahead, request := pb.NewKVClient(r.client), &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b"), Serializable: true}
 		_, err := ahead.Put(t.Context(), &pb.PutRequest{Key: []byte("a")})
 		require.NoError(t, err)
+
+		r.world.update(func(topology *consensusv1.Topology) { topology.Leader = 0 })
 
 		var reading sync.WaitGroup
 		defer reading.Wait()

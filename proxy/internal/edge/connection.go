@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -17,7 +18,7 @@ import (
 // which is how gRPC passes it to each call.
 type connection struct {
 	net.Addr
-	highest atomic.Int64
+	highest highestRevision
 	// group, if not nil, sees every revision that this connection sees.
 	group *connection
 	// commonName names the user of a client that has a verified certificate.
@@ -26,6 +27,8 @@ type connection struct {
 	remote string
 	// unrecorded keeps the calls out of the load statistics.
 	unrecorded bool
+	// gated is set if the connection began before the proxy had joined its cluster.
+	gated *startgate.Conn
 	// socket is nil if the connection is shared.
 	socket net.Conn
 	closed atomic.Bool
@@ -76,12 +79,7 @@ func (c *connection) saw(revision int64) {
 	if c.group != nil {
 		c.group.saw(revision)
 	}
-	for {
-		old := c.highest.Load()
-		if revision <= old || c.highest.CompareAndSwap(old, revision) {
-			return
-		}
-	}
+	c.highest.raise(revision)
 }
 
 // raise records revision as sent and returns the highest revision sent on this connection or in its group.
@@ -130,13 +128,14 @@ func HTTPConnection(r *http.Request) net.Addr {
 // addresses and the AuthInfo from a connection to its calls without a per-call cost. The state travels
 // as the local address, so that the AuthInfo stays a credentials.TLSInfo. With certAuth, a client's
 // verified certificate names its user.
-func Connections(inner credentials.TransportCredentials, certAuth bool) credentials.TransportCredentials {
-	return connections{inner, certAuth}
+func Connections(inner credentials.TransportCredentials, certAuth bool, gate *startgate.Gate) credentials.TransportCredentials {
+	return connections{inner, certAuth, gate}
 }
 
 type connections struct {
 	credentials.TransportCredentials
 	certAuth bool
+	gate     *startgate.Gate
 }
 
 // ServerHandshake adds the connection state to the connection.
@@ -148,6 +147,9 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String(), socket: conn}
 	if c.certAuth {
 		state.commonName = access.CommonName(info)
+	}
+	if state.gated = c.gate.Handshake(conn); state.gated != nil {
+		conn = state.gated
 	}
 	return stateful{conn, state}, info, nil
 }
@@ -169,5 +171,5 @@ func (s stateful) Close() error {
 
 // Clone copies the credentials.
 func (c connections) Clone() credentials.TransportCredentials {
-	return connections{c.TransportCredentials.Clone(), c.certAuth}
+	return connections{c.TransportCredentials.Clone(), c.certAuth, c.gate}
 }

@@ -10,7 +10,7 @@
 //   - Writes of keys are admitted by size, in a fair queue (overload.go).
 //   - A method that is not served returns Unimplemented.
 //   - On one client connection, neither serializable reads nor keepalive headers go back in
-//     revision.
+//     revision. While there is a leader, they also include every write that the proxy has acknowledged.
 //
 // Routing within the cluster is left to the packages that edge calls.
 package edge

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -39,6 +40,8 @@ type Config struct {
 	Rights   *rights.Authorizer
 	Topology *topology.Follower
 	Metrics  *Metrics
+	// Gate holds back calls until the proxy has joined its cluster. It may be nil.
+	Gate *startgate.Gate
 	// Freshness ends the watch streams that require a leader.
 	Freshness *freshness.Checker
 	// Writes admits writes of keys; its capacity should be WriteCapacity.
@@ -70,6 +73,8 @@ type Edge struct {
 	config Config
 	// kept limits the traces of calls that were not sampled, by reason. It is nil if there are none.
 	kept map[string]*rate.Limiter
+	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
+	acknowledged highestRevision
 }
 
 // New returns an Edge.
@@ -117,7 +122,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	if r.serve == nil {
 		r.serve = e.answer(e.config.Calls.Do)
 	}
-	r.serve = reservingCopies(r.serve)
+	r.serve = e.gated(reservingCopies(r.serve))
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
 		x := request.(*Request)
@@ -133,6 +138,9 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 		}
 		if err != nil {
 			return nil, err
+		}
+		if x.call.Class == routing.Write || x.call.Class == routing.Linearizable {
+			e.acknowledged.raise(x.reply.Revision)
 		}
 		return &x.Frame, nil
 	}
@@ -154,9 +162,6 @@ func (e *Edge) identify(ctx context.Context, call *calls.Call) *connection {
 	call.Credentials = credentialsOf(ctx, conn)
 	if call.Class == routing.Serializable && call.Work != routing.Snapshot && conn != nil {
 		call.MinRevision = conn.seen()
-		if conn.group != nil && e.config.Topology.Table().HasLeader() { // otherwise no member may ever reach it
-			call.MinRevision = conn.group.seen()
-		}
 	}
 	return conn
 }
@@ -165,6 +170,9 @@ func (e *Edge) identify(ctx context.Context, call *calls.Call) *connection {
 // channel from lost, which is closed when the stream must end; otherwise it gets nil.
 func (e *Edge) withLeader(serve func(grpc.ServerStream, <-chan struct{}) error, lost func(context.Context) <-chan struct{}) grpc.StreamHandler {
 	return func(_ any, stream grpc.ServerStream) error {
+		if err := e.AwaitJoined(stream.Context()); err != nil {
+			return err
+		}
 		if !requireLeader(stream.Context()) {
 			return serve(stream, nil)
 		}
@@ -199,16 +207,23 @@ func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) (err error)
 		defer func() { creations.end(err) }()
 		stream = creations
 	}
-	return e.config.Watches.Serve(stream, lost, raiseOf(ctx), func(changed func()) fanout.Guard {
+	raise := raiseOf(ctx)
+	sending := func(revision int64) int64 {
+		e.acknowledged.raise(revision)
+		return raise(revision)
+	}
+	return e.config.Watches.Serve(stream, lost, sending, func(changed func()) fanout.Guard {
 		return e.config.Rights.Open(credentialsOf(ctx, connectionOf(ctx)), changed)
 	})
 }
 
 // keepAlive serves a LeaseKeepAlive stream. A response header is never older than the revision that
-// this connection had seen at the time of the request.
+// this connection had seen, or the proxy had acknowledged, at the time of the request.
 func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
 	ctx := stream.Context()
-	err := e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, raiseOf(ctx), e.keepAliveTrace(ctx))
+	raise := raiseOf(ctx)
+	known := func(revision int64) int64 { return max(raise(revision), e.acknowledged.Load()) }
+	err := e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, known, e.keepAliveTrace(ctx))
 	e.AuditRefusal(ctx, "LeaseKeepAlive", err)
 	return err
 }

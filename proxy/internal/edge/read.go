@@ -18,6 +18,16 @@ import (
 
 // read serves a Range or a read-only Txn. conn may be nil.
 func (e *Edge) read(ctx context.Context, x *Request, conn *connection) error {
+	if revision := e.catchUpTo(&x.call, conn); revision > 0 {
+		return e.readAtLeast(ctx, &x.call, revision, func(ctx context.Context, _ func() bool) error {
+			return e.fetch(ctx, x, conn)
+		})
+	}
+	return e.fetch(ctx, x, conn)
+}
+
+// fetch makes a read alone, or together with equal ones.
+func (e *Edge) fetch(ctx context.Context, x *Request, conn *connection) error {
 	call := &x.call
 	if call.Large || call.Method == consensusv1.Method_METHOD_TXN {
 		call.Client = e.clientOf(ctx, call.Credentials) // a node queues a long read by its client

@@ -35,7 +35,7 @@ func (e *Edge) routes() map[string]route {
 		"Put":         {describe: writes, serve: e.answer(e.write)},
 		"DeleteRange": {describe: describeDelete, serve: e.answer(e.write)},
 		"Txn":         {describe: describeTxn, serve: e.txn()},
-		"Compact":     {describe: describeCompact},
+		"Compact":     {describe: describeCompact, serve: e.answer(e.compact)},
 
 		"LeaseGrant":      {describe: writes},
 		"LeaseRevoke":     {describe: writes, serve: e.answer(e.permitted(e.config.Leases.Revoke))},

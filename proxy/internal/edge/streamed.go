@@ -73,9 +73,6 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 		entry.Err = err
 		e.audit(ctx, &entry)
 	}()
-	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
-		return rpctypes.ErrGRPCNoLeader
-	}
 	if own, ok := stream.(*counted); ok {
 		own.key, _ = rangeOf(call)
 	}
@@ -83,12 +80,32 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 		return err
 	}
 	conn := e.identify(ctx, call)
+	if err := e.passGate(ctx, conn, call); err != nil {
+		return err
+	}
+	if call.RequireLeader && !e.config.Topology.Table().HasLeader() {
+		return rpctypes.ErrGRPCNoLeader
+	}
 	call.Client = e.clientOf(ctx, call.Credentials)
 	if r.method == consensusv1.Method_METHOD_RANGE_STREAM {
-		send := func(frame *wire.Frame, revision int64) error { return e.sendFrame(stream, conn, frame, revision) }
-		return e.config.Reads.Pages(ctx, call, cmp.Or(conn, &connection{}), send)
+		return e.sendPages(ctx, stream, conn, call)
 	}
 	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, part) })
+}
+
+// sendPages serves a RangeStream.
+func (e *Edge) sendPages(ctx context.Context, stream grpc.ServerStream, conn *connection, call *calls.Call) error {
+	return e.readAtLeast(ctx, call, e.catchUpTo(call, conn), func(ctx context.Context, begin func() bool) error {
+		return e.config.Reads.Pages(ctx, call, cmp.Or(conn, &connection{}), func(frame *wire.Frame, revision int64) error {
+			if begin() {
+				return e.sendFrame(stream, conn, frame, revision)
+			}
+			if frame.Pooled != nil {
+				frame.Pooled.Free()
+			}
+			return context.Canceled
+		})
+	})
 }
 
 // sendPart sends a part that is not charged to the memory budget.

@@ -3,7 +3,7 @@
 // queues with clients that run those recipes themselves.
 //
 // Beyond etcd, a campaign checks its key again after waiting, and a waiter whose call is cancelled loses its
-// key even while auth is enabled. As in etcd, every error has the code Unknown.
+// key even while auth is enabled. As in etcd, every error of a recipe has the code Unknown.
 package locks
 
 import (
@@ -24,10 +24,15 @@ type API struct {
 	// OnBehalf returns a context whose values make in-process calls run as the client of ctx, for as long as
 	// that client's call lasts.
 	OnBehalf func(ctx context.Context) context.Context
+	// Admit returns the gRPC error of a call that must not start.
+	Admit func(ctx context.Context) error
 }
 
 // withClient runs one request with a new in-process etcd client that has the caller's identity.
-func withClient[T any](ctx context.Context, api API, run func(*clientv3.Client) (T, error)) (T, error) {
+func withClient[T any](ctx context.Context, api API, run func(*clientv3.Client) (T, error)) (none T, _ error) {
+	if err := api.Admit(ctx); err != nil {
+		return none, err
+	}
 	conn := callerConn{conn: api.Conn, values: api.OnBehalf(ctx)}
 	client := clientv3.NewCtxClient(context.WithoutCancel(ctx)) // the recipes clean up with this context
 	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"context"
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -33,3 +34,27 @@ func (f *Follower) QuorumLost() <-chan struct{} {
 	defer f.mu.Unlock()
 	return f.quorum.lost
 }
+
+// leadership is a period in which every table has a leader, though not always the same one.
+type leadership struct {
+	context.Context
+	end context.CancelFunc
+}
+
+func newLeadership() leadership {
+	ctx, end := context.WithCancel(context.Background())
+	return leadership{ctx, end}
+}
+
+// next returns the period of the next table, which has ended if that table has no leader.
+func (l leadership) next(table *routing.Table) leadership {
+	if !table.HasLeader() {
+		l.end()
+	} else if l.Err() != nil {
+		return newLeadership()
+	}
+	return l
+}
+
+// WhileLeader returns a context that ends as soon as the table has no leader, which may be already.
+func (f *Follower) WhileLeader() context.Context { return f.now.Load().led.Context }

@@ -46,6 +46,7 @@ type Follower struct {
 type moment struct {
 	table   *routing.Table
 	changed chan struct{}
+	led     leadership
 }
 
 // New returns a Follower with an empty table.
@@ -55,7 +56,7 @@ func New(config Config) *Follower {
 		Name: "holdfast_proxy_cross_zone_bytes_total", Help: "Bytes of requests, responses and watch events exchanged with nodes and watch-hubs in other zones.",
 	})
 	table := &routing.Table{Own: config.Own, Zone: config.Announcement.GetZone(), LeaderlessSince: time.Now()}
-	f.now.Store(&moment{table, make(chan struct{})})
+	f.now.Store(&moment{table, make(chan struct{}), newLeadership().next(table)})
 	config.Keep = func(address string) bool { return f.Table().Lists(address) }
 	config.OnChange = func(*cluster.State) { f.update(func(*routing.Table) {}) }
 	f.Client = cluster.New(config)
@@ -129,7 +130,7 @@ func (f *Follower) update(change func(*routing.Table)) {
 		_, table.Nodes[i].Overtaken = f.overtaken[n.Endpoint]
 	}
 	f.RaiseTerm(table.Term)
-	f.now.Store(&moment{table, make(chan struct{})})
+	f.now.Store(&moment{table, make(chan struct{}), before.led.next(table)})
 	f.quorum.follow(table)
 	if before.table.Leader != table.Leader {
 		f.log.Info("leader changed", "leader", fmt.Sprintf("%x", table.Leader), "term", table.Term)

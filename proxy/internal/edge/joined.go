@@ -1,0 +1,59 @@
+package edge
+
+import (
+	"context"
+	"path"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+)
+
+// AwaitJoined passes a call that needs the cluster through Config.Gate, and returns the gate's error.
+func (e *Edge) AwaitJoined(ctx context.Context) error {
+	return e.passGate(ctx, connectionOf(ctx), &calls.Call{Class: routing.Write})
+}
+
+// gated passes a unary call through the gate before it is served.
+func (e *Edge) gated(serve serving) serving {
+	return func(ctx context.Context, x *Request, conn *connection) error {
+		if err := e.passGate(ctx, conn, &x.call); err != nil {
+			return err
+		}
+		return serve(ctx, x, conn)
+	}
+}
+
+// passGate is AwaitJoined for any call that its route has described. conn may be nil.
+func (e *Edge) passGate(ctx context.Context, conn *connection, call *calls.Call) error {
+	var gated startgate.Call
+	if conn != nil {
+		gated.Conn = conn.gated
+	}
+	if gated.Conn == nil && e.config.Gate.IsOpen() {
+		return nil
+	}
+	gated.Local = e.config.Topology.Table().Own != "" && needsOneMember(call)
+	gated.Retried = retriedByClientv3(ctx)
+	return e.config.Gate.Admit(ctx, gated)
+}
+
+// needsOneMember reports whether a standalone member can serve the call without the others.
+func needsOneMember(call *calls.Call) bool {
+	return call.Class == routing.Serializable || call.Class == routing.Member ||
+		call.Method == consensusv1.Method_METHOD_SNAPSHOT || call.Method == consensusv1.Method_METHOD_DEFRAGMENT
+}
+
+// retriedByClientv3 reports whether the call comes from clientv3, and is one that it can repeat.
+func retriedByClientv3(ctx context.Context) bool {
+	method, _ := grpc.Method(ctx)
+	if name := path.Base(method); name == "RangeStream" || name == "Observe" {
+		return false
+	}
+	return len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
+}

@@ -1,0 +1,129 @@
+package startgate
+
+import (
+	"bytes"
+	"math"
+	"net"
+	"sync"
+
+	"golang.org/x/net/http2"
+)
+
+// A GOAWAY frame names the last stream that the server may have processed (RFC 9113, section 6.8).
+// gRPC's clients repeat the calls of later streams without their programs noticing.
+const (
+	allStreams = math.MaxInt32
+	noStreams  = 0
+)
+
+const frameHeaderBytes = 9
+
+// Conn is a connection that began while the Gate was closed. It can insert a GOAWAY frame into the
+// server's output, because gRPC's API sends one only to all connections at once.
+type Conn struct {
+	net.Conn
+
+	mu sync.Mutex
+	// accepted is set once a call has been admitted, and rejected once the client may believe that
+	// none has. They exclude each other, so that no call is both served and repeated.
+	accepted, rejected bool
+	// goAway is set while a GOAWAY frame is due.
+	goAway bool
+
+	// The remaining fields follow the server's frames. Only Write uses them, which gRPC calls serially.
+	header      []byte // the part of a frame header that has been written
+	payloadLeft int
+	inBlock     bool // a header block is incomplete, so no other frame may come next
+	closing     bool // the server has sent its own GOAWAY
+}
+
+// accept records that a call is served. It returns false if that is no longer allowed. Like drain and
+// reject, it may be called on a nil Conn.
+func (c *Conn) accept() bool {
+	if c == nil {
+		return true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.accepted = !c.rejected
+	return c.accepted
+}
+
+// drain makes the client start no further call on the connection, before it gets the next response.
+func (c *Conn) drain() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.goAway = true
+}
+
+// reject is like drain. If no call has been served, it also makes the client repeat its open calls.
+func (c *Conn) reject() {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.goAway = true
+	c.rejected = !c.accepted
+}
+
+// Write sends the server's output, and a GOAWAY that is due at the first place that allows it.
+func (c *Conn) Write(data []byte) (int, error) {
+	written := 0
+	for at := 0; at < len(data); at += c.follow(data[at:]) {
+		last, due := c.takeGoAway()
+		if !due {
+			continue
+		}
+		n, err := c.Conn.Write(data[written:at])
+		written += n
+		if err == nil {
+			err = http2.NewFramer(c.Conn, nil).WriteGoAway(last, http2.ErrCodeNo, nil)
+		}
+		if err != nil {
+			return written, err
+		}
+	}
+	n, err := c.Conn.Write(data[written:])
+	return written + n, err
+}
+
+// takeGoAway returns the last stream for a GOAWAY frame, if one must be sent at this place.
+func (c *Conn) takeGoAway() (last uint32, due bool) {
+	if len(c.header) > 0 || c.payloadLeft > 0 || c.inBlock || c.closing {
+		return 0, false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	due = c.goAway
+	c.goAway = false
+	if c.rejected {
+		return noStreams, due
+	}
+	return allStreams, due
+}
+
+// follow consumes data up to the end of the current frame header or payload, and returns that length.
+func (c *Conn) follow(data []byte) int {
+	if c.payloadLeft > 0 {
+		n := min(c.payloadLeft, len(data))
+		c.payloadLeft -= n
+		return n
+	}
+	n := min(frameHeaderBytes-len(c.header), len(data))
+	c.header = append(c.header, data[:n]...)
+	frame, err := http2.ReadFrameHeader(bytes.NewReader(c.header))
+	if err != nil { // it is incomplete
+		return n
+	}
+	c.header = c.header[:0]
+	c.payloadLeft = int(frame.Length)
+	c.closing = c.closing || frame.Type == http2.FrameGoAway
+	if frame.Type == http2.FrameHeaders || frame.Type == http2.FrameContinuation {
+		c.inBlock = !frame.Flags.Has(http2.FlagHeadersEndHeaders)
+	}
+	return n
+}
