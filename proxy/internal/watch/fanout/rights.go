@@ -2,6 +2,8 @@ package fanout
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -78,28 +80,25 @@ func (cs *clientStream) updateRights(ctx context.Context) error {
 		return err
 	}
 	cs.with(false, func(c *watch.Core) { //nolint:contextcheck // streams to hubs are shared
-		if !c.SetRights(rights) {
-			return
+		before := c.Watches()
+		cancelledAll := c.SetRights(rights)
+		if c.Watches() < before && ignoresCancellations(ctx) {
+			cs.revoked = true
 		}
-		cs.revoked = true
 		// clientv3 closes a cancelled watch without an error. On a new stream it logs in again, and
 		// reports why a watch is refused.
-		if len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 {
+		if cancelledAll && len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 {
 			cs.over = errRightsChanged
 		}
 	})
 	return nil
 }
 
-// endIfRevoked returns the error that ends a stream whose last watches have lost their permission, once
-// their cancellations are sent. The Python clients ignore a cancellation, and would wait for ever. The
-// caller holds cs.mu.
-func (cs *clientStream) endIfRevoked() error {
-	if cs.core.Watches() > 0 {
-		cs.revoked = false
-	}
-	if cs.revoked && cs.core.Backlog() == 0 {
-		return errRightsChanged
-	}
-	return nil
+// ignoresCancellations reports whether the client is written in Python. python-etcd3, aetcd and older
+// releases of Patroni ignore a cancellation that they did not ask for, and would wait for ever.
+func ignoresCancellations(ctx context.Context) bool {
+	headers, _ := metadata.FromIncomingContext(ctx)
+	return slices.ContainsFunc(append(headers["user-agent"], headers["grpcgateway-user-agent"]...), func(agent string) bool {
+		return strings.Contains(strings.ToLower(agent), "python")
+	})
 }

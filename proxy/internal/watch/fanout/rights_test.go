@@ -122,12 +122,9 @@ func TestARevokedWatchLosesItsBufferedEvents(t *testing.T) {
 		g.requests <- createRequest(t, "a")
 		refused := g.next()
 		require.True(t, refused.GetCreated() && refused.GetCanceled())
-		require.Empty(t, g.ended, "the stream stays open while it has a watch")
 		g.permit()
 		require.True(t, g.next().GetCanceled())
-		synctest.Wait()
-		require.Len(t, g.ended, 1, "a client that ignores the cancellation would wait for ever")
-		require.Equal(t, errRightsChanged, <-g.ended)
+		require.Empty(t, g.ended, "the stream stays open")
 	})
 }
 
@@ -153,4 +150,22 @@ func TestTheGoClientReconnectsToLearnWhyItsWatchesEnded(t *testing.T) {
 		g.permit()
 		require.Equal(t, errRightsChanged, <-g.ended)
 	})
+}
+
+func TestAPythonClientLosesItsStreamWithARevokedWatch(t *testing.T) {
+	for header, agent := range map[string]string{
+		"user-agent": "grpc-python/1.51.1 grpc-c/29.0.0", "grpcgateway-user-agent": "Patroni/3.0.2 Python/3.11.2 Linux",
+	} {
+		simtime.Test(t, func(t *testing.T) {
+			g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs(header, agent)), t)
+			g.permit(access.Range{Key: "a"}, access.Range{Key: "b"})
+			require.Nil(t, g.next())
+			require.Empty(t, g.ended)
+			g.permit(access.Range{Key: "b"})
+			require.True(t, g.next().GetCanceled())
+			synctest.Wait()
+			require.Len(t, g.ended, 1)
+			require.Equal(t, errRightsChanged, <-g.ended)
+		})
+	}
 }

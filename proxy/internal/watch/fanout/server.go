@@ -110,7 +110,7 @@ type clientStream struct {
 	awaitingBarrier    bool  // a barrier has been requested and not yet handled
 	progressing        bool  // the progress goroutine is running
 	fetchingRights     bool  // the refreshRights goroutine is running
-	revoked            bool  // see endIfRevoked
+	revoked            bool  // the stream ends once its cancellations are sent
 	closed             bool
 	withheldSince      *time.Time // when events began to wait for confirmed rights
 
@@ -348,6 +348,9 @@ func (cs *clientStream) next() (s step, err error) {
 	if cs.over != nil {
 		return s, cs.over
 	}
+	if cs.revoked && cs.core.Backlog() == 0 {
+		return s, errRightsChanged
+	}
 	if s.asked, err = cs.request(); err != nil {
 		return s, err
 	}
@@ -369,7 +372,7 @@ func (cs *clientStream) next() (s step, err error) {
 		return s, nil
 	}
 	s.wanted = cs.core.Wanted()
-	return s, cs.endIfRevoked()
+	return s, nil
 }
 
 // work processes one request and writes one response. more means that there may be more to do, and
