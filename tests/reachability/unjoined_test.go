@@ -163,6 +163,11 @@ func requirePlainGRPCUndisturbed(t *testing.T, c *framework.Cluster) {
 	defer conn.Close()
 	var puts int64
 	promptly(t, "Put without clientv3", 40, func(ctx context.Context) error {
+		for range state.Addresses { // each connection serves a call first
+			if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("before"), Serializable: true}); err != nil {
+				return err
+			}
+		}
 		response, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("plain"), PrevKv: true})
 		if err == nil {
 			assert.Equal(t, puts, response.GetPrevKv().GetVersion())

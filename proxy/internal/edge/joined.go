@@ -25,6 +25,9 @@ func (e *Edge) gated(serve serving) serving {
 		if err := e.passGate(ctx, conn, &x.call); err != nil {
 			return err
 		}
+		if conn != nil && conn.gated != nil && needsOneMember(&x.call) {
+			defer conn.gated.Forget()
+		}
 		return serve(ctx, x, conn)
 	}
 }

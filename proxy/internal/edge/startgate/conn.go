@@ -24,9 +24,10 @@ type Conn struct {
 	net.Conn
 
 	mu sync.Mutex
-	// accepted is set once a call has been admitted, and rejected once the client may believe that
-	// none has. They exclude each other, so that no call is both served and repeated.
-	accepted, rejected bool
+	// accepted counts the admitted calls, and rejected is set once the client may believe that there
+	// are none. They exclude each other, so that no write is both served and repeated.
+	accepted int
+	rejected bool
 	// goAway is set while a GOAWAY frame is due.
 	goAway bool
 
@@ -45,8 +46,17 @@ func (c *Conn) accept() bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.accepted = !c.rejected
-	return c.accepted
+	if !c.rejected {
+		c.accepted++
+	}
+	return !c.rejected
+}
+
+// Forget stops counting an admitted call that has ended, and that would be safe to repeat.
+func (c *Conn) Forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.accepted--
 }
 
 // drain makes the client start no further call on the connection, before it gets the next response.
@@ -59,7 +69,7 @@ func (c *Conn) drain() {
 	c.goAway = true
 }
 
-// reject is like drain. If no call has been served, it also makes the client repeat its open calls.
+// reject is like drain. If no admitted call is counted, it also makes the client repeat its open calls.
 func (c *Conn) reject() {
 	if c == nil {
 		return
@@ -67,7 +77,7 @@ func (c *Conn) reject() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.goAway = true
-	c.rejected = !c.accepted
+	c.rejected = c.accepted == 0
 }
 
 // Write sends the server's output, and a GOAWAY that is due at the first place that allows it.

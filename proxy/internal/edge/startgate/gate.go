@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
@@ -110,7 +111,7 @@ type Call struct {
 // request timeout. The call must not have had any effect yet.
 func (g *Gate) Admit(ctx context.Context, call Call) error {
 	retried := call.Retried && call.Conn != nil
-	if !call.Local && !retried {
+	if !call.Local && !retried && !g.IsOpen() {
 		g.awaitStart(ctx)
 	}
 	switch {
@@ -129,6 +130,7 @@ func (g *Gate) Admit(ctx context.Context, call Call) error {
 
 // awaitStart waits while the Gate is closed and is likely to open, or no other endpoint can do better.
 func (g *Gate) awaitStart(ctx context.Context) {
+	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaderWait})()
 	began := time.Now()
 	for !g.IsOpen() {
 		table, changed := g.topology.Changed()
