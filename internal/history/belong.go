@@ -38,7 +38,7 @@ func (e *ForeignError) Error() string {
 // Prove returns a *ForeignError unless the cluster once had the timeline's state of some keys at a
 // revision. A restored cluster keeps its ID and reuses revisions, so those prove nothing. One of these does:
 //
-//   - The cluster still has the revision, and the keys are the same.
+//   - The cluster still has the revision, and agrees with the timeline; see proveAt.
 //   - It has compacted the revision, is still in the timeline's generation, and has reached its end.
 //   - Its oldest state agrees with the timeline; see proveByOldest.
 func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revision int64) error {
@@ -50,29 +50,65 @@ func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revi
 		const reason = "the cluster is only at revision %d, so it was restored or is another one"
 		return &ForeignError{revision, fmt.Sprintf(reason, head)}
 	}
-	_, err = c.agree(ctx, t, keys, revision, revision)
+	sameGeneration := t.ClusterID == c.id && t.Generation == c.generation && t.Generation != 0
+	if sameGeneration { // its data directory may still have been put back from a copy
+		_, err = c.agree(ctx, t, keys, revision, revision)
+	} else {
+		err = c.proveAt(ctx, t, keys, revision)
+	}
 	for {
 		cut, compacted := errors.AsType[*CutError](err)
 		if !compacted || cut.Timeline != 0 {
 			return err
 		}
-		if t.ClusterID == c.id && t.Generation == c.generation && t.Generation != 0 && t.Last <= head {
+		if sameGeneration && t.Last <= head {
 			return nil
 		}
 		err = c.proveByOldest(ctx, t, keys, revision, cut.Oldest)
 	}
 }
 
+// proveAt compares all keys at a revision. Any two clusters agree where neither has a key, so an empty
+// state needs a revision next to it that agrees too.
+func (c *Cluster) proveAt(ctx context.Context, t Timeline, keys access.Range, revision int64) error {
+	shared, _, err := c.agreeWidely(ctx, t, keys, revision, revision)
+	if err != nil || shared > 0 {
+		return err
+	}
+	var result error = &ForeignError{revision, "they have no key in common there that this user may read"}
+	for _, at := range []int64{revision - 1, revision + 1} {
+		if at < 1 || at > min(t.Last, c.revision) {
+			continue
+		}
+		shared, _, err := c.agreeWidely(ctx, t, keys, revision, at)
+		if err == nil && shared > 0 {
+			return nil
+		}
+		if cut, ok := errors.AsType[*CutError](err); ok && cut.Timeline == 0 {
+			result = cut // the revision is the cluster's oldest
+		}
+	}
+	return result
+}
+
+// agreeWidely is agree for all keys or, if the user may not read those, for the given ones.
+func (c *Cluster) agreeWidely(
+	ctx context.Context, t Timeline, keys access.Range, revision, at int64,
+) (shared int64, all bool, err error) {
+	shared, err = c.agree(ctx, t, Prefix(""), revision, at)
+	if !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
+		return shared, true, err
+	}
+	shared, err = c.agree(ctx, t, keys, revision, at)
+	return shared, false, err
+}
+
 // proveByOldest compares the timeline with the oldest state of the cluster. That must have a key that
 // the timeline wrote at the revision or later. If nothing says that the cluster was restored, it
 // suffices that the timeline has that whole state.
 func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys access.Range, revision, oldest int64) error {
-	shared, err := c.agree(ctx, t, Prefix(""), revision, oldest)
-	whole := t.Last >= oldest
-	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
-		whole = false
-		shared, err = c.agree(ctx, t, keys, revision, oldest)
-	}
+	shared, all, err := c.agreeWidely(ctx, t, keys, revision, oldest)
+	whole := all && t.Last >= oldest
 	restored := t.ClusterID != c.id || t.Generation != 0 && c.generation != 0 && t.Generation != c.generation
 	switch {
 	case err != nil, shared >= revision, whole && !restored:

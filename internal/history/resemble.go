@@ -20,27 +20,57 @@ const (
 )
 
 // ResemblesUndo reports whether a part may have been written by an undo, although its source does not
-// say so: etcd and backups keep no labels. Its keys must be in descending order, as [Plan.Apply]
-// writes them. If they are too few for that to mean much, the first value must be one that its key had
-// before. The result is a guess, so it may only be used to ask the user.
+// say so. The result is a guess, so it may only be used to ask the user.
+//
+// etcd and backups keep no labels. There the keys must be in descending order, as [Plan.Apply] writes
+// them. If they are few, the first value must also be one that its key had before, as far as the source
+// can tell. Holdfast 0.5 sent no labels and kept no order, so its undos are known by their full batches.
 func (p Part) ResemblesUndo(ctx context.Context, source Source) (bool, error) {
+	keys := p.Change.Keys()
+	if p.Change.UndoKnown && keys > txnOpsMax {
+		return false, nil
+	}
 	var previous, put *mvccpb.KeyValue
+	descending := !p.Change.UndoKnown
 	for event, err := range p.Events(ctx, source) {
-		if err != nil || previous != nil && bytes.Compare(event.GetKv().GetKey(), previous.GetKey()) > 0 {
+		descending = descending && (previous == nil || bytes.Compare(event.GetKv().GetKey(), previous.GetKey()) < 0)
+		if err != nil || !descending && keys > txnOpsMax {
 			return false, err
 		}
 		previous = event.GetKv()
 		put = cmp.Or(put, After(event))
 	}
-	if many := p.Change.Keys() >= descendingKeys; many || put == nil {
-		return many, nil
+	ordered := descending && keys > 1
+	if put == nil || ordered && keys >= descendingKeys {
+		return ordered, nil
+	}
+	if !descending && keys != txnOpsMax {
+		if follows, err := p.followsFullBatch(ctx, source); !follows {
+			return false, err
+		}
 	}
 	since := max(put.GetModRevision()-resembleRevisions, 1)
 	found, err := hadValue(ctx, source, put, since)
 	if cut, ok := errors.AsType[*CutError](err); ok && cut.Oldest < put.GetModRevision() {
+		if ordered { // the value may have come from a backup
+			return true, nil
+		}
 		return hadValue(ctx, source, put, cut.Oldest)
 	}
 	return found, err
+}
+
+// followsFullBatch reports whether the change before the part had no label, and as many keys as an undo
+// puts into a transaction.
+func (p Part) followsFullBatch(ctx context.Context, source Source) (bool, error) {
+	const recent = 1000 // other clients write fewer revisions between two batches
+	q := Query{Keys: p.Keys, Since: max(p.Change.Revision-recent, 0), Until: p.Change.Revision - 1, Limit: 1}
+	for change, err := range source.Changes(ctx, q) {
+		if _, cut := errors.AsType[*CutError](err); !cut {
+			return change.Undo == nil && change.Keys() == txnOpsMax, err
+		}
+	}
+	return false, nil
 }
 
 // hadValue reports whether the key of a put already had its value at a revision, or between that and the put.

@@ -239,3 +239,44 @@ func TestAKilledCommandLeavesNoFile(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
+
+func TestABackupOfAnotherCluster(t *testing.T) {
+	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
+		s, bucket := newStore(t, c), t.TempDir()
+		s.backUp(bucket, func() { s.put("/other", "old") })
+		c.Kill(t, member, syscall.SIGKILL)
+		require.NoError(t, os.RemoveAll(filepath.Join(c.Data, member)))
+		c.Start(t, member) // it has the same ID
+		s.revision()       // the client reconnects
+		s.put("/other", "new")
+		s.put("/app/a", "1")
+		for _, since := range []int{1, 2} { // neither had a key under /app/ then
+			output := s.run(failed, "undo", "--prefix=/app/", "--since", since, "--from", bucket, "--yes")
+			require.Contains(t, output, "cannot prove")
+		}
+	})
+}
+
+func TestASecondUndoAfterOneFromABackup(t *testing.T) {
+	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
+		s, bucket := newStore(t, c), t.TempDir()
+		s.fill("/app/", 2, 1)
+		s.backUp(bucket, func() { s.deletePrefix("/app/") })
+		s.compact(s.revision())
+		s.run(success, "undo", "last", "--from", bucket, "--yes")
+		require.Contains(t, s.run(failed, "undo", "last", "--yes"), "an undo")
+	})
+}
+
+func TestASecondUndoAfterOneOfRelease05(t *testing.T) {
+	t.Parallel()
+	s := standalone(t)
+	for _, keys := range []int{256, 300} {
+		s.fill("/app/", keys, 1)
+		s.deletePrefix("/app/")
+		first := s.command("undo", "last", "--yes")
+		first.Path = framework.Releases()[4].Program(t, "holdfast")
+		require.NoError(t, launch.Run(s.ctx(), first))
+		require.Contains(t, s.run(failed, "undo", "last", "--yes"), "looks like an undo")
+	}
+}

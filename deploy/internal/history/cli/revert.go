@@ -74,7 +74,7 @@ func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history
 		p.heading = append(p.heading,
 			"Warning: that change is itself an undo. Taking it back repeats what it has undone.")
 		return nil
-	case last.UndoKnown, p.plan.Counts.Writes() == 0:
+	case p.plan.Counts.Writes() == 0:
 		return nil
 	}
 	for _, part := range parts {
