@@ -33,7 +33,8 @@ func aSecondUndoChangesNothing(t *testing.T, s store) {
 	empty := s.deletePrefix("/twice/")
 	s.fill("/twice/", 129, 10)
 	s.run(success, "undo", "--prefix=/twice/", "--since", empty, "--yes")
-	s.run(failed, "undo", "last", "--prefix=/twice/", "--yes")
+	require.NotContains(t, s.run(failed, "undo", "last", "--prefix=/", "--yes"), "--since",
+		"that would revert more keys than the first undo selected")
 }
 
 // A watch of etcd catches up in steps of 1,000 revisions.
@@ -100,6 +101,8 @@ func TestAnUndoIsOneChange(t *testing.T) {
 			`\(undo of revision %d, in revisions %d to %[1]d\)\n`,
 			last, deleted, deleted+1)+older, s.run(success, "history"))
 		require.Regexp(t, `CHANGE\n`+older, s.run(success, "history", "--until", between))
+		require.Contains(t, s.run(success, "history", "--since", deleted, "--until", deleted+1),
+			fmt.Sprintf("To see it, pass --until %d.", last))
 		require.Regexp(t, `(?s)is itself an undo.*would delete 2,000 keys`, s.run(success, "undo", "last", "--dry-run"))
 		s.run(success, "undo", deleted+1, "--yes")
 		require.Equal(t, map[string]string{"/app/between": "kept"}, s.contents())

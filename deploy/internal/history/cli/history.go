@@ -63,8 +63,30 @@ func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
 		if err != nil {
 			return err
 		}
-		return h.list(ctx, s, source, q)
+		if err := h.list(ctx, s, source, q); err != nil {
+			return err
+		}
+		return s.noteLaterUndo(ctx, q)
 	})
+}
+
+// noteLaterUndo says if the list lacks revisions because their undo ended after --until.
+func (s session) noteLaterUndo(ctx context.Context, q history.Query) error {
+	if q.Until == 0 || s.backup != nil {
+		return nil
+	}
+	q.Overlapping, q.NeedsTimes, q.Limit = true, true, 1
+	for change, err := range s.cluster.Changes(ctx, q) {
+		if _, cut := errors.AsType[*history.CutError](err); err != nil && !cut {
+			return err
+		}
+		if change.Revision > q.Until {
+			fmt.Fprintf(s.Stderr, "The list omits an %s that was still running at revision %d. "+
+				"To see it, pass --until %d.\n", undoName(change), q.Until, change.Revision)
+		}
+		break
+	}
+	return nil
 }
 
 // listAfter is revisionAt for --since. If the revision at a time is not known, the list has all changes

@@ -63,13 +63,9 @@ func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history
 	last := history.Newest(parts)
 	switch {
 	case last.Undo != nil && u.yes:
-		finish := fmt.Sprint("revision ", last.Undo.GetReverts())
-		if last.Undo.GetReverts() == 0 {
-			finish = fmt.Sprint("--since ", last.Undo.GetReturnsTo())
-		}
-		return fmt.Errorf(`nothing was changed: the last change is already an %s; in place of "last", pass %s `+
-			"to finish that undo if it was interrupted, or revision %d to take all of it back",
-			undoName(last), finish, last.Revision)
+		// Only its own command can finish that undo, because the label does not say which keys it selected.
+		return fmt.Errorf("nothing was changed: the last change is already an %s; "+
+			`only if that undo was a mistake, take it back with %d in place of "last"`, undoName(last), last.Revision)
 	case last.Undo != nil:
 		p.heading = append(p.heading,
 			"Warning: that change is itself an undo. Taking it back repeats what it has undone.")
