@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 )
@@ -33,7 +35,7 @@ func (s *racedStore) Invoke(_ context.Context, _ string, request, response any, 
 	result := response.(*pb.TxnResponse)
 	if slices.ContainsFunc(txn.GetSuccess(),
 		func(op *pb.RequestOp) bool { return string(op.GetRequestPut().GetKey()) == "large" }) {
-		return rpctypes.ErrGRPCRequestTooLarge
+		return status.Error(codes.Unknown, rpctypes.ErrRequestTooLarge.Error()) // as through grpc-proxy
 	}
 	if slices.ContainsFunc(txn.GetCompare(),
 		func(c *pb.Compare) bool { return c.GetModRevision() != s.modRevisions[string(c.GetKey())] }) {

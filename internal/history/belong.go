@@ -39,7 +39,8 @@ func (e *ForeignError) Error() string {
 // revision. A restored cluster keeps its ID and reuses revisions, so those prove nothing. One of these does:
 //
 //   - The cluster still has the revision, and agrees with the timeline; see proveAt.
-//   - It has compacted the revision, is still in the timeline's generation, and has reached its end.
+//   - It has compacted the revision, is still in the timeline's generation, has reached its end,
+//     and has no key that contradicts it. A data directory that was put back keeps its generation.
 //   - Its oldest state agrees with the timeline; see proveByOldest.
 func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revision int64) error {
 	head, err := c.head(ctx, keys)
@@ -50,8 +51,7 @@ func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revi
 		const reason = "the cluster is only at revision %d, so it was restored or is another one"
 		return &ForeignError{revision, fmt.Sprintf(reason, head)}
 	}
-	sameGeneration := t.ClusterID == c.id && t.Generation == c.generation && t.Generation != 0
-	if sameGeneration { // its data directory may still have been put back from a copy
+	if c.sameGeneration(t) {
 		_, err = c.agree(ctx, t, keys, revision, revision)
 	} else {
 		err = c.proveAt(ctx, t, keys, revision)
@@ -61,11 +61,12 @@ func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revi
 		if !compacted || cut.Timeline != 0 {
 			return err
 		}
-		if sameGeneration && t.Last <= head {
-			return nil
-		}
 		err = c.proveByOldest(ctx, t, keys, revision, cut.Oldest)
 	}
+}
+
+func (c *Cluster) sameGeneration(t Timeline) bool {
+	return t.ClusterID == c.id && t.Generation == c.generation && t.Generation != 0
 }
 
 // proveAt compares all keys at a revision. Any two clusters agree where neither has a key, so an empty
@@ -105,13 +106,19 @@ func (c *Cluster) agreeWidely(
 
 // proveByOldest compares the timeline with the oldest state of the cluster. That must have a key that
 // the timeline wrote at the revision or later. If nothing says that the cluster was restored, it
-// suffices that the timeline has that whole state.
+// suffices that the timeline has that whole state, or is of the cluster's generation.
 func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys access.Range, revision, oldest int64) error {
 	shared, all, err := c.agreeWidely(ctx, t, keys, revision, oldest)
+	if _, differs := errors.AsType[*ForeignError](err); differs { // they may have parted after the revision
+		t.Last = revision
+		if shared, _, err := c.agreeWidely(ctx, t, keys, revision, oldest); err == nil && shared == revision {
+			return nil
+		}
+	}
 	whole := all && t.Last >= oldest
 	restored := t.ClusterID != c.id || t.Generation != 0 && c.generation != 0 && t.Generation != c.generation
 	switch {
-	case err != nil, shared >= revision, whole && !restored:
+	case err != nil, shared >= revision, whole && !restored, c.sameGeneration(t) && t.Last <= c.revision:
 		return err
 	case restored:
 		return &ForeignError{revision, "the cluster was restored since, or is another one"}
@@ -133,10 +140,13 @@ func (c *Cluster) agree(
 	reached := min(at, max(t.Last, revision))
 	err = t.View(ctx, When{Revision: reached}, keys, func(theirs State) error {
 		for d, err := range Compare(theirs.Scan(ctx), ours.Scan(ctx)) {
+			created := d.Now.GetCreateRevision()
+			writtenLater := created > reached ||
+				d.Now.GetModRevision() > reached && created == d.Then.GetCreateRevision()
 			switch {
 			case err != nil:
 				return err
-			case d.Now.GetModRevision() > reached, d.Now == nil && at > reached: // changed after the timeline's end
+			case writtenLater, d.Now == nil && at > reached: // changed after the timeline's end
 			case !d.None() || d.Then.GetModRevision() != d.Now.GetModRevision():
 				const reason = "the cluster was restored or is another one, because %q differs at revision %d"
 				return &ForeignError{revision, fmt.Sprintf(reason, d.Key(), reached)}

@@ -133,13 +133,29 @@ func call[Request, Response any](ctx context.Context, c *Cluster, action string,
 ) (response Response, err error) {
 	err = c.Retry(ctx, action, func(ctx context.Context) (err error) {
 		response, err = method(ctx, request)
-		// gRPC refuses a request that is much too large before the cluster does, with a code that invites a retry.
-		if status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "larger than max") {
-			return rpctypes.ErrGRPCRequestTooLarge
-		}
-		return err
+		return canonical(err)
 	})
 	return response, err
+}
+
+// canonical returns etcd's own form of the errors on which this package acts. Their other forms have a
+// code that invites a retry.
+func canonical(err error) error {
+	s := status.Convert(err)
+	// gRPC refuses a request that is much too large before the cluster does.
+	if s.Code() == codes.ResourceExhausted && strings.Contains(s.Message(), "larger than max") {
+		return rpctypes.ErrGRPCRequestTooLarge
+	}
+	// etcd's grpc-proxy keeps only the text.
+	for _, known := range []error{
+		rpctypes.ErrGRPCTooManyOps, rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCCompacted, rpctypes.ErrGRPCNoSpace,
+		rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrGRPCLeaseExist, rpctypes.ErrGRPCPermissionDenied,
+	} {
+		if s.Code() == codes.Unknown && s.Message() == rpctypes.ErrorDesc(known) {
+			return known
+		}
+	}
+	return err
 }
 
 // receive passes the responses of a stream to handle until that returns false, and returns the stream's error,

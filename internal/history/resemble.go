@@ -31,7 +31,8 @@ func (p Part) ResemblesUndo(ctx context.Context, source Source) (bool, error) {
 		return false, nil
 	}
 	var previous, put *mvccpb.KeyValue
-	descending := !p.Change.UndoKnown
+	// A member has no labels for what it applied before its upgrade, so the strongest sign always counts.
+	descending := !p.Change.UndoKnown || keys >= descendingKeys
 	for event, err := range p.Events(ctx, source) {
 		descending = descending && (previous == nil || bytes.Compare(event.GetKv().GetKey(), previous.GetKey()) < 0)
 		if err != nil || !descending && keys > txnOpsMax {

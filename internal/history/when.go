@@ -53,7 +53,8 @@ func ParseWhen(text string, now time.Time) (When, error) {
 		}
 		return When{Time: now.Add(-ago), Ago: ago}, nil
 	}
-	return parseTime(strings.NewReplacer("NOON", "12:00", "MIDNIGHT", "0:00").Replace(strings.ToUpper(text)), now)
+	named := strings.NewReplacer("NOON", "12:00", "MIDNIGHT", "0:00")
+	return parseTime(named.Replace(strings.ToUpper(text)), now)
 }
 
 var word = regexp.MustCompile(`^A |[A-Za-z]{2,}`)
@@ -74,7 +75,7 @@ var longUnit = regexp.MustCompile(`(\d) ?(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)(?:ou
 
 var numberWords = map[string]int{
 	"a": 1, "an": 1, "one": 1, "two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eight": 8, "nine": 9,
-	"ten": 10, "fifteen": 15, "twenty": 20, "thirty": 30,
+	"ten": 10, "fifteen": 15, "twenty": 20, "thirty": 30, "forty": 40, "fifty": 50, "sixty": 60,
 }
 
 // shortenUnits turns "one hour 10 minutes ago" into "1h10m". Only the first number may be a word.
@@ -127,6 +128,9 @@ func parseTime(text string, now time.Time) (When, error) {
 	at := combine(day, clock, now.Location())
 	if at.Day() != day.Day() || at.Year() < 1970 || at.Year() > 9000 {
 		return When{}, errNotATime
+	}
+	if name := weekday.FindStringSubmatch(date); name != nil && !strings.EqualFold(name[1], at.Format("Mon")) {
+		return When{}, fmt.Errorf("%s is a %s", at.Format(time.DateOnly), at.Weekday())
 	}
 	if match != nil && !unambiguous(at, clock) {
 		return When{}, errors.New("the clocks were changed then, so that time occurred twice or never: " +

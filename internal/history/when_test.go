@@ -71,6 +71,7 @@ func TestParseWhen(t *testing.T) {
 		},
 		"at least 1":       {"0", "-3"},
 		"must be positive": {"-10m", "0s"},
+		"is a Saturday":    {"Monday Jan 31 14:05"},
 		"zone EST":         {"14:05 EST"},
 		"twice or never":   {"2025-10-26 02:30", "2025-03-30 02:30"},
 	} {

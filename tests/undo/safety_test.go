@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -282,4 +283,40 @@ func TestASecondUndoAfterOneOfRelease05(t *testing.T) {
 		require.NoError(t, launch.Run(s.ctx(), first))
 		require.Contains(t, s.run(failed, "undo", "last", "--yes"), "looks like an undo")
 	}
+}
+
+// A data directory that is put back from a copy keeps its generation.
+func TestABackupFromBeforeARollback(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Standalone(t, framework.Options{})
+		s, bucket := newStore(t, c), t.TempDir()
+		dir, saved := filepath.Join(c.Data, member), t.TempDir()
+		copyStopped := func(from, to string) {
+			c.Kill(t, member, syscall.SIGTERM)
+			c.Wait(t, member)
+			require.NoError(t, errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(from))))
+			c.Start(t, member)
+			s.revision() // the client reconnects
+		}
+		copyStopped(dir, saved)
+		s.backUp(bucket, func() { s.put("/abandoned", "1"); s.deletePrefix("/") })
+		copyStopped(saved, dir)
+		for range 4 {
+			s.compact(s.put("/real", "1"))
+			require.Contains(t, s.run(failed, "undo", 3, "--from", bucket, "--yes"), "cannot prove")
+		}
+	})
+}
+
+func TestASecondUndoAfterAnUpgrade(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{Build: framework.Releases()[4].Program})
+	s := newStore(t, c)
+	s.fill("/app/", 300, 1)
+	s.run(success, "undo", s.deletePrefix("/app/"), "--yes")
+	c.Kill(t, member, syscall.SIGTERM)
+	c.Wait(t, member)
+	c.UseBuild(t, member, framework.Program)
+	c.Start(t, member)
+	require.Contains(t, s.run(failed, "undo", "last", "--yes"), "looks like an undo")
 }

@@ -38,6 +38,7 @@ func TestAnInterruptedUndoCanBeRepeated(t *testing.T) {
 		require.Less(t, len(s.contents()), len(want))
 		s.run(success, "undo", deleted, "--yes")
 		require.Equal(t, want, s.contents())
+		require.Contains(t, s.run(success, "undo", "last", "--dry-run"), "is another undo of revision")
 	})
 }
 

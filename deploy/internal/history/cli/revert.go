@@ -39,11 +39,36 @@ func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int6
 		p.heading = append(p.heading,
 			fmt.Sprintf("Revision %d %s%s%s.", change.Revision, describe(change, u.prefix), at, undoNote(change)))
 		p.needs = min(p.needs, change.Revisions()[0]-1)
+		p.noteOtherRuns(ctx, part)
 	}
 	if revision == 0 {
 		return u.checkLast(ctx, p, source, parts)
 	}
 	return nil
+}
+
+// noteOtherRuns names recent undos with the same goal as the one that is taken back, such as a run that
+// was interrupted. It ignores errors, because the plan does not depend on it.
+func (p *proposal) noteOtherRuns(ctx context.Context, part history.Part) {
+	undo := part.Change.Undo
+	if undo == nil {
+		return
+	}
+	const recent = 200
+	q := history.Query{Keys: part.Keys, Since: max(undo.GetReverts(), undo.GetReturnsTo()), Limit: recent}
+	seen := 0
+	for other, err := range p.cluster.Changes(ctx, q) {
+		seen++
+		if err != nil || seen > recent {
+			return
+		}
+		if other.Undo != nil && undoName(other) == undoName(part.Change) &&
+			other.Undo.GetFirstRevision() != undo.GetFirstRevision() {
+			const note = "Revision %d is another %s, of %s. It is not taken back with this one."
+			keys := count(other.Keys(), "key")
+			p.heading = append(p.heading, fmt.Sprintf(note, other.Revision, undoName(other), keys))
+		}
+	}
 }
 
 func (u *undoCommand) notFound(revision int64) error {
