@@ -102,7 +102,6 @@ func (e *engine) requestsAreFound(t *testing.T) {
 	e.traced(t, "proxy", "etcdserverpb.KV/Range", "proxy", "consensus-node")
 	e.traced(t, "proxy", "etcdserverpb.Lease/LeaseKeepAlive", "proxy", "lease-service")
 	e.traced(t, "lease-service", "expire leases", "proxy", "consensus-node", "watch-hub", "lease-service")
-	e.slowPutIsFound(t, client.Client)
 }
 
 // without takes one container of the service away, sees that everything goes on, and gives it back. Without the balancer nothing can.

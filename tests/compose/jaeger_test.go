@@ -148,6 +148,23 @@ func (j *jaegerTrace) tag(key string) any {
 	return nil
 }
 
+// TestSlowPutInJaeger has a system of its own, so that no other call uses up the limit on kept traces.
+func TestSlowPutInJaeger(t *testing.T) {
+	e := newEngine(t)
+	if !*jaegerFlag {
+		t.Skip("needs Jaeger")
+	}
+	defer e.down(t)
+	e.up(t, scales{"proxy": 1, "watch-hub": 1, "lease-service": 1})
+	for _, service := range []string{"haproxy", "jaeger"} {
+		e.healthy(t, e.containers(t, service)[0])
+	}
+	e.must(t, "go", "run", "./tests/trace/example",
+		"-endpoint", e.address("HOLDFAST_CLIENT_PORT"), "-collector", "http://"+e.address("HOLDFAST_OTLP_GRPC_PORT"))
+	e.traced(t, "example", "checkout", "example", "proxy", "consensus-node", "watch-hub")
+	e.slowPutIsFound(t, (&load{address: e.address("HOLDFAST_CLIENT_PORT")}).dial(t, "slow").Client)
+}
+
 // slowPutIsFound delays a put that is not sampled by pausing both followers, and finds it by its key.
 func (e *engine) slowPutIsFound(t *testing.T, client *clientv3.Client) {
 	t.Helper()
