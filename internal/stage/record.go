@@ -110,9 +110,10 @@ func (r *Record) add(s Stage) {
 
 // repeatedBy reports whether next says nothing new, and follows s.
 func (s *Stage) repeatedBy(next *Stage) bool {
-	plain := len(s.Children)+len(next.Children) == 0 && s.Inner == nil && next.Inner == nil
-	return plain && s.Outcome == next.Outcome && s.Key == next.Key && next.Start >= s.End
+	return s.leaf() && next.leaf() && s.Outcome == next.Outcome && s.Key == next.Key && next.Start >= s.End
 }
+
+func (s *Stage) leaf() bool { return len(s.Children) == 0 && s.Inner == nil && s.Reported == nil }
 
 // Begin starts a stage of the call of ctx, and returns the function that ends it. Until then,
 // Record.Stages shows it as lasting.

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
 // The names of stages. docs/tracing.md says what each means, and users search for them.
@@ -94,17 +96,26 @@ type Stage struct {
 	Children []Stage
 	// Inner, if not nil, has more children, which may be added after the stage has ended.
 	Inner *Record
+	// Reported, if not nil, has the stages that a node has reported for the time from Sent to End. They
+	// are decoded only if the call is reported, which under overload few slow calls are.
+	Reported *consensusv1.Stage
+	Sent     Time
 }
 
 // Duration returns the length of a stage that has ended.
 func (s *Stage) Duration() time.Duration { return s.End.Sub(s.Start) }
 
 // Settled returns a deep copy of a stage that has ended. In the copy, children are sorted by their
-// start, lie within their parent, and include those of Inner.
+// start, lie within their parent, and include those of Inner and Reported.
 func (s *Stage) Settled() Stage {
 	settled := *s
-	settled.Children, settled.Inner = nil, nil
-	for _, child := range append(s.Inner.Stages(), s.Children...) {
+	children := slices.Concat(s.Inner.Stages(), s.Children, Decode(s.Reported, s.Sent, s.End))
+	settled.Children, settled.Inner, settled.Reported = nil, nil, nil
+	if len(children) == 0 {
+		return settled
+	}
+	settled.Children = children[:0]
+	for _, child := range children {
 		if child.Start > s.End || child.End != 0 && child.End < s.Start {
 			continue
 		}

@@ -2,6 +2,7 @@ package stage
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -18,6 +19,7 @@ func (s *Stage) encode(arrival Time, self uint64) *consensusv1.Stage {
 		Name: s.Name, Member: cmp.Or(s.Member, self), StartNs: int64(s.Start - arrival), DurationNs: int64(s.Duration()),
 		Outcome: s.Outcome, Repeats: uint32(s.Repeats), Unneeded: s.Unneeded,
 	}
+	m.Children = slices.Grow(m.Children, len(s.Children))
 	for i := range s.Children {
 		m.Children = append(m.Children, s.Children[i].encode(arrival, self))
 	}
@@ -46,6 +48,7 @@ func decode(m *consensusv1.Stage, arrival Time) Stage {
 		Name: m.GetName(), Member: m.GetMember(), Start: start, End: start + Time(m.GetDurationNs()),
 		Outcome: m.GetOutcome(), Repeats: int(m.GetRepeats()), Unneeded: m.GetUnneeded(),
 	}
+	s.Children = slices.Grow(s.Children, len(m.GetChildren()))
 	for _, child := range m.GetChildren() {
 		s.Children = append(s.Children, decode(child, arrival))
 	}

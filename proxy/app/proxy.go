@@ -233,6 +233,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	events := fanout.NewMemory(deps.Memory, responses.Overdue(),
 		func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) })
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
+	roots, _ := deps.Tracers.(edge.RootSampler)
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	p.edge = edge.New(edge.Config{
 		Writes: writes, Reads: read.New(read.Config{
@@ -241,7 +242,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		}),
 		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),
-		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: p.config.shownKeys(),
+		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: p.config.shownKeys(), Roots: roots,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
 			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,

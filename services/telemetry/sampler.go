@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,8 +15,21 @@ import (
 // keptKey is the attribute with which a span is started after the fact, for a slow or failed call.
 const keptKey = "holdfast.kept"
 
-// sampler returns the sampler of the flag or of OTEL_TRACES_SAMPLER.
-func (e environment) sampler(config Config) sdk.Sampler {
+// provider is a tracer provider that can tell its sampling decision in advance. A proxy looks for that method,
+// because even a span that is not sampled would cost it several percent of a call's CPU time.
+type provider struct {
+	*sdk.TracerProvider
+	roots sdk.Sampler
+}
+
+// SamplesRoot reports whether a span that starts a trace with this ID would be sampled.
+func (p provider) SamplesRoot(id trace.TraceID) bool {
+	result := p.roots.ShouldSample(sdk.SamplingParameters{ParentContext: context.Background(), TraceID: id})
+	return result.Decision == sdk.RecordAndSample
+}
+
+// samplers returns the sampler of the flag or of OTEL_TRACES_SAMPLER, and its part for spans without a parent.
+func (e environment) samplers(config Config) (sampler, roots sdk.Sampler) {
 	const name = "OTEL_TRACES_SAMPLER"
 	ratio := config.SampleRatio
 	kind, parentBased := strings.CutPrefix(word(name), "parentbased_")
@@ -32,14 +46,15 @@ func (e environment) sampler(config Config) sdk.Sampler {
 		e.invalid(name, "always_on, always_off or traceidratio, with or without the prefix parentbased_")
 		parentBased = true
 	}
-	sampler := sdk.TraceIDRatioBased(ratio)
+	roots = sdk.TraceIDRatioBased(ratio)
+	sampler = roots
 	if parentBased {
 		sampler = sdk.ParentBased(sampler)
 	}
 	if ratio == 0 {
-		return sampler
+		return sampler, roots
 	}
-	return keeping{sampler}
+	return keeping{sampler}, roots
 }
 
 func (e environment) samplerRatio() float64 {

@@ -85,13 +85,14 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 		}))
 	}
 	t := &Telemetry{exporter: exporter}
-	t.sdk = t.newProvider(config)
-	t.provider = t.sdk
+	sampler, roots := newEnvironment(config).samplers(config)
+	t.sdk = t.newProvider(config, sampler)
+	t.provider = provider{t.sdk, roots}
 	hasExemplars.Store(true)
 	return t, nil
 }
 
-func (t *Telemetry) newProvider(config Config) *sdk.TracerProvider {
+func (t *Telemetry) newProvider(config Config, sampler sdk.Sampler) *sdk.TracerProvider {
 	attrs := append(attributes(config), resource.Environment().Attributes()...) // for a repeated key, the last value wins
 	if config.FixedName {
 		attrs = append(attrs, attribute.String("service.name", config.ServiceName))
@@ -100,7 +101,7 @@ func (t *Telemetry) newProvider(config Config) *sdk.TracerProvider {
 	return sdk.NewTracerProvider(
 		sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans, env)),
 		sdk.WithResource(resource.NewSchemaless(attrs...)),
-		sdk.WithSampler(env.sampler(config)))
+		sdk.WithSampler(sampler))
 }
 
 func attributes(config Config) []attribute.KeyValue {

@@ -128,7 +128,7 @@ func (r *rig) explains(t *testing.T, call func(), stage string, members ...strin
 	require.Equal(t, stage, root.get("holdfast.longest_stage"))
 	require.Contains(t, members, member)
 	require.Equal(t, "slow", root.get("holdfast.kept"))
-	require.NotEmpty(t, named(spans, stage+" "+member))
+	require.NotEmpty(t, having(having(spans, "holdfast.stage", stage), "holdfast.member", member))
 	require.GreaterOrEqual(t, accounted(spans), took*9/10)
 	for _, s := range spans {
 		require.True(t, s.start >= root.start && s.end <= root.end, "%s lies outside the call", s.name)

@@ -93,7 +93,7 @@ func TestTheStepsOfALockNestAndKeysCanBeLeftOut(t *testing.T) {
 		spans := r.collector.all()
 		lock := only(t, named(spans, "v3lockpb.Lock/Lock"))
 		require.Equal(t, clientSpan, lock.up)
-		for _, step := range []string{"etcdserverpb.Lease/LeaseGrant", "etcdserverpb.KV/Txn", "lock_wait " + r.proxy} {
+		for _, step := range []string{"etcdserverpb.Lease/LeaseGrant", "etcdserverpb.KV/Txn", "lock_wait"} {
 			require.Equal(t, lock.id, only(t, named(spans, step)).up, step)
 		}
 		r.Stop(t)
@@ -213,5 +213,15 @@ func TestAFrozenCollectorDelaysNoCall(t *testing.T) {
 			require.Less(t, time.Since(began), 50*time.Millisecond)
 		}
 		require.Positive(t, harness.Metric(t, c, "s1", "holdfast_trace_spans_dropped_total"))
+	})
+}
+
+func TestTheRatioIsTheShareOfCalls(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		r := newRig(t, false, []string{"--otlp-sample-ratio=0.5"})
+		for range 1000 {
+			r.get(t, key, clientv3.WithSerializable())
+		}
+		require.InDelta(t, 500, len(having(r.collector.all(), "holdfast.key", key)), 110) // seven standard deviations
 	})
 }

@@ -62,6 +62,7 @@ type Config struct {
 	Buffers *buffers.Pool
 	// Tracer creates the server spans. If nil, tracing is disabled.
 	Tracer trace.Tracer
+	Roots  RootSampler // may be nil
 	// Unary and Stream, if not nil, intercept every call before it is routed; see Chain. The request
 	// of a unary call of etcd's API is a *Request.
 	Unary  grpc.UnaryServerInterceptor

@@ -2,6 +2,8 @@ package edge
 
 import (
 	"context"
+	"encoding/binary"
+	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -49,9 +51,10 @@ type record struct {
 	caller *record
 	// received is when the request had been read and decoded.
 	received stage.Time
-	// span is nil if the call has no trace ID yet. It need not be sampled.
-	span trace.Span
-	// now is the one reading of the wall clock by which the spans are dated. It is zero while tracing is off.
+	// span is nil unless the call is sampled. traceID is zero unless the call may be kept.
+	span    trace.Span
+	traceID trace.TraceID
+	// now is the one reading of the wall clock by which the spans are dated.
 	now time.Time
 }
 
@@ -82,7 +85,7 @@ func (e *Edge) arrive(ctx context.Context, op *operation) *record {
 	}
 	r.Context = ctx
 	if r.caller == nil { // the steps of a lock are of interest if it waits later
-		r.DetailFrom = r.Began.Add(e.config.SlowAfter / 2)
+		r.DetailFrom = r.Began.Add(e.config.SlowAfter / 10 * 9) // the rest is for the way to a node and back
 	}
 	return r
 }
@@ -91,44 +94,66 @@ func (e *Edge) arrive(ctx context.Context, op *operation) *record {
 //
 //nolint:contextcheck // the record is the context
 func (e *Edge) receive(r *record, request any) {
-	r.decoded.request = request
-	if e.config.Tracer == nil {
-		r.received = stage.Now()
-		return
-	}
-	r.now = time.Now()
-	r.received = stage.At(r.now)
-	parent := r.parent()
-	if (r.caller != nil || r.routine()) && !trace.SpanContextFromContext(parent).IsSampled() {
-		return
-	}
-	r.span = e.startSpan(parent, r)
-	if r.sampled() {
-		r.DetailFrom = 0
-	} else if e.kept == nil {
-		r.span = nil // no log may name this trace
+	r.received, r.decoded.request = stage.Now(), request
+	if e.config.Tracer != nil {
+		e.sample(r)
 	}
 }
 
-// parent returns a context with the parent of the call's span, if it has one.
-func (r *record) parent() context.Context {
+// RootSampler is an optional interface of a tracer provider, which saves the spans that are not sampled.
+type RootSampler interface {
+	// SamplesRoot reports whether a span that starts a trace with this ID would be sampled.
+	SamplesRoot(id trace.TraceID) bool
+}
+
+// sample gives the call its span if it is sampled, and otherwise the ID under which it may be kept.
+func (e *Edge) sample(r *record) {
+	parent := r.parent()
+	if !parent.IsSampled() && (r.caller != nil || r.routine()) {
+		return
+	}
+	id := parent.TraceID()
+	if !parent.IsValid() {
+		binary.BigEndian.PutUint64(id[:8], rand.Uint64())
+		binary.BigEndian.PutUint64(id[8:], rand.Uint64())
+	}
+	if e.kept != nil {
+		r.traceID = id
+	}
+	if parent.IsValid() || e.config.Roots == nil || e.config.Roots.SamplesRoot(id) {
+		r.span = e.startSpan(r, parent.WithTraceID(id))
+	}
+	if r.sampled() {
+		r.DetailFrom = 0
+	}
+}
+
+// parent returns the parent of the call's span, which is invalid if there is none.
+func (r *record) parent() (none trace.SpanContext) {
 	if r.caller != nil {
-		return trace.ContextWithSpanContext(context.Background(), r.caller.spanContext())
+		return r.caller.spanContext()
 	}
 	if incoming := telemetry.Incoming(r); incoming != context.Context(r) {
-		return incoming
+		return trace.SpanContextFromContext(incoming)
 	}
-	return context.Background() // the SDK searches the context several times
+	return none
 }
 
 var serverKind = trace.WithSpanKind(trace.SpanKindServer)
 
-// startSpan starts the call's server span, dated at its arrival.
+// startSpan starts the call's server span, dated at its arrival. It returns nil if that is not sampled. A
+// parent with only a trace ID starts that trace.
 //
 //nolint:spancheck // the report ends it
-func (e *Edge) startSpan(parent context.Context, r *record, more ...trace.SpanStartOption) trace.Span {
+func (e *Edge) startSpan(r *record, parent trace.SpanContext, more ...trace.SpanStartOption) trace.Span {
+	r.now = time.Now()
 	arrived := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.Began))
-	_, span := e.config.Tracer.Start(parent, r.op.name, append(more, serverKind, arrived)...)
+	ctx := trace.ContextWithSpanContext(context.Background(), parent)
+	_, span := e.config.Tracer.Start(ctx, r.op.name, append(more, serverKind, arrived)...)
+	if !span.SpanContext().IsSampled() {
+		span.End()
+		return nil
+	}
 	return span
 }
 
@@ -156,17 +181,19 @@ func (r *record) spanContext() (none trace.SpanContext) {
 	switch {
 	case r == nil:
 		return none
-	case r.span == nil:
-		return r.caller.spanContext()
+	case r.sampled():
+		return r.span.SpanContext()
+	case r.traceID.IsValid(): // there is no span yet, but a context needs its ID
+		return trace.NewSpanContext(trace.SpanContextConfig{TraceID: r.traceID, SpanID: trace.SpanID(r.traceID[:8])})
 	}
-	return r.span.SpanContext()
+	return r.caller.spanContext()
 }
 
 // encodedSpan returns the span context for other services, or nil. A node gets that of a call that is not
 // sampled too, for its slow log.
 func (r *record) encodedSpan() []byte { return telemetry.EncodeSpanContext(r.spanContext()) }
 
-func (r *record) sampled() bool { return r.span != nil && r.span.SpanContext().IsSampled() }
+func (r *record) sampled() bool { return r.span != nil }
 
 // whole returns the stage of the whole call.
 func (r *record) whole(ended stage.Time) stage.Stage {

@@ -75,10 +75,16 @@ func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceI
 	}
 	ended := stage.Now()
 	took = ended.Sub(r.Began)
-	out := report{sample: e.sampleCall(r, took, err)}
-	if r.sampled() {
-		out.span = r.span
+	sample := e.sampleCall(r, took, err)
+	if sample != nil || err != nil || ended >= r.DetailFrom || r.Logged.Load() {
+		id = e.report(r, ended, sample, err)
 	}
+	return took, id
+}
+
+// report is the part of finish that most calls skip. sample may be nil.
+func (e *Edge) report(r *record, ended stage.Time, sample *usage.Sample, err error) (id trace.TraceID) {
+	out, took := report{span: r.span, sample: sample}, ended.Sub(r.Began)
 	if r.caller != nil {
 		step := r.whole(ended)
 		step.Name, step.Outcome, step.Exported = r.op.name, status.Code(err).String(), r.sampled()
@@ -98,7 +104,7 @@ func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceI
 	case out.sample != nil:
 		e.addSample(r, out.sample)
 	}
-	return took, id
+	return id
 }
 
 // keep gives the report of a slow or failed call its line and its span, within the rate limits. A trace that a
@@ -130,12 +136,10 @@ func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err e
 		}
 	}
 	parent := r.parent()
-	if !trace.SpanContextFromContext(parent).IsValid() { // a node may have logged this trace ID
-		parent = trace.ContextWithSpanContext(parent, trace.SpanContext{}.WithTraceID(r.spanContext().TraceID()))
+	if !parent.IsValid() { // a node may have logged this trace ID
+		parent = parent.WithTraceID(r.traceID)
 	}
-	if span := e.startSpan(parent, r, keptFor(reason)); span.IsRecording() {
-		out.span = span
-	}
+	out.span = e.startSpan(r, parent, keptFor(reason))
 }
 
 // loggedRequest returns the encoded request, and the method by which the slow log finds its key. The name of a

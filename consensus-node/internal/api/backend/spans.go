@@ -24,6 +24,13 @@ func (b *Backend) StartSpan(call *consensusv1.Call, name string, arrived time.Ti
 	if !parent.IsSampled() {
 		return nil
 	}
+	return b.startSampled(call, parent, name, arrived)
+}
+
+// startSampled is separate so that other calls do not need the stack for its frame.
+func (b *Backend) startSampled(
+	call *consensusv1.Call, parent trace.SpanContext, name string, arrived time.Time,
+) trace.Span {
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
 	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // the caller ends it
 		trace.WithTimestamp(arrived),

@@ -20,8 +20,9 @@ func (a *arrival) answerAt(now stage.Time, call *consensusv1.Call, answer *conse
 	if afterUs := int64(call.GetStagesAfterUs()); afterUs != 0 {
 		d, p := a.dispatcher, a.progress
 		answer.Logged = p.Logged.Load()
-		needed := now.Sub(p.Began).Microseconds()+1 >= afterUs // rounded up, so that 1 means always
-		if needed || answer.GetLogged() || answer.GetCode() != 0 || d.spare.allow(now) {
+		tookUs := now.Sub(p.Began).Microseconds() + 1 // rounded up, so that 1 means always
+		needed := tookUs >= afterUs || answer.GetLogged() || answer.GetCode() != 0
+		if needed || tookUs >= afterUs/4 && d.spareLong.allow(now) || d.spare.allow(now) {
 			answer.Stages = p.stages(d.backend, now).Encode()
 		}
 		a.long.recent.remove(p, answer.GetCode() != 0)

@@ -58,10 +58,11 @@ type Dispatcher struct {
 	encoders sync.Pool // of *mvcc.Encoder
 	round    readRound
 	lag      lag
-	spare    spareStages
-	long     Cancels       // cancels the calls of the proxy in this process
-	checking chan struct{} // holds a token for each large request that is being parsed
-	waiting  chan struct{} // holds a token for each call that waits for long-running work
+	// spare and spareLong limit the stages that are sent unasked. Short calls cannot use up the latter.
+	spare, spareLong spareStages
+	long             Cancels       // cancels the calls of the proxy in this process
+	checking         chan struct{} // holds a token for each large request that is being parsed
+	waiting          chan struct{} // holds a token for each call that waits for long-running work
 	// shortRead is set by each short read, and shortReads counts how often otherWork has found it set.
 	shortRead  atomic.Bool
 	shortReads atomic.Uint64

@@ -131,7 +131,7 @@ func (r *recentCalls) find(id uint64) *progress {
 
 // A node sends the stages of one call per spareEvery, after a burst, even if the proxy does not need
 // them yet. The call may still become slow on its way back, or be among the slowest of a quiet cluster.
-const spareEvery, spareBurst = 10 * time.Millisecond, 100
+const spareEvery, spareBurst = 100 * time.Millisecond, 100
 
 // spareStages is the rate limit of such calls. Unlike a rate.Limiter, it refuses without a lock.
 type spareStages struct{ next atomic.Int64 }

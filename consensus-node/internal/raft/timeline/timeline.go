@@ -74,7 +74,8 @@ func (e *Entry) Stages(roundTrip func(member uint64) time.Duration) []stage.Stag
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	ready, applying := e.Ready.Time(), e.Applying.Time()
-	stages := []stage.Stage{{Name: stage.Fsync, Start: e.Proposed.Time(), End: cmp.Or(e.Synced.Time(), ready)}}
+	stages := make([]stage.Stage, 1, len(e.voters)+2)
+	stages[0] = stage.Stage{Name: stage.Fsync, Start: e.Proposed.Time(), End: cmp.Or(e.Synced.Time(), ready)}
 	for _, voter := range e.voters {
 		if voter != e.leader {
 			stages = append(stages, e.ackStage(voter, roundTrip(voter)))

@@ -125,8 +125,8 @@ func (a *attempts) message() *consensusv1.Call {
 	if d, ok := a.ctx.Deadline(); ok && d.Before(end) {
 		end = d
 	}
-	now := time.Now()
-	left := end.Sub(now).Milliseconds()
+	passed := time.Since(a.began)
+	left := (end.Sub(a.began) - passed).Milliseconds()
 	return &consensusv1.Call{
 		Method: a.call.Method, Request: a.call.Request, SpanContext: a.call.SpanContext,
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
@@ -134,7 +134,7 @@ func (a *attempts) message() *consensusv1.Call {
 		Linearizable: a.call.Work == routing.Snapshot && a.call.Class == routing.Linearizable,
 		Credentials:  a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,
-		Periodic: a.call.Periodic, StagesAfterUs: a.stagesAfterUs(stage.At(now)),
+		Periodic: a.call.Periodic, StagesAfterUs: a.stagesAfterUs(stage.At(a.began).Add(passed)),
 	}
 }
 

@@ -69,18 +69,26 @@ func (a *attempts) memberAt(endpoint string) uint64 {
 	return a.client.config.Topology.Table().Node(endpoint).ID
 }
 
+// ordinaryBytesMax is the largest response that never has to wait for memory after its attempt.
+const ordinaryBytesMax = 64 << 10
+
 // recordFlight records a flight that has ended, unless it is the only one of an ordinary call. answer may be nil.
 func (a *attempts) recordFlight(f *flight, answer *consensusv1.Answer, outcome routing.Outcome) {
-	ordinary := outcome == routing.Answered && answer.GetStages() == nil && answer.GetWithheldBytes() == 0 && !f.hedge
-	if a.record == nil || ordinary && stage.Now() < a.record.DetailFrom {
-		return
+	small := answer.GetWithheldBytes() == 0 && len(answer.GetResponse()) <= ordinaryBytesMax
+	ordinary := outcome == routing.Answered && answer.GetStages() == nil && small && !f.hedge
+	if a.record != nil && (!ordinary || stage.Now() >= a.record.DetailFrom) {
+		a.addFlight(f, answer, outcome)
 	}
+}
+
+// addFlight is separate from recordFlight so that ordinary calls do not need the stack for its frame.
+func (a *attempts) addFlight(f *flight, answer *consensusv1.Answer, outcome routing.Outcome) {
 	name := cmp.Or(outcomeNames[outcome], codes.Code(answer.GetCode()).String())
 	if answer.GetWithheldBytes() > 0 {
 		name = "needs memory"
 	}
 	s := a.stageOf(f, name, answer == nil && outcome != routing.Lost)
-	s.Children = append(s.Children, stage.Decode(answer.GetStages(), f.sent(), s.End)...)
+	s.Reported, s.Sent = answer.GetStages(), f.sent()
 	a.record.Add(s)
 	if answer.GetLogged() {
 		a.record.Logged.Store(true)
@@ -123,7 +131,7 @@ func (a *attempts) recordStream(endpoint string, began stage.Time, trailer metad
 	}
 	var inNode consensusv1.Stage
 	if values := trailer.Get(stage.Trailer); len(values) > 0 && inNode.UnmarshalVT([]byte(values[0])) == nil {
-		s.Children = stage.Decode(&inNode, began, s.End)
+		s.Reported, s.Sent = &inNode, began
 	}
 	a.record.Add(s)
 }

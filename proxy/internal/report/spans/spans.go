@@ -6,7 +6,6 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -35,9 +34,10 @@ type Writer struct {
 // Date returns the wall time of t.
 func (w Writer) Date(t stage.Time) time.Time { return w.Now.Add(t.Sub(stage.At(w.Now))) }
 
-// Label returns the name of a stage's span, such as "fsync node-1".
+// Label returns the name of a stage's span, such as "fsync node-1". It names only members, because other
+// processes often get a new name at each start.
 func (w Writer) Label(s *stage.Stage) string {
-	if strings.Contains(s.Name, "/") { // a call has the same name as when it is sampled
+	if s.Member == 0 {
 		return s.Name
 	}
 	return s.Name + " " + w.Member(s)
