@@ -15,14 +15,15 @@ import (
 // ServerFault reports whether err, which may be nil, marks a server span as failed. These are the
 // codes that OpenTelemetry's conventions list for gRPC servers, and refusals for lack of capacity.
 func ServerFault(err error) bool {
-	code := status.Code(err)
+	st, isStatus := status.FromError(err)
+	code := st.Code()
 	if inner, ok := errors.AsType[rpctypes.EtcdError](err); ok { // Lock and Election report it as Unknown
 		code = inner.Code()
+	} else if !isStatus { // an answer of a recipe, such as "election: no leader"
+		return errors.Is(err, context.DeadlineExceeded)
 	}
 	switch code {
-	case codes.Unknown:
-		return !errors.Is(err, context.Canceled)
-	case codes.DeadlineExceeded, codes.Unimplemented, codes.Internal, codes.Unavailable, codes.DataLoss:
+	case codes.Unknown, codes.DeadlineExceeded, codes.Unimplemented, codes.Internal, codes.Unavailable, codes.DataLoss:
 		return true
 	default:
 		return errors.Is(err, rpctypes.ErrGRPCNoSpace) || errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests)

@@ -2,6 +2,7 @@ package stage
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -66,6 +67,7 @@ func TestARecordIsBoundedAndLosesNoTime(t *testing.T) {
 func TestServerFault(t *testing.T) {
 	for _, err := range []error{
 		nil, rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrLeaseNotFound, rpctypes.ErrGRPCCompacted, context.Canceled,
+		errors.New("election: no leader"),
 	} {
 		require.False(t, ServerFault(err), err)
 	}

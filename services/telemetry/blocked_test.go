@@ -28,7 +28,7 @@ func (blockedExporter) Shutdown(context.Context) error { return nil }
 func TestBlockedReceiverDropsAndCountsSpans(t *testing.T) {
 	exporter := blockedExporter{make(chan struct{})}
 	tracing := &Telemetry{exporter: exporter}
-	tracing.sdk = tracing.newProvider(Config{SampleRatio: 1})
+	tracing.sdk = tracing.newProvider(Config{SampleRatio: 1}, sdk.AlwaysSample())
 	const extra = 100
 	for range queueSpansMax + extra {
 		_, span := tracing.sdk.Tracer("test").Start(t.Context(), "span")

@@ -1,7 +1,7 @@
 // Package telemetry exports a process's traces over OTLP and its metrics to Prometheus. It is the
 // only package that imports the OpenTelemetry SDK; other packages use the API
 // (go.opentelemetry.io/otel/trace) with the TracerProvider passed to them. It sets no global state
-// except the SDK's error handler, and whether metrics have exemplars.
+// except the SDK's error handler and logger, and whether metrics have exemplars.
 //
 // Without an endpoint, the provider is a no-op: no spans are created and IsRecording returns false,
 // so attributes guarded by IsRecording cost nothing.

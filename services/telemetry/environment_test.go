@@ -2,6 +2,7 @@ package telemetry_test
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
@@ -115,4 +116,12 @@ func TestTheQueueFollowsItsVariable(t *testing.T) {
 		span.End()
 	}
 	require.EqualValues(t, 15, tel.Dropped())
+}
+
+func TestAMistypedHeaderIsReportedWithoutItsValue(t *testing.T) {
+	var log strings.Builder
+	config := telemetry.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	startSilent(t, "_ENDPOINT=http://HOST _HEADERS=Authorization:SECRET", config)
+	require.Contains(t, log.String(), "parse headers")
+	require.NotContains(t, log.String(), "SECRET")
 }

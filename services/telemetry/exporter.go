@@ -114,8 +114,10 @@ func (e environment) scheme() string {
 	if e.boolean(exporterVariable("INSECURE")) {
 		return "http"
 	}
-	if exporterSetting("INSECURE")+exporterSetting("CERTIFICATE")+exporterSetting("CLIENT_CERTIFICATE") != "" {
-		return "https"
+	for _, setting := range []string{"INSECURE", "CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"} {
+		if exporterSetting(setting) != "" {
+			return "https"
+		}
 	}
 	if exporterSetting("HEADERS") != "" {
 		e.logger.Warn("traces and their headers are sent without TLS: " +

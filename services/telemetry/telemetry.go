@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
+	"github.com/go-logr/logr"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/sdk/resource"
@@ -71,6 +73,9 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 	if !(config.SampleRatio >= 0 && config.SampleRatio <= 1) { // also rejects NaN
 		return nil, failure.New(failure.Config, fmt.Sprintf("the sample ratio %v must be between 0 and 1", config.SampleRatio))
 	}
+	if config.Logger != nil {
+		otel.SetLogger(logr.New(sdkLog{config.Logger}))
+	}
 	exporter, err := newExporter(ctx, config)
 	switch {
 	case err != nil:
@@ -94,6 +99,9 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 
 func (t *Telemetry) newProvider(config Config, sampler sdk.Sampler) *sdk.TracerProvider {
 	attrs := append(attributes(config), resource.Environment().Attributes()...) // for a repeated key, the last value wins
+	for i, a := range attrs {                                                   // one invalid string would make every export fail
+		attrs[i] = a.Key.String(strings.ToValidUTF8(a.Value.AsString(), "?"))
+	}
 	if config.FixedName {
 		attrs = append(attrs, attribute.String("service.name", config.ServiceName))
 	}

@@ -158,6 +158,7 @@ func TestASlowCallNamesItsCause(t *testing.T) {
 	for name, scenario := range map[string]func(*testing.T, *rig){
 		"slow disks on the leader and a follower": slowLeaderDisk,
 		"slow disks on both followers":            slowFollowerDisks,
+		"a slow leader that hands over":           slowLeaderHandsOver,
 		"far followers":                           farFollowers,
 		"frozen followers":                        frozenFollowers,
 		"a read without a quorum":                 readWithoutQuorum,
@@ -188,6 +189,24 @@ func slowLeaderDisk(t *testing.T, r *rig) {
 		[]string{listed.GetLongestStage(), listed.GetTraceId()})
 }
 
+// The entry is durable everywhere after one sync, but the former leader applies it only after its next.
+func slowLeaderHandsOver(t *testing.T, r *rig) {
+	next, err := r.client.Status(bounded(t), harness.MemberURL(r.Cluster, r.followers[1]))
+	require.NoError(t, err)
+	leader := r.ClientAt(t, harness.MemberURL(r.Cluster, r.leader))
+	slowDisks(slowSync, r.leader)
+	var moving errgroup.Group
+	moving.Go(func() error {
+		time.Sleep(slowSync / 10)
+		slowDisks(slowSync/4, r.leader)
+		_, err := leader.MoveLeader(t.Context(), next.Header.MemberId)
+		return err
+	})
+	spans := r.explains(t, func() { r.put(t, key) }, "fsync", r.leader)
+	require.NotEmpty(t, named(spans, "commit "+r.leader))
+	require.NoError(t, moving.Wait())
+}
+
 func slowFollowerDisks(t *testing.T, r *rig) {
 	slowDisks(slowSync, r.followers[1])
 	slowDisks(5*slowSync, r.followers[0])
@@ -216,10 +235,11 @@ func frozenFollowers(t *testing.T, r *rig) {
 }
 
 func readWithoutQuorum(t *testing.T, r *rig) {
+	time.Sleep(200 * time.Millisecond) // the leader has sent its first heartbeats
 	r.freezeFollowers(t, 500*time.Millisecond)
-	spans := r.explains(t, func() { r.get(t, key) }, "read_index", r.leader)
+	spans := r.explains(t, func() { r.get(t, key) }, "ack", r.followers...)
 	require.Regexp(t,
-		`"apply request took too long".*"longest_stage":"read_index".*"trace_id":"`+spans[0].trace, r.Output(t))
+		`"apply request took too long".*"longest_stage":"ack".*"trace_id":"`+spans[0].trace, r.Output(t))
 }
 
 // The leader has not answered when the call ends, so the proxy has to ask it for the stages.

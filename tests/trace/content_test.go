@@ -61,8 +61,9 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		require.True(t, (<-client.Watch(ctx, "watch", clientv3.WithCreatedNotify(), clientv3.WithRev(2))).Created)
 		login, err := client.Authenticate(ctx, "root", password)
 		require.NoError(t, err)
-		require.NoError(t, r.post(ctx, "/v3/kv/range", map[string][]byte{"key": []byte("json")},
+		require.NoError(t, r.post(ctx, "/v3/kv/range", map[string][]byte{"key": []byte("json"), "range_end": []byte("z")},
 			"Authorization", login.Token, "X-Forwarded-For", "192.0.2.7"))
+		require.Error(t, r.post(ctx, "/v3/kv/deleterange", value))
 
 		spans := r.collector.all()
 		byKey := func(key string) span { return only(t, having(spans, "holdfast.key", key)) }
@@ -72,7 +73,10 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		has(t, byKey("if"), ".txn.compare.count", 1, ".txn.success.count", 2, ".txn.success.key", "then",
 			".txn.success.lease", lease.ID, ".txn.failure.type", "DeleteRange", ".txn.succeeded", false, ".txn.read_only", false)
 		has(t, byKey("watch"), "rpc.method", "Watch", ".request.revision", 2, "user.name", "root")
-		has(t, byKey("json"), "client.address", "192.0.2.7", "user.name", "root")
+		has(t, byKey("json"), "client.address", "192.0.2.7", "user.name", "root", ".response.count", 1)
+		require.Contains(t, byKey("json").events, "encode")
+		has(t, only(t, having(spans, "rpc.method", "DeleteRange")), "rpc.response.status_code", "INVALID_ARGUMENT")
+		has(t, named(spans, "etcdserverpb.Auth/Authenticate")[0], "user.name", "root")
 		has(t, only(t, named(spans, "etcdserverpb.Lease/LeaseGrant")), ".lease.hex", fmt.Sprintf("%016x", lease.ID))
 		has(t, only(t, named(spans, "etcdserverpb.Lease/LeaseKeepAlive")), ".lease.id", lease.ID, ".lease.ttl_s", 60)
 		require.Contains(t, show(r.collector.of(only(t, named(spans, "etcdserverpb.Auth/UserAdd")).trace)), "fsync "+r.leader)

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/proxy/internal/read"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
 // Chain is the path that every client call takes, over the network or within the process: metrics,
@@ -59,11 +61,30 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 			decode = e.auditingUnread(ctx, m.MethodName, decode)
 		}
 		response, err := m.Handler(impl, r, decode, nest(ofServer, chain)) //nolint:contextcheck // r wraps ctx
-		r.decoded.response = response
-		took, exemplar := e.finish(r, err)
-		counts.handled(took, exemplar, err)
+		r.decoded.response, r.responseBytes = response, r.x.Size()
+		if r.outer == nil || !e.finishWhenEncoded(ctx, r, counts, err) {
+			took, exemplar := e.finish(r, err)
+			counts.handled(took, exemplar, err)
+		}
 		return response, err
 	}
+}
+
+// finishWhenEncoded reports whether the JSON gateway has yet to encode the response, and then ends the call's
+// record after that. For a long list it takes most of the time.
+func (e *Edge) finishWhenEncoded(ctx context.Context, r *record, counts *methodCounts, err error) bool {
+	gateway, ok := read.CopiesOf(ctx).(interface{ WhenEncoded(f func()) })
+	if !ok {
+		return false
+	}
+	r.x.reply.Data = wire.Varints(r.x.reply.Data) // its buffer will have been reused
+	handled := stage.Now()
+	gateway.WhenEncoded(func() {
+		r.Add(stage.Stage{Name: stage.Encode, Start: handled, End: stage.Now(), Inner: r.outer})
+		took, exemplar := e.finish(r, err)
+		counts.handled(took, exemplar, err)
+	})
+	return true
 }
 
 // growStack gives a new goroutine the stack that a call needs, while there are few frames to move. It would otherwise

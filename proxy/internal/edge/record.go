@@ -45,6 +45,8 @@ type record struct {
 	// x has the messages of a call that passes through encoded, and decoded those of any other.
 	x       Request
 	decoded struct{ request, response any }
+	// responseBytes is the size of the response in x, which may have been freed by the end of the record.
+	responseBytes int
 	// outer is the record that the context had, if any: either that of the call that makes this one, which is
 	// then also caller, or that of the transport, which has the waits before the request was received.
 	outer  *stage.Record

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
@@ -159,7 +160,7 @@ func (r *record) loggedRequest() (method consensusv1.Method, request []byte) {
 func (r *record) logAttrs(err error) []any {
 	attrs := []any{"code", status.Code(err).String()}
 	if err == nil && r.x.call.Method != 0 {
-		attrs = append(attrs, "response_bytes", r.x.Size())
+		attrs = append(attrs, "response_bytes", r.responseBytes)
 	}
 	if client, ok := peer.FromContext(r); ok {
 		attrs = append(attrs, "remote", client.Addr.String())
@@ -175,8 +176,13 @@ func (e *Edge) describe(r *record, span trace.Span, err error) {
 	if method := x.call.Method; method != 0 {
 		attrs = append(attrs, shown.Request(method, x.call.Request)...)
 		if err == nil && r.op.unary {
-			attrs = append(attrs, spans.Response(method, x.reply.Data, x.Size(), x.reply.Revision)...)
+			attrs = append(attrs, spans.Response(method, x.reply.Data, r.responseBytes, x.reply.Revision)...)
 		}
+	}
+	var login pb.AuthenticateRequest // only an accepted name is certain not to be a mistyped password
+	loggedIn := x.call.Method == consensusv1.Method_METHOD_AUTHENTICATE && err == nil
+	if loggedIn && proto.Unmarshal(x.call.Request, &login) == nil {
+		attrs = append(attrs, spans.Client(login.GetName(), "")...)
 	}
 	span.SetAttributes(attrs...)
 	spans.SetOutcome(span, err)

@@ -33,7 +33,7 @@ func (e *Edge) sampleCall(r *record, took time.Duration, err error) *usage.Sampl
 	}
 	bytes := len(x.call.Request)
 	if err == nil {
-		bytes += x.Size()
+		bytes += r.responseBytes
 	}
 	weight := e.config.Usage.Weight(bytes, took)
 	if weight == 0 || r.polls() {

@@ -115,3 +115,21 @@ func PeekVarint(b []byte, field protowire.Number) (value uint64) {
 	}
 	return value
 }
+
+// Varints returns a copy of a message with only its top-level varint fields. It returns nil only for nil.
+func Varints(message []byte) []byte {
+	if message == nil {
+		return nil
+	}
+	kept := []byte{}
+	for {
+		_, kind, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return kept
+		}
+		if kind == protowire.VarintType {
+			kept = append(kept, message[:size]...)
+		}
+		message = message[size:]
+	}
+}

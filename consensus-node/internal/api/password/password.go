@@ -62,6 +62,7 @@ func (h *Hasher) Hash(ctx context.Context, password string) ([]byte, error) {
 		return nil, err
 	}
 	defer h.changes.release()
+	defer stage.Begin(ctx, stage.Stage{Name: stage.Password})()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), h.cost)
 	if err != nil {
 		return nil, status.Error(codes.Unknown, err.Error()) // etcd's code
@@ -86,6 +87,7 @@ func (h *Hasher) Verify(ctx context.Context, hash []byte, password string) error
 	if h.known(hash, sum) { // verified by a call that was ahead in the queue
 		return nil
 	}
+	defer stage.Begin(ctx, stage.Stage{Name: stage.Password})()
 	if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil {
 		return rpctypes.ErrGRPCAuthFailed
 	}

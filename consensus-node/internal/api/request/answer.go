@@ -1,6 +1,8 @@
 package request
 
 import (
+	"cmp"
+
 	"go.opentelemetry.io/otel/attribute"
 	"google.golang.org/grpc/codes"
 
@@ -60,7 +62,8 @@ func (a *arrival) logSlow(now stage.Time, call *consensusv1.Call, answer *consen
 	b, p, method := a.dispatcher.backend, a.progress, call.GetMethod()
 	if write := b.Slow.Reserve(now.Sub(p.Began), methods.ByID(method).Name, method, call.GetRequest()); write != nil {
 		longest, took := p.stages(b, now).Longest()
-		attrs := stage.LogAttrs(longest.Name, b.Name, took)
+		member, _ := b.Node.Members().Get(longest.Member)
+		attrs := stage.LogAttrs(longest.Name, cmp.Or(member.Name, b.Name), took)
 		write(p.logContext(), append(attrs, "response_bytes", len(answer.GetResponse()))...)
 	}
 }

@@ -26,8 +26,8 @@ type progress struct {
 	failed atomic.Bool
 	// span is the encoded context of the proxy's span, or zero. A slice would retain the call's batch.
 	span [telemetry.SpanContextBytes]byte
-	// A read may join a round, which gets its read index and then applies it. At last the read runs.
-	joined, indexed, running stage.Mark
+	// A read may join a round, which asks for a read index, gets it and applies it. Then the read runs.
+	joined, asked, indexed, running stage.Mark
 	// A write is submitted to the packer.
 	submitted stage.Mark
 	write     propose.Progress
@@ -47,7 +47,12 @@ func (p *progress) stages(b *backend.Backend, now stage.Time) *stage.Stage {
 		stages = stage.Enclose(stages, stage.Stage{Name: stage.Read, Start: running})
 	}
 	if joined != 0 {
-		stages = append(stages, stage.Stage{Name: stage.ReadIndex, Start: joined, End: cmp.Or(indexed, running)})
+		asked, silent := p.asked.Time(), b.Raft.Silences.Stages(joined)
+		queued := stage.Stage{Name: stage.Queue + "read_round", Start: joined, End: cmp.Or(asked, running), Children: silent}
+		stages = append(stages, queued)
+		if asked != 0 {
+			stages = append(stages, stage.Stage{Name: stage.ReadIndex, Start: asked, End: indexed, Children: silent})
+		}
 	}
 	if indexed != 0 {
 		stages = append(stages, stage.Stage{Name: stage.ApplyWait, Start: indexed, End: running})

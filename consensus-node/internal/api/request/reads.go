@@ -152,6 +152,9 @@ func (d *Dispatcher) runRound(reads []read) {
 // linearize is Node.Linearize for the reads of a round, in whose progress it marks the two steps.
 func (d *Dispatcher) linearize(ctx context.Context, reads []read) (*node.View, error) {
 	began := stage.Now()
+	for i := range reads {
+		reads[i].progress.asked.Pass(began)
+	}
 	index, err := d.backend.Raft.ReadIndex(ctx)
 	if err != nil {
 		return nil, err

@@ -240,6 +240,7 @@ func (l *loop) tick() {
 		l.succession.tick(l)
 	}
 	l.called.ticks++
+	l.n.Silences.Tick(l.n.cfg.Tick, l.n.cfg.ID, l.leader, l.voters)
 	l.outliers.tick()
 	l.sends.tick()
 	l.delayedCommits.release()
@@ -279,6 +280,9 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 		return
 	}
 	l.timelines.observe(m)
+	if m.GetType() == raftpb.MsgHeartbeatResp {
+		l.n.Silences.Heard(m.GetFrom())
+	}
 	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
 	if l.reads.holds(m) {

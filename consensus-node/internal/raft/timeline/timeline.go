@@ -74,12 +74,19 @@ func (e *Entry) Stages(roundTrip func(member uint64) time.Duration) []stage.Stag
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	ready, applying := e.Ready.Time(), e.Applying.Time()
-	stages := make([]stage.Stage, 1, len(e.voters)+2)
+	stages := make([]stage.Stage, 1, len(e.voters)+3)
 	stages[0] = stage.Stage{Name: stage.Fsync, Start: e.Proposed.Time(), End: cmp.Or(e.Synced.Time(), ready)}
 	for _, voter := range e.voters {
 		if voter != e.leader {
 			stages = append(stages, e.ackStage(voter, roundTrip(voter)))
 		}
+	}
+	if durable, needed := e.Synced.Time(), len(e.voters)/2; durable != 0 && len(e.acks) >= needed {
+		if needed > 0 {
+			durable = max(durable, e.acks[needed-1].at)
+		}
+		// This takes no time unless the term has changed meanwhile.
+		stages = append(stages, stage.Stage{Name: stage.Commit, Start: durable, End: ready})
 	}
 	if ready != 0 {
 		stages = append(stages, stage.Stage{Name: stage.Queue + "apply", Start: ready, End: applying})

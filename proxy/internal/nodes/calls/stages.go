@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -86,6 +87,8 @@ func (a *attempts) addFlight(f *flight, answer *consensusv1.Answer, outcome rout
 	name := cmp.Or(outcomeNames[outcome], codes.Code(answer.GetCode()).String())
 	if answer.GetWithheldBytes() > 0 {
 		name = "needs memory"
+	} else if answer.GetMessage() == rpctypes.ErrTimeout.Error() {
+		name = "timed out"
 	}
 	s := a.stageOf(f, name, answer == nil && outcome != routing.Lost)
 	s.Reported, s.Sent = answer.GetStages(), f.sent()

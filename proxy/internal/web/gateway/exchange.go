@@ -46,6 +46,9 @@ type exchange struct {
 	stall *time.Timer
 	// hangUp makes a blocked write fail.
 	hangUp func() error
+	// encoded is set once the response is ready or will never be, and whenEncoded is called then.
+	encoded     bool
+	whenEncoded func()
 }
 
 // interceptable is an HTTP/1 connection of package grpcserver. A large message is split into parts at
@@ -149,6 +152,7 @@ func (x *exchange) resize(cost int64) bool {
 
 // end releases the memory.
 func (x *exchange) end() {
+	x.markEncoded()
 	if x.endIntercept != nil {
 		x.endIntercept()
 	}
@@ -157,6 +161,28 @@ func (x *exchange) end() {
 	x.ended = true
 	x.mu.Unlock()
 	x.resize(0)
+}
+
+// WhenEncoded calls f when the JSON of the response is ready or the exchange has ended, so that the record of a
+// unary call includes the encoding.
+func (x *exchange) WhenEncoded(f func()) {
+	x.mu.Lock()
+	x.whenEncoded = f
+	encoded := x.encoded
+	x.mu.Unlock()
+	if encoded {
+		x.markEncoded()
+	}
+}
+
+func (x *exchange) markEncoded() {
+	x.mu.Lock()
+	f := x.whenEncoded
+	x.encoded, x.whenEncoded = true, nil
+	x.mu.Unlock()
+	if f != nil {
+		f()
+	}
 }
 
 // Unwrap returns the underlying writer, for http.ResponseController.
@@ -172,6 +198,7 @@ func (x *exchange) Write(data []byte) (int, error) {
 
 // write writes a charged response in parts, and gives the client partTimeout for each.
 func (x *exchange) write(write func([]byte) (int, error), data []byte) (written int, _ error) {
+	x.markEncoded()
 	for len(data) > partBytes && x.restartStall() {
 		n, err := write(data[:partBytes])
 		if written, data = written+n, data[n:]; err != nil {

@@ -42,7 +42,7 @@ type Config struct {
 	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
 	CertAuth func() bool
 	Refused  Refusals
-	// Unreceived, if not nil, is told of a call that has failed while it waited for memory. ctx has the
+	// Unreceived, if not nil, is told of a call that is malformed or got no memory. ctx has the
 	// call's stages, peer and metadata.
 	Unreceived func(ctx context.Context, method string, err error)
 	// Memory may be nil.
@@ -172,7 +172,10 @@ func (g *gateway) route(w http.ResponseWriter, r *http.Request) {
 		}
 		r.Body = body
 	} else {
-		r.Body = singleBody{r.Body, func(err error) { g.config.Refused.report(r, err) }}
+		r.Body = singleBody{r.Body, func(err error) {
+			g.config.Refused.report(r, err)
+			g.unreceived(r.Context(), r, err)
+		}}
 	}
 	g.routes.ServeHTTP(w, r)
 }
