@@ -94,7 +94,7 @@ func (e *Edge) arrive(ctx context.Context, op *operation) *record {
 
 // receive records that the request has been received, and decides whether the call is sampled.
 //
-//nolint:contextcheck // the record is the context
+//nolint:contextcheck,nolintlint // the record is the context; nolintlint misses the effect on callers
 func (e *Edge) receive(r *record, request any) {
 	r.received, r.decoded.request = stage.Now(), request
 	if e.config.Tracer != nil {
@@ -145,8 +145,6 @@ var serverKind = trace.WithSpanKind(trace.SpanKindServer)
 
 // startSpan starts the call's server span, dated at its arrival. It returns nil if that is not sampled. A
 // parent with only a trace ID starts that trace.
-//
-//nolint:spancheck // the report ends it
 func (e *Edge) startSpan(r *record, parent trace.SpanContext, more ...trace.SpanStartOption) trace.Span {
 	r.now = time.Now()
 	arrived := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.Began))

@@ -69,7 +69,7 @@ type report struct {
 // finish makes a call's trace, slow log line and load sample from its record, as far as it has them. It does not
 // block. It returns the call's duration, and its trace if that is exported.
 //
-//nolint:contextcheck // the record is the context
+//nolint:contextcheck,nolintlint // the record is the context; nolintlint misses the effect on callers
 func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceID) {
 	if r.received == 0 {
 		e.receive(r, nil)

@@ -172,7 +172,7 @@ func (g *gateway) route(w http.ResponseWriter, r *http.Request) {
 		}
 		r.Body = body
 	} else {
-		r.Body = singleBody{r.Body, func(err error) {
+		r.Body = singleBody{r.Body, func(err error) { //nolint:contextcheck // it passes that of r
 			g.config.Refused.report(r, err)
 			g.unreceived(r.Context(), r, err)
 		}}
