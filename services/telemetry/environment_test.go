@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -124,4 +125,14 @@ func TestAMistypedHeaderIsReportedWithoutItsValue(t *testing.T) {
 	startSilent(t, "_ENDPOINT=http://HOST _HEADERS=Authorization:SECRET", config)
 	require.Contains(t, log.String(), "parse headers")
 	require.NotContains(t, log.String(), "SECRET")
+}
+
+func TestTheQueueFollowsTheMemoryLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(64 << 20))
+	tel, _ := startSilent(t, "_ENDPOINT=http://HOST _TIMEOUT=0", telemetry.Config{SampleRatio: 1})
+	for range 1024 + 5 {
+		_, span := tel.TracerProvider().Tracer("test").Start(t.Context(), "put")
+		span.End()
+	}
+	require.EqualValues(t, 5, tel.Dropped())
 }

@@ -2,10 +2,15 @@ package telemetry
 
 import (
 	"context"
+	"runtime/debug"
 	"sync/atomic"
 
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 )
+
+// A queue holds one span for each limitBytesPerSpan of the memory limit. A span takes a few kilobytes, and
+// full queues must not keep the garbage collector busy.
+const limitBytesPerSpan = 64 << 10
 
 // spanCounts tracks the sampled spans that have ended.
 type spanCounts struct {
@@ -22,7 +27,8 @@ type spanQueue struct {
 }
 
 func newSpanQueue(exporter sdk.SpanExporter, counts *spanCounts, env environment) spanQueue {
-	spansMax := env.integer("OTEL_BSP_MAX_QUEUE_SIZE", 1, queueSpansMax)
+	fitting := min(max(debug.SetMemoryLimit(-1)/limitBytesPerSpan, 1), queueSpansMax)
+	spansMax := env.integer("OTEL_BSP_MAX_QUEUE_SIZE", 1, int(fitting))
 	batcher := sdk.NewBatchSpanProcessor(countingExporter{exporter, counts},
 		sdk.WithMaxQueueSize(spansMax+1), // Flush queues a marker, which needs one more place
 		sdk.WithBatchTimeout(env.milliseconds("OTEL_BSP_SCHEDULE_DELAY", 1, batchDelay)))
