@@ -176,6 +176,7 @@ services:
       ETCD_METRICS: extensive
       HOLDFAST_LISTEN_CONSOLE_URLS: http://0.0.0.0:2400
       HOLDFAST_CONSOLE_WRITES: "true"
+      TMPDIR: /data
       HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
       # HAProxy names the client. Docker takes its address from one of these networks.
       HOLDFAST_TRUSTED_FORWARDERS: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
@@ -184,6 +185,8 @@ services:
       HOLDFAST_DRAIN_TIMEOUT: 5s
       HOLDFAST_TRACE_KEYS: ${HOLDFAST_TRACE_KEYS:-full}
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
+    # For the values of a large undo in the console. The files have no names, so proxies can share it.
+    volumes: ["proxy-scratch:/data"]
     # The same check as HAProxy's. During an alarm, reads still work and clients must be able to
     # connect to disarm it.
     healthcheck:
@@ -353,3 +356,4 @@ volumes:
   replica-1: {}
   backup: {}
   metrics: {}
+  proxy-scratch: {}

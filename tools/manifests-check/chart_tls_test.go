@@ -203,3 +203,20 @@ func TestChartWithoutTLS(t *testing.T) {
 		}
 	}
 }
+
+func TestAConsoleThatWritesHasATemporaryDirectory(t *testing.T) {
+	for _, shape := range []string{"split", "standalone"} {
+		files, err := render(t, "db", "prod", "{console: {enabled: true}, env: {HOLDFAST_CONSOLE_WRITES: 'true'}, shape: "+shape+"}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		variables, mounts := 0, 0
+		for _, text := range files {
+			variables += strings.Count(text, `{name: TMPDIR, value: "/console-scratch"}`)
+			mounts += strings.Count(text, "mountPath: /console-scratch")
+		}
+		if variables != 1 || mounts != 1 {
+			t.Errorf("%s: %d workloads name the directory and %d mount it, want 1 of each", shape, variables, mounts)
+		}
+	}
+}

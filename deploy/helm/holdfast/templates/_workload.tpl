@@ -152,6 +152,11 @@ VARIABLES, but add to the console's hosts. PERCENT is for holdfast.goMemoryLimit
 {{- if include "holdfast.hasConsole" $w }}
 {{- $hosts := print (include "holdfast.services.hosts" (list $ 2400)) " " (get $env "HOLDFAST_CONSOLE_HOSTS") }}
 {{- $_ := set $env "HOLDFAST_CONSOLE_HOSTS" (splitList " " $hosts | compact | join ",") }}
+{{- /* For the values of a large undo. */}}
+{{- if and (eq (toString $env.HOLDFAST_CONSOLE_WRITES) "true") (not $env.TMPDIR) }}
+{{- $_ := set $env "TMPDIR" "/console-scratch" }}
+{{- include "holdfast.mount" (list $w "console-scratch" "/console-scratch" (dict "emptyDir" dict)) }}
+{{- end }}
 {{- end -}}
 env:
   - name: ETCD_NAME
