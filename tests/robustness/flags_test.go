@@ -46,6 +46,7 @@ func unvaried() map[string]string {
 			"advertise-client-urls advertise-peer-urls initial-advertise-peer-urls nats-url",
 		"the operator actions set it": "initial-cluster-state initial-cluster-token force-new-cluster",
 		"it only changes what is logged, traced or measured": "audit-log* log-* enable-log-rotation *distributed-tracing* otlp-* " +
+			"trace-keys " +
 			"metrics enable-pprof warning-* load-prefix-depth trusted-forwarders",
 		"it is another source of the same settings or member list, which tests/flags covers": "config-file discovery*",
 		"it decides only who may connect, which tests/tls covers": "*auto-tls self-signed-cert-validity cipher-suites tls-m??-version " +
