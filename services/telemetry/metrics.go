@@ -3,6 +3,7 @@ package telemetry
 import (
 	"net/http"
 	"runtime"
+	"strings"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -35,15 +36,16 @@ func NewRegistry(component string) *prometheus.Registry {
 var hasExemplars atomic.Bool
 
 // MetricsHandler returns the /metrics handler for registry. It offers the OpenMetrics format, which has
-// exemplars, only if the process exports traces, because that format spells the bucket le="1" as le="1.0".
+// exemplars, only if the process exports traces.
 func MetricsHandler(registry *prometheus.Registry) http.Handler {
-	handlers := map[bool]http.Handler{}
-	for _, exemplars := range []bool{false, true} {
-		handlers[exemplars] = promhttp.HandlerFor(registry,
-			promhttp.HandlerOpts{Registry: registry, EnableOpenMetrics: exemplars})
-	}
+	plain := promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
+	withExemplars := openMetricsHandler(registry)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handlers[hasExemplars.Load()].ServeHTTP(w, r)
+		if hasExemplars.Load() && strings.Contains(r.Header.Get("Accept"), "application/openmetrics-text") {
+			withExemplars.ServeHTTP(w, r)
+		} else {
+			plain.ServeHTTP(w, r)
+		}
 	})
 	return withWriteTimeout(promhttp.InstrumentMetricHandler(registry, handler), writeTimeout)
 }

@@ -141,6 +141,8 @@ func TestSlowAndFailedCallsAreKeptUpToARate(t *testing.T) {
 		defer response.Body.Close()
 		page, err := io.ReadAll(response.Body)
 		require.NoError(t, err)
+		require.Contains(t, string(page), `le="1"}`, "queries select buckets by this spelling")
+		require.Contains(t, string(page), `quantile="1"}`)
 		exemplars := regexp.MustCompile(`grpc_server_handling_seconds_bucket.* # {trace_id="(\w+)"}`).
 			FindAllSubmatch(page, -1)
 		require.NotEmpty(t, exemplars)
