@@ -24,7 +24,7 @@ const (
 //
 // etcd and backups keep no labels. There the keys must be in descending order, as [Plan.Apply] writes
 // them. If they are few, the first value must also be one that its key had before, as far as the source
-// can tell. Holdfast 0.5 sent no labels and kept no order, so its undos are known by their full batches.
+// shows. Holdfast 0.5 sent no labels and kept no order, so its undos are known by their full batches.
 func (p Part) ResemblesUndo(ctx context.Context, source Source) (bool, error) {
 	keys := p.Change.Keys()
 	if p.Change.UndoKnown && keys > txnOpsMax {

@@ -15,7 +15,7 @@ import (
 // keptKey is the attribute with which a span is started after the fact, for a slow or failed call.
 const keptKey = "holdfast.kept"
 
-// provider is a tracer provider that can tell its sampling decision in advance. A proxy looks for that method,
+// provider is a tracer provider that reports its sampling decision in advance. A proxy looks for that method,
 // because even a span that is not sampled would cost it several percent of a call's CPU time.
 type provider struct {
 	*sdk.TracerProvider

@@ -19,8 +19,8 @@ type timedEntry struct {
 	*timeline.Entry
 }
 
-// reportSync tells the leader how long this follower has needed to make entries durable, so that a
-// trace can tell its disk from the network. The microseconds travel in the Vote field of its
+// reportSync reports to the leader how long this follower has needed to make entries durable, so that a
+// trace can distinguish its disk from the network. The microseconds travel in the Vote field of its
 // acknowledgements, which Raft does not use in that message.
 func reportSync(msgs []*raftpb.Message, took time.Duration) {
 	for _, m := range msgs {

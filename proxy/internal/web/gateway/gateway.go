@@ -42,7 +42,7 @@ type Config struct {
 	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
 	CertAuth func() bool
 	Refused  Refusals
-	// Unreceived, if not nil, is told of a call that is malformed or got no memory. ctx has the
+	// Unreceived, if not nil, is called for a call that is malformed or got no memory. ctx has the
 	// call's stages, peer and metadata.
 	Unreceived func(ctx context.Context, method string, err error)
 	// Memory may be nil.
