@@ -208,7 +208,7 @@ test-compose compose-ci test-chart: export HOLDFAST_TAG := test
 ## manifests: Regenerate deploy/kubernetes from the Helm chart
 .PHONY: manifests
 manifests:
-	cd tools/manifests-check && GOWORK=off go test -count=1 -run TestGeneratedFiles . -rewrite
+	cd tests/manifests && GOWORK=off go test -count=1 -run TestGeneratedFiles . -rewrite
 
 # ---- Tests ----------------------------------------------------------------------------------------
 
@@ -423,7 +423,7 @@ bin/promtool:
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
 manifests-check: build bin/certs bin/enable-auth
-	cd tools/manifests-check && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
+	cd tests/manifests && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
 
 ## ci: Run every check that a change must pass
 .PHONY: ci
@@ -449,7 +449,7 @@ bench: build bin/cluster bin/nats-server bin/etcd $(RELEASES)
 ## recording: Record a real Kubernetes control plane's writes for the replay rows of bench; RECORD_FLAGS='-seed=2' adds flags
 .PHONY: recording
 recording: bin/holdfast bin/kube-apiserver bin/kube-controller-manager bin/kube-scheduler
-	GOWORK=off go build -C tools/kubernetes -mod=readonly -o '$(CURDIR)/bin/record' ./record
+	GOWORK=off go build -C tests/clientgo -mod=readonly -o '$(CURDIR)/bin/record' ./record
 	bin/record $(RECORD_FLAGS)
 bin/recording.jsonl:
 	@$(MAKE) --no-print-directory recording
@@ -478,7 +478,7 @@ test-dockerfile:
 .PHONY: test-chart
 test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-manager bin/golangci-lint bin/released-8cfe286f
 	@$(THIRD_PARTY_IMAGES) nats haproxy
-	cd tools/kubernetes && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
+	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 3 -timeout 45m ./chart -run 'TestChart/$(STEPS)'
 
 ## test-old-etcd: Test history, diff and undo on etcd 3.5 to 3.7, and on OLD_ETCD (the etcd in PATH, such as Debian's 3.4)
@@ -499,7 +499,7 @@ test-patroni: patroni-installed build bin/cluster bin/etcdctl bin/nats-server
 ## test-kubernetes: Test client-go's informers on a real kube-apiserver through kills, an upgrade, a migration and a restore
 .PHONY: test-kubernetes
 test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(lastword $(RELEASES))
-	GOWORK=off go build -C tools/kubernetes -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
+	GOWORK=off go build -C tests/clientgo -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
 	cd tests && go test -count=1 -v -timeout 20m ./kubernetes -kubernetes
 
 ## test-console: Test the web console; needs Chromium and TypeScript; SCREENSHOTS=DIR saves pictures

@@ -12,7 +12,7 @@
 // After a restore with a revision bump, the informers must instead list again and drop the lost
 // writes.
 //
-// The informers run in the program tools/kubernetes/informer, which keeps Kubernetes out of this
+// The informers run in the program tests/clientgo/informer, which keeps Kubernetes out of this
 // module's dependencies. The API server takes minutes to build, so the tests run only with
 // -kubernetes; see `make test-kubernetes`.
 package kubernetes

@@ -19,7 +19,7 @@ type informer struct {
 	reached int64
 }
 
-// report is what an informer has seen; tools/kubernetes/informer describes the fields.
+// report is what an informer has seen; tests/clientgo/informer describes the fields.
 type report struct {
 	Lists           int
 	ResourceVersion int64 `json:",string"`

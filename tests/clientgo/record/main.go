@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/controlplane"
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/hollow"
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/workloads"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/controlplane"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/hollow"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/workloads"
 )
 
 var (

@@ -13,8 +13,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/controlplane"
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/node"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/controlplane"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/node"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/fake"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/fake"
 )
 
 // configure installs the objects that accompany the workload.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/node"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/node"
 )
 
 // step is an operation on a release. It must work on a release that has only been installed.

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/fake"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/fake"
 )
 
 // stage is a step in the life of a pod. Each is one update of its status.

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/fake"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/fake"
 )
 
 // PoolLabel is the label whose value, one of Pools, divides the nodes.

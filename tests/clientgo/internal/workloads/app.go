@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/fake"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/fake"
 )
 
 // kinds has each kind of workload in its share of all applications.

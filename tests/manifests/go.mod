@@ -1,4 +1,4 @@
-module github.com/holdfastdb/holdfast/tools/manifests-check
+module github.com/holdfastdb/holdfast/tests/manifests
 
 go 1.26.0
 

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/fake"
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/hollow"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/fake"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/hollow"
 )
 
 // template returns the pods of a release. Releases differ in the image, the labels and the annotations.

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfastdb/holdfast/tools/kubernetes/internal/node"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/node"
 )
 
 // dnsCache is the default of balancer.dnsCacheSeconds.
