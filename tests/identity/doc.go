@@ -1,4 +1,4 @@
 // Package identity tests that processes know each other by their IDs: members move and change their
 // names, other clusters answer at stale addresses, and resolvers and clocks misbehave. All tests run in
-// simulated time. docs/identity.md has the rules.
+// simulated time. consensus-node/internal/peers/DESIGN.md has the rules.
 package identity

@@ -20,7 +20,7 @@
 //
 // A generation is the life of a cluster from one bootstrap, restore or --force-new-cluster to the
 // next. Two generations can have the same cluster ID and member IDs, so the checks compare
-// generations too. docs/identity.md has the rules.
+// generations too. DESIGN.md has the rules.
 package peers
 
 import (

@@ -15,7 +15,7 @@
 //   - Restart. The stored member list takes precedence over the flags. If another process already
 //     runs as this member, the data is a copy and the start fails. A process that starts at a
 //     new peer URL may be a copy too, so it waits until it knows that the original no longer runs
-//     at the URLs in the member list. docs/generations.md has the rules.
+//     at the URLs in the member list. ../DESIGN.md has the rules.
 //
 // The two time limits are the defaults; they grow with the election timeout (see package timing).
 //
