@@ -15,7 +15,7 @@ import (
 // Config is the configuration of an instance.
 type Config struct {
 	// Name identifies the instance in the lease-service membership. Of the instances that share a name, one
-	// is a member and the others are on standby.
+	// is a member and the others are passive.
 	Name string
 	Zone string // the value of --zone
 	// ConsensusEndpoints are peer URLs of consensus nodes; further members are learned from them.

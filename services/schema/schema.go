@@ -1,5 +1,5 @@
 // Package schema names the buckets and rows of the database that both a consensus node and the backup and
-// migration commands use. It follows etcd's schema; see docs/formats.md.
+// migration commands use. It follows etcd's schema; see FORMAT.md.
 package schema
 
 import "encoding/binary"

@@ -26,7 +26,7 @@ func wipedBesideAReplica(t *testing.T, names ...string) (voters members, replica
 	return voters, replica
 }
 
-// The steps are those of docs/replicas.md.
+// The steps are those of docs/recovery.md.
 func TestRecoveryFromAReplica(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		voters, r := wipedBesideAReplica(t, "a", "b", "c")

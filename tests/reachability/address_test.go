@@ -31,7 +31,7 @@ func TestServicesAtOldAddresses(t *testing.T) {
 
 		r.network.Heal()
 		r.keep(short, r.writer)
-		require.Eventually(t, func() bool { return r.owned("lease1") > 0 }, leaseTimeout, poll, "lease1 stays on standby")
+		require.Eventually(t, func() bool { return r.owned("lease1") > 0 }, leaseTimeout, poll, "lease1 stays passive")
 		events := r.outcomes(t.Context(), t, r.put(t, r.Client(t), "after"))
 		require.Equal(t, "after", nextBy(time.Now().Add(timeout), events))
 	})

@@ -64,7 +64,7 @@ func NewOwnershipLease(drift Drift) OwnershipLease { return OwnershipLease{drift
 func (r *OwnershipLease) Margin(removal time.Duration) time.Duration { return r.drift.Margin(removal) }
 
 // Confirm applies a heartbeat response. It ignores one whose view lacks this instance (unless it is
-// on standby), one that is older than the last confirmed heartbeat, and one for a heartbeat sent
+// passive), one that is older than the last confirmed heartbeat, and one for a heartbeat sent
 // before the last Void.
 func (r *OwnershipLease) Confirm(self Identity, c Confirmation, model timing.Model) {
 	if r.ended || c.Sent < r.voided || !c.Standby && !contains(c.View, self) {

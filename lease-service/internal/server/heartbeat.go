@@ -28,7 +28,7 @@ const (
 // runMembership joins the lease-service membership and stays in it until the context ends. The first
 // heartbeat gives this instance its share of the leases, so it is sent only after the lease table is loaded
 // and the current owners have been asked to checkpoint that share. A learner may lag or be busy with reads,
-// so its instance stays on standby until the promotion.
+// so its instance stays passive until the promotion.
 func (s *Service) runMembership(ctx context.Context) error {
 	select {
 	case <-s.loaded:
@@ -115,7 +115,7 @@ func (s *Service) runHeartbeats(ctx context.Context) error {
 func (s *Service) beat(ctx context.Context, periodic bool) (assignment.Confirmation, error) {
 	// The ownership lease counts from before the send, because the response's delay is unknown.
 	sent := s.cfg.Clock.Now()
-	// The instance of a learner or of a degraded member goes on standby, like one that proxies cannot reach.
+	// The instance of a learner or of a degraded member becomes passive, like one that proxies cannot reach.
 	reachable := s.inbound.check(sent) && !s.learner.Load() && !s.cfg.Nodes.Degraded()
 	response, err := s.consensus.heartbeat(ctx, beatKind{reachable: reachable, periodic: periodic})
 	if err != nil {

@@ -80,7 +80,7 @@ type Service struct {
 	deciding, settling, clearing, recording bool
 	pacing                                  pace
 
-	// learner is set while the instance stays on standby because the member in its process is a learner.
+	// learner is set while the instance stays passive because the member in its process is a learner.
 	learner atomic.Bool
 	left    atomic.Bool
 	served  bool
@@ -129,7 +129,8 @@ func (s *Service) Parts() []lifecycle.Part {
 }
 
 // Serving reports whether the instance is in the lease-service membership and may acknowledge keepalives,
-// or has a confirmed heartbeat and is on standby although nothing is wrong with it: it is a learner's, or far from the leader.
+// or has a confirmed heartbeat and is passive (owns no leases) although nothing is wrong with it,
+// because it belongs to a learner or is far from the leader.
 func (s *Service) Serving() bool {
 	now := s.cfg.Clock.Now()
 	spare := s.learner.Load() || s.inbound.check(now)

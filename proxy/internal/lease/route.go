@@ -98,7 +98,7 @@ func (w *route) run(ctx context.Context) {
 	defer close(w.ended)
 	ticker := clock.Boottime{}.NewTicker(directlyEvery)
 	defer ticker.Stop()
-	// An instance on standby has no entry in the membership that could announce a new address.
+	// A passive instance has no entry in the membership that could announce a new address.
 	address := w.to.address
 	for {
 		select {

@@ -127,7 +127,7 @@ func (p processes) addBackups(records []*statusv1.BackupRecord) {
 	for _, record := range records {
 		report := record.GetReport()
 		responds := !report.GetStopping() && time.Duration(record.GetAgeMs())*time.Millisecond < backupSilence
-		// The run is left out, because a standby may report for the same destination.
+		// The run is left out, because a passive backup may report for the same destination.
 		p.add("the backup to "+report.GetDestination(), process{presence: presenceOf(responds, report.GetStopping())})
 	}
 }

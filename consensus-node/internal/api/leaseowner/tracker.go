@@ -61,7 +61,7 @@ func (t *tracker) at(term uint64, f func(detector *liveness.Detector, now time.D
 	f(t.detector, now)
 }
 
-// observe records in the timeline that the node has applied this lease table by now. The ages of lease
+// observe records that the node has applied this lease table by now. The ages of lease
 // checkpoints are computed from these records.
 func (t *tracker) observe(table *lease.View, hasLeader bool) {
 	t.mu.Lock()

@@ -14,7 +14,8 @@
 // removed as soon as a reachable one is a member, and joins only an empty membership. Likewise, one that is much
 // farther from the leader than a reachable member is left out, so that no keepalive travels farther than to the leader.
 //
-// The membership has one instance of each name. If several processes share a name, the others are on standby.
+// The membership has one instance of each name. If several processes share a name, the others are
+// passive: they run, but own no leases.
 package liveness
 
 import (
@@ -191,7 +192,7 @@ func (k *Detector) withdraw(now time.Duration, change *journalv1.ViewChange) {
 	})
 }
 
-// admit returns the candidates that do not stay on standby beside the members and each other.
+// admit returns the candidates that do not stay passive beside the members and each other.
 func (k *Detector) admit(candidates, members []*feedv1.Instance) []*feedv1.Instance {
 	all := slices.Concat(members, candidates)
 	lastResort := len(members) == 0 && !slices.ContainsFunc(candidates, func(i *feedv1.Instance) bool { return !k.unreachable(i) })
