@@ -73,7 +73,7 @@ func alsoThere() []string {
 	}
 }
 
-// missing are etcd's metrics that do not exist here; docs/observability.md says why.
+// missing are etcd's metrics that do not exist here; deploy/prometheus/README.md says why.
 func missing() []string {
 	return []string{
 		"etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
