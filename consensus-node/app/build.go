@@ -226,7 +226,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 
 func (n *Node) defragmented(took time.Duration) {
 	n.metrics.Defragmented(took)
-	n.timeline.Defragmented(n.cfg.Name, took)
+	n.eventLog.Defragmented(n.cfg.Name, took)
 }
 
 func (n *Node) logSynced(took time.Duration) {
@@ -297,7 +297,7 @@ func (n *Node) buildAPI() {
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
 		QuotaBytes: n.space.QuotaBytes, ActiveSince: n.transport.ActiveSince,
 		Warnings: n.warnings, ClockOffset: n.transport.ClockOffset,
-		RunID: rand.Uint64(), Events: &n.timeline, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
+		RunID: rand.Uint64(), Events: &n.eventLog, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,

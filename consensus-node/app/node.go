@@ -116,7 +116,7 @@ type Node struct {
 	// API.
 	server   *api.Server
 	describe *describe.Service
-	timeline describe.Events
+	eventLog describe.Events
 	syncs    describe.Syncs
 	space    *writeguard.Guard
 	registry *discovery.Registry

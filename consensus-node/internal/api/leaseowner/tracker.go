@@ -33,7 +33,7 @@ type tracker struct {
 	// changing holds a token from the decision on a membership change until its proposal ends, even if the
 	// caller has stopped waiting.
 	changing chan struct{}
-	timeline liveness.Timeline
+	ages     liveness.Ages
 }
 
 // newTracker returns a tracker. now must read a clock that advances while the machine is suspended.
@@ -66,8 +66,8 @@ func (t *tracker) at(term uint64, f func(detector *liveness.Detector, now time.D
 func (t *tracker) observe(table *lease.View, hasLeader bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.timeline.HasLeases = table.Len() > 0
-	t.timeline.Observe(t.now(), table.Sequence(), table.Cluster(), hasLeader)
+	t.ages.HasLeases = table.Len() > 0
+	t.ages.Observe(t.now(), table.Sequence(), table.Cluster(), hasLeader)
 }
 
 // observeCurrent calls observe with the node's current lease table.
@@ -95,10 +95,10 @@ func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.L
 	now := t.now()
 	// Milliseconds truncates, so both values are moved by 1 ms in the direction that makes leases expire
 	// later.
-	response.SettledInMs = new(uint32(t.timeline.SettledIn(now).Milliseconds() + 1))
+	response.SettledInMs = new(uint32(t.ages.SettledIn(now).Milliseconds() + 1))
 	for i, row := range leases {
 		if row.RemainingTTLS > 0 {
-			age := t.timeline.Age(now, row.CheckpointSequence, row.RemainingTTLS >= row.TTLS)
+			age := t.ages.Age(now, row.CheckpointSequence, row.RemainingTTLS >= row.TTLS)
 			response.Leases[i].CheckpointAgeMs = new(age.Milliseconds() - 1)
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
 	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
@@ -14,7 +14,7 @@ type Progress struct {
 	// Call is the context of the call, for Packer.CallOf.
 	Call context.Context //nolint:containedctx // scoped to the write
 
-	entry atomic.Pointer[timeline.Entry]
+	entry atomic.Pointer[entrytimes.Entry]
 }
 
 // Stages returns the stages so far of a write that was submitted at the given time.

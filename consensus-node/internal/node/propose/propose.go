@@ -55,7 +55,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -170,7 +170,7 @@ type pack struct {
 	bytes    int
 	term     uint64   // required term, or 0
 	position Position // zero until Raft has accepted the pack
-	timeline timeline.Entry
+	times    entrytimes.Entry
 }
 
 // Config holds the dependencies of a Packer. None of its functions may block.
@@ -312,7 +312,7 @@ func (p *Packer) Step(ctx context.Context) bool {
 		return true
 	}
 	bounded, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
-	position, err := p.cfg.Raft.Propose(timeline.With(bounded, &batch.timeline), data)
+	position, err := p.cfg.Raft.Propose(entrytimes.With(bounded, &batch.times), data)
 	cancel()
 	if err != nil && ctx.Err() != nil {
 		err = rpctypes.ErrGRPCStopped
@@ -373,7 +373,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 		commands[i] = q.Command
 		w := &waiter{id: p.nextID, done: q.Done, pack: batch, at: q.at, term: term, progress: q.Progress}
 		if q.Progress != nil {
-			q.Progress.entry.Store(&batch.timeline)
+			q.Progress.entry.Store(&batch.times)
 		}
 		p.waiting[w.id] = w
 		p.order = append(p.order, w)

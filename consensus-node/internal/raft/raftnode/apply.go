@@ -9,15 +9,15 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
 	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
 // applyWork is a MsgStorageApply or a snapshot to install.
 type applyWork struct {
-	msg       *raftpb.Message
-	install   *installWork
-	timelines []*timeline.Entry // of the entries that this node has proposed
+	msg          *raftpb.Message
+	install      *installWork
+	timedEntries []*entrytimes.Entry // of the entries that this node has proposed
 }
 
 type installWork struct {
@@ -53,7 +53,7 @@ func (a *applyLoop) apply(w applyWork) error {
 	if w.install != nil {
 		return a.replaceState(w.install)
 	}
-	for _, entry := range w.timelines {
+	for _, entry := range w.timedEntries {
 		entry.Applying.Pass(stage.Now())
 	}
 	return a.applyEntries(w.msg)

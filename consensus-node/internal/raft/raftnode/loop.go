@@ -44,7 +44,7 @@ type loop struct {
 	outliers       outliers
 	successors     successors
 	priorities     priorities
-	timelines      timelines
+	timedEntries   timedEntries
 }
 
 // init connects the loop and its parts to n.
@@ -253,7 +253,7 @@ func (l *loop) tick() {
 // stepLocal passes responses from the storage goroutines to Raft.
 func (l *loop) stepLocal(msgs []*raftpb.Message) {
 	for _, m := range msgs {
-		l.timelines.observe(m)
+		l.timedEntries.observe(m)
 		_ = l.raw.Step(m) // a stale response is not an error
 		switch {
 		case m.GetType() == raftpb.MsgStorageApplyResp:
@@ -279,7 +279,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) {
 		return
 	}
-	l.timelines.observe(m)
+	l.timedEntries.observe(m)
 	if m.GetType() == raftpb.MsgHeartbeatResp {
 		l.n.Silences.Heard(m.GetFrom())
 	}
@@ -381,7 +381,7 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 			l.n.condition.unwritten.Add(storedBytes(m.GetEntries()))
 			l.n.appendQ <- work // does not block: flush checked storageBusy
 		case m.GetTo() == raft.LocalApplyThread:
-			l.n.applyQ <- applyWork{msg: m, timelines: l.timelines.take(m.GetEntries())}
+			l.n.applyQ <- applyWork{msg: m, timedEntries: l.timedEntries.take(m.GetEntries())}
 		case !l.conditions.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			l.sends.start(m)

@@ -10,14 +10,14 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
 )
 
 // Node is one Raft member. Create it with New and start it with Run. All other methods are safe for
 // concurrent use before, during and after Run.
 type Node struct {
 	// Silences explains the waits for a read index.
-	Silences timeline.Silences
+	Silences entrytimes.Silences
 
 	cfg     Config
 	storage *memlog

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
 	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
@@ -24,8 +24,8 @@ type proposal struct {
 	answer chan proposalAnswer // buffered
 	// claimed decides a race. Either the loop sets it first and proposes the entry, or the caller does and
 	// withdraws it.
-	claimed  atomic.Bool
-	timeline *timeline.Entry // may be nil
+	claimed atomic.Bool
+	times   *entrytimes.Entry // may be nil
 }
 
 type proposalAnswer struct {
@@ -76,7 +76,7 @@ func confChangeEntry(cc raftpb.ConfChangeI) (*raftpb.Entry, error) {
 
 func (n *Node) proposeEntry(ctx context.Context, e *raftpb.Entry) (Position, error) {
 	p := newProposal(e)
-	p.timeline = timeline.From(ctx)
+	p.times = entrytimes.From(ctx)
 	select {
 	case n.proposals <- p:
 	case <-ctx.Done():
@@ -165,9 +165,9 @@ func (l *loop) stepProposals(batch []*proposal) error {
 		if entries[i] != p.entry { // Raft replaces a refused change with an empty entry
 			a = proposalAnswer{err: ErrConfChangeRefused}
 		}
-		if p.timeline != nil {
-			p.timeline.Propose(stage.Now(), l.n.cfg.ID, l.voters)
-			l.timelines = append(l.timelines, timedEntry{a.pos, p.timeline})
+		if p.times != nil {
+			p.times.Propose(stage.Now(), l.n.cfg.ID, l.voters)
+			l.timedEntries = append(l.timedEntries, timedEntry{a.pos, p.times})
 		}
 		p.answer <- a
 	}

@@ -1,6 +1,6 @@
-// Package timeline records when a proposed entry passes each step on its leader, for the stages of
+// Package entrytimes records when a proposed entry passes each step on its leader, for the stages of
 // the writes in it. It only observes: no decision depends on it, and none of it is stored.
-package timeline
+package entrytimes
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
-// Entry is the timeline of one entry. It is safe for concurrent use.
+// Entry holds the times of one entry. It is safe for concurrent use.
 type Entry struct {
 	// Proposed is when Raft accepted the entry, and Synced when it was durable in the leader's log.
 	// Ready is when it was both committed and synced, and Applying when its turn to be applied came.

@@ -6,17 +6,17 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/timeline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
 	"github.com/holdfastdb/holdfast/internal/stage"
 )
 
-// timelines holds the timelines of this node's proposals until their entries are passed to apply. The
+// timedEntries holds the times of this node's proposals until their entries are passed to apply. The
 // loop owns it.
-type timelines []timedEntry
+type timedEntries []timedEntry
 
 type timedEntry struct {
 	Position
-	*timeline.Entry
+	*entrytimes.Entry
 }
 
 // reportSync reports to the leader how long this follower has needed to make entries durable, so that a
@@ -31,7 +31,7 @@ func reportSync(msgs []*raftpb.Message, took time.Duration) {
 }
 
 // observe records m if it acknowledges entries. The leader's own log sends such messages too.
-func (t *timelines) observe(m *raftpb.Message) {
+func (t *timedEntries) observe(m *raftpb.Message) {
 	if len(*t) == 0 || m.GetType() != raftpb.MsgAppResp || m.GetReject() {
 		return
 	}
@@ -43,8 +43,8 @@ func (t *timelines) observe(m *raftpb.Message) {
 	}
 }
 
-// take removes and returns the timelines up to the last of the entries, which are ready for apply.
-func (t *timelines) take(entries []*raftpb.Entry) (taken []*timeline.Entry) {
+// take removes and returns the times up to the last of the entries, which are ready for apply.
+func (t *timedEntries) take(entries []*raftpb.Entry) (taken []*entrytimes.Entry) {
 	*t = slices.DeleteFunc(*t, func(e timedEntry) bool {
 		if e.Index > entries[len(entries)-1].GetIndex() {
 			return false

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// samplesMax limits the samples of a Timeline. At ten a second they cover more than the checkpoint interval of five minutes.
+	// samplesMax limits the samples of Ages. At ten a second they cover more than the checkpoint interval of five minutes.
 	samplesMax = 4096
 	// sampleSpacing is the time within which samples are merged.
 	sampleSpacing = 50 * time.Millisecond
@@ -18,12 +18,12 @@ const (
 	shortestOutage = Removal
 )
 
-// Timeline records the times by which this node had applied the numbers of the lease sequence. From them, a
+// Ages records the times by which this node had applied the numbers of the lease sequence. From them, a
 // starting lease-service instance learns how long ago each lease's remaining TTL was checkpointed. It is
 // local to the node and not replicated, and may underestimate an age but never overestimates it.
 //
 // The zero value is ready for use, by one goroutine at a time.
-type Timeline struct {
+type Ages struct {
 	// HasLeases says whether the lease table that is passed to Observe next holds a lease.
 	HasLeases bool
 
@@ -39,7 +39,7 @@ type Timeline struct {
 }
 
 // sample records that the node had applied the lease sequence up to sequence by the time at. settled is the
-// value of Timeline.settled at that time.
+// value of Ages.settled at that time.
 type sample struct {
 	sequence    uint64
 	first       time.Duration // the earliest of the observations merged into this sample
@@ -48,7 +48,7 @@ type sample struct {
 
 // Observe records the lease sequence and lease-service membership (view) that the node had applied before
 // now. It ignores a state older than the last one.
-func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View, hasLeader bool) {
+func (t *Ages) Observe(now time.Duration, sequence uint64, view *feedv1.View, hasLeader bool) {
 	var last *sample
 	if len(t.samples) > 0 {
 		if last = &t.samples[len(t.samples)-1]; sequence < last.sequence {
@@ -77,7 +77,7 @@ func (t *Timeline) Observe(now time.Duration, sequence uint64, view *feedv1.View
 
 // leavesOwnership reports whether the change from the last observed membership to view may have moved leases
 // away from an instance that can still acknowledge their keepalives.
-func (t *Timeline) leavesOwnership(sequence uint64, view *feedv1.View) bool {
+func (t *Ages) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 	switch {
 	case sequence == view.GetEpoch() && !t.HasLeases: // the end of an import skips an epoch, which hides one grant
 		return false // all changes so far were membership changes, so there has never been a lease
@@ -91,7 +91,7 @@ func (t *Timeline) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 
 // trackOutage records the start or end of an outage. At the end, it moves the samples forward in time, so
 // that the outage does not count towards checkpoint ages.
-func (t *Timeline) trackOutage(now time.Duration, down bool) {
+func (t *Ages) trackOutage(now time.Duration, down bool) {
 	if down == t.down {
 		return
 	}
@@ -106,7 +106,7 @@ func (t *Timeline) trackOutage(now time.Duration, down bool) {
 }
 
 // outage returns the length of the current outage, or 0 if there is none or it is too short to count.
-func (t *Timeline) outage(now time.Duration) time.Duration {
+func (t *Ages) outage(now time.Duration) time.Duration {
 	if t.down && now-t.downSince >= shortestOutage {
 		return now - t.downSince
 	}
@@ -117,7 +117,7 @@ func (t *Timeline) outage(now time.Duration) time.Duration {
 // checkpoint's lease sequence number, which Observe must have reached. capped is set if the checkpoint
 // recorded the full TTL: that counts down only from when former owners can no longer renew the lease, so its
 // age may be negative.
-func (t *Timeline) Age(now time.Duration, sequence uint64, capped bool) time.Duration {
+func (t *Ages) Age(now time.Duration, sequence uint64, capped bool) time.Duration {
 	s := t.samples[sort.Search(len(t.samples), func(i int) bool { return t.samples[i].sequence >= sequence })]
 	age := max(now-s.at-t.outage(now), 0)
 	if capped {
@@ -128,4 +128,4 @@ func (t *Timeline) Age(now time.Duration, sequence uint64, capped bool) time.Dur
 
 // SettledIn returns how much longer, at most, an instance may acknowledge keepalives under a lease-service
 // membership older than the last observed one.
-func (t *Timeline) SettledIn(now time.Duration) time.Duration { return max(t.settled-now, 0) }
+func (t *Ages) SettledIn(now time.Duration) time.Duration { return max(t.settled-now, 0) }
