@@ -15,7 +15,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/leaderchange"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
@@ -24,6 +26,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
@@ -51,16 +54,20 @@ func Open(cfg *Config, deps Dependencies) (*Node, error) {
 	}
 	n.dir = cfg.dir()
 	n.dir.Pins = &vfs.Pins{}
+	n.standing = &bootstrap.Standing{
+		Auto: cfg.auto.Enabled, Forced: cfg.ForceNewCluster, InitialPeerURLs: cfg.initialPeerURLs(),
+		Dir: n.dir, Views: n.views,
+	}
 	var err error
 	if n.tokens, err = cfg.Auth.load(deps.Logger); err != nil {
 		return nil, err
 	}
 	if err := n.openDisk(); err != nil {
-		return nil, n.markUnusable(err)
+		return nil, n.standing.MarkUnusable(err)
 	}
-	n.defragmentAtStart()
+	autodefrag.AtStart(n.disk.Store, n.volume, cfg.storage.defragMegabytes, n.log)
 	if err := n.build(); err != nil {
-		return nil, errors.Join(n.markUnusable(err), n.Close())
+		return nil, errors.Join(n.standing.MarkUnusable(err), n.Close())
 	}
 	n.dir.RecordToken(cfg.InitialToken)
 	n.reportAuth()
@@ -117,7 +124,7 @@ func (n *Node) openDisk() error {
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
 		Member: member, Force: n.cfg.ForceNewCluster,
-		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.confidential},
+		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.views.Confidential},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
@@ -139,6 +146,7 @@ func (n *Node) openDisk() error {
 		return err
 	}
 	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
+	n.standing.MemberID = n.memberID
 	n.log = n.deps.Logger.With("member_id", fmt.Sprintf("%x", n.memberID), "cluster_id", fmt.Sprintf("%x", n.clusterID))
 	n.slow = slowlog.New(n.log, "apply request took too long", n.cfg.slowApply()) // etcd's message, which alerts match
 	volumes := space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated}
@@ -200,19 +208,23 @@ func (n *Node) eager() func() bool {
 }
 
 func (n *Node) buildTransport(applied *apply.View) {
+	n.self = &peers.Self{
+		ClusterID: n.clusterID, MemberID: n.memberID, Views: n.views, Predecessor: n.disk.Predecessor,
+		URLs: n.cfg.AdvertisePeerURLs.Strings(), FlagURLs: n.cfg.discovered.FlagURLs, Moved: n.cfg.discovered.Moved,
+	}
 	n.addresses = &peers.Addresses{Changed: func() { n.events.Changed(); n.registry.Changed() }}
-	n.addresses.Announce(n.memberID, n.announcedURLs(applied.Members))
+	n.addresses.Announce(n.memberID, n.self.AnnouncedURLs(applied.Members))
 	if n.tokens.Simple != nil {
 		n.tokens.Simple.Start(applied.Auth, func() bool { return n.raft.Status().Leader != 0 })
 	}
 	cfg := transport.Config{
 		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
 		Timing:  n.cfg.timing(),
-		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.announcedURLs(applied.Members), Hints: n.hints, OnHints: n.takeHints,
+		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.self.AnnouncedURLs(applied.Members), Hints: n.hints, OnHints: n.takeHints,
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
-		Generation: n.generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
+		Generation: n.self.Generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
-		Compress: n.cfg.storage.compress, Confidential: n.confidential, Admit: n.admit,
+		Compress: n.cfg.storage.compress, Confidential: n.views.Confidential, Admit: n.admit,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
@@ -289,7 +301,7 @@ func (n *Node) buildAPI() {
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Memory: n.deps.Memory, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program), Name: n.cfg.Name,
-		Network: n.deps.Network, Joining: n.joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
+		Network: n.deps.Network, Joining: n.standing.Joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
 	}
@@ -307,6 +319,10 @@ func (n *Node) buildAPI() {
 }
 
 func (n *Node) buildLoops() {
+	n.leaders = leaderchange.Handler{
+		Raft: n.raft, Node: n.machine, Packer: n.packer, Count: n.metrics.LeaderChanged,
+		Election: n.cfg.election(), Log: n.log,
+	}
 	n.founder = peers.NewFounderCheck(n.client, n.founderCheck())
 	n.storage = &storagehealth.Checker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,

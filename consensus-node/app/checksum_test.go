@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
@@ -31,7 +32,7 @@ func TestNoHistoryComesFromAnUncheckedOrDamagedDatabase(t *testing.T) {
 		}
 	}
 	refused(codes.Unavailable)
-	require.NoError(t, n.verifySkipped(t.Context()))
+	require.NoError(t, storagehealth.VerifySkipped(t.Context(), n.disk.Store, n.log))
 	refused(codes.DataLoss)
 }
 

@@ -22,8 +22,8 @@ func (n *Node) buildComparisons() {
 
 func (n *Node) comparisonParts() []lifecycle.Part {
 	return []lifecycle.Part{
-		{Name: "history", Run: func(ctx context.Context) error { return n.markUnusable(n.hashChecker.Run(ctx)) }},
-		{Name: "edited database", Run: func(ctx context.Context) error { return n.markUnusable(n.verifier.Run(ctx, n.hashes)) }},
+		{Name: "history", Run: func(ctx context.Context) error { return n.standing.MarkUnusable(n.hashChecker.Run(ctx)) }},
+		{Name: "edited database", Run: func(ctx context.Context) error { return n.standing.MarkUnusable(n.verifier.Run(ctx, n.hashes)) }},
 		{Name: "founder check", Run: n.founder.Run},
 		{Name: "prober", Run: n.prober.Run},
 	}

@@ -1,14 +1,11 @@
 package app
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"log/slog"
-	"slices"
+	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
@@ -16,10 +13,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/describe"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/httpapi"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/leaderchange"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
@@ -28,9 +27,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -41,6 +40,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/lineage"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/slowlog"
 )
@@ -88,6 +88,8 @@ type Node struct {
 	durable, damaged chan struct{}
 
 	// Replication and membership.
+	self        *peers.Self
+	standing    *bootstrap.Standing
 	raft        *raftnode.Node
 	transport   *transport.Transport
 	peerServer  *transport.Server
@@ -101,6 +103,7 @@ type Node struct {
 	verifier    *consistency.Verifier
 	addresses   *peers.Addresses
 	prober      *peers.Prober
+	leaders     leaderchange.Handler
 	levels      peers.Levels
 	hashes      consistency.Members
 
@@ -160,16 +163,7 @@ func (n *Node) Cancel(id uint64) { n.server.Cancel(id) }
 
 // Healthy returns nil if the node has joined, its database is not known to be damaged, its disk has space, no other
 // generation outnumbers its own and it can answer a linearizable read within the context. Otherwise the error names the cause.
-func (n *Node) Healthy(ctx context.Context) error {
-	if fault := n.raft.Fault(); fault != nil {
-		return fault
-	}
-	if conflict, outnumbered := n.conflict(); outnumbered {
-		return errors.New(conflict)
-	}
-	err := n.machine.Readable(ctx) // first, because a join may finish meanwhile
-	return cmp.Or(n.joining(), err)
-}
+func (n *Node) Healthy(ctx context.Context) error { return httpapi.Healthy(ctx, n.describe.Backend) }
 
 // Listed reports whether the applied member list has this node's name and client URLs and, with
 // --auto-membership, whether the node has become a voter with current data.
@@ -179,13 +173,7 @@ func (n *Node) Listed() bool {
 
 // IsLimitedUser reports whether auth is enabled and name is that of a user without the root role, and not that
 // of a member.
-func (n *Node) IsLimitedUser(name string) bool {
-	state := n.views.State()
-	if state == nil || !state.Auth.Enabled() || slices.ContainsFunc(state.Members.Members(), func(m member.Member) bool { return m.Name == name }) {
-		return false
-	}
-	return errors.Is(state.Auth.Caller(name).Root(), rpctypes.ErrGRPCPermissionDenied)
-}
+func (n *Node) IsLimitedUser(name string) bool { return n.views.IsLimitedUser(name) }
 
 // Close flushes pending writes and unlocks the data directory. Call it after the Parts have ended.
 func (n *Node) Close() error {
@@ -227,3 +215,13 @@ func LeasesSubject(clusterID uint64) string { return bus.LeasesSubject(clusterID
 
 // WatchedSubject returns the bus subject on which hubs signal that they have watchers.
 func WatchedSubject(clusterID uint64) string { return bus.WatchedSubject(clusterID) }
+
+// ServerOptions returns the options with which the server of the peer URLs accepts the largest requests, and
+// refuses callers that belong to another generation of the cluster.
+func (n *Node) ServerOptions() []grpc.ServerOption {
+	options := lineage.ServerOptions(n.self.Lineage)
+	return append(options, grpc.MaxRecvMsgSize(transport.ServerMessageBytes(requestBytesMost)))
+}
+
+// PeerHTTP returns the handler for etcd's routes on the peer port: /version and /members.
+func (n *Node) PeerHTTP() http.Handler { return httpapi.Peer(n.clusterID, n.views) }

@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autocompact"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/startcompression"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
@@ -32,20 +29,21 @@ func (n *Node) Parts() []lifecycle.Part {
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Raft: n.raft, Always: n.deps.SpeakAlways,
 		Generation: n.views.Generation, Tracer: n.deps.Tracers.Tracer(Program),
 	}
+	verifySkipped := func(ctx context.Context) error { return storagehealth.VerifySkipped(ctx, n.disk.Store, n.log) }
 	return slices.Concat([]lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
 		{Name: "data directory paths", Run: n.dir.Watch},
-		{Name: "startup memory", Run: freeStartMemory},
-		{Name: "database check", Run: n.verifySkipped},
+		{Name: "startup memory", Run: storagehealth.FreeStartMemory},
+		{Name: "database check", Run: verifySkipped},
 		{Name: "initial corruption check", Start: n.initialCheck},
 		{Name: "raft log", Run: n.disk.PrepareLog},
 		{Name: "transport", Stop: func(context.Context) error { n.transport.Close(); return nil }},
 		{Name: "apply", Run: n.runApply},
-		{Name: "raft", Run: n.runRaft, Stop: n.handOver},
+		{Name: "raft", Run: n.runRaft, Stop: n.leaders.HandOver},
 		{Name: "proposals", Run: n.packer.Run},
 		{Name: "leases", Run: n.server.RunLeases},
 		{Name: "tokens", Run: n.extendTokens},
-		{Name: "members", Run: n.trackMembers},
+		{Name: "members", Run: n.standing.Track},
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},
 		{Name: "scrub", Run: func(ctx context.Context) error { return storagehealth.Scrub(ctx, n.disk.Store) }},
@@ -55,8 +53,8 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "growth", Run: n.describe.Run},
 		{Name: "events", Run: func(ctx context.Context) error { return n.describe.Observe(ctx, n.cfg.Name) }},
 		{Name: "feed", Run: feed.Run},
-		{Name: "leaders", Run: n.watchLeader},
-		{Name: "changelog", Run: n.markCurrent},
+		{Name: "leaders", Run: n.leaders.Watch},
+		{Name: "changelog", Run: n.leaders.MarkCurrent},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
 	}, n.comparisonParts(), n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
@@ -64,7 +62,9 @@ func (n *Node) Parts() []lifecycle.Part {
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while
 // the successor's messages still arrive and new calls can be redirected to it.
-func (n *Node) LastPart() lifecycle.Part { return lifecycle.Part{Name: "leadership", Stop: n.handOver} }
+func (n *Node) LastPart() lifecycle.Part {
+	return lifecycle.Part{Name: "leadership", Stop: n.leaders.HandOver}
+}
 
 // watchStore notifies readers and waiting writes of database commits. It returns the first write
 // failure, which ends the process.
@@ -90,31 +90,6 @@ func (n *Node) extendTokens(ctx context.Context) error {
 	return n.tokens.Simple.Extend(ctx, n.views.Auth, n.server.ServeAdmin)
 }
 
-// freeStartMemory returns the memory used to load the log and the database to the operating system.
-// That takes 0.1 s per million keys, so it waits until the first requests are served.
-func freeStartMemory(ctx context.Context) error {
-	if clock.Pause(ctx, time.Second) == nil {
-		host.Current().FreeMemory()
-	}
-	return nil
-}
-
-// verifySkipped checks the pages that a start from the index file did not read, which also brings them into
-// the page cache. It lets the member rejoin the cluster first. The storage health loop reports any damage.
-func (n *Node) verifySkipped(ctx context.Context) error {
-	for clock.Pause(ctx, time.Second) == nil { // a full disk delays the check
-		began := time.Now()
-		checked, err := n.disk.Store.VerifySkipped(ctx)
-		if checked && err == nil {
-			n.log.Info("database checked", "took", time.Since(began).Round(time.Millisecond).String())
-		}
-		if !errors.Is(err, store.ErrDiskFull) {
-			break
-		}
-	}
-	return nil
-}
-
 func (n *Node) runApply(ctx context.Context) error {
 	if err := n.machine.Run(ctx); err != nil { // only the database can fail
 		return failure.Wrap(failure.Storage, "the node cannot go on", err)
@@ -125,41 +100,12 @@ func (n *Node) runApply(ctx context.Context) error {
 func (n *Node) runRaft(ctx context.Context) error {
 	err := n.raft.Run(ctx, n.transport, n.machine)
 	if rollback, ok := errors.AsType[*raftnode.RolledBackError](err); ok {
-		return n.markUnusable(n.dir.Reject(rollback.Error()))
+		return n.standing.MarkUnusable(n.dir.Reject(rollback.Error()))
 	}
 	if _, ok := errors.AsType[*raftnode.FatalError](err); ok {
-		return n.markUnusable(failure.Wrap(failure.Storage, "the node cannot go on", err))
+		return n.standing.MarkUnusable(failure.Wrap(failure.Storage, "the node cannot go on", err))
 	}
 	return err
-}
-
-// handOver transfers leadership to another voter, if there is one, before the node stops.
-func (n *Node) handOver(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.election())
-	defer cancel()
-	if err := n.raft.HandOver(ctx); err != nil {
-		n.log.Info("leadership transfer before shutdown failed", "error", err)
-	}
-	return nil
-}
-
-// watchLeader counts leader changes and wakes the write queue (the packer), so that writes that wait
-// here for the disk are redirected to the new leader.
-func (n *Node) watchLeader(ctx context.Context) error {
-	var last raftnode.Leadership
-	for {
-		now, changed := n.raft.Leadership()
-		if now.Leader != 0 && (now.Leader != last.Leader || now.Term != last.Term) { // a re-election counts too
-			n.metrics.LeaderChanged()
-		}
-		last = now
-		n.packer.Resume()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }
 
 // initialCheck compares this member with the others before Raft starts, if the gate is enabled.
@@ -196,3 +142,13 @@ func (n *Node) replicaParts() []lifecycle.Part {
 
 // isLearner reports whether this member is a learner or a replica now. No write depends on one, so it raises no NOSPACE alarm.
 func (n *Node) isLearner() bool { return n.raft.Status().Learner }
+
+func (n *Node) startCompression(ctx context.Context) error {
+	if !n.cfg.storage.compress {
+		return nil
+	}
+	return startcompression.Starter{
+		Disk: n.disk, Levels: n.levels, Packer: n.packer, Leads: n.leads, Log: n.log,
+		Interval: n.cfg.timing().Heartbeat, Timeout: n.cfg.limits().RequestTimeout,
+	}.Run(ctx)
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	adminapi "github.com/holdfastdb/holdfast/consensus-node/internal/api/admin"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/httpapi"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
@@ -20,6 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Program is the name of the process and of its traces.
@@ -110,7 +112,8 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 		Logger: p.Logger, HTTP: n.PeerHTTP(), Internal: true, Payloads: deps.Buffers, Options: n.ServerOptions(),
 	}, peerListeners...)
 	n.Register(peerServer)
-	observed := grpcserver.Config{Logger: p.Logger, HTTP: n.httpHandler(telemetry.MetricsHandler(p.Metrics))}
+	monitoring := httpapi.Monitoring(n.describe.Backend, c.timing().Of(2*timing.T), telemetry.MetricsHandler(p.Metrics))
+	observed := grpcserver.Config{Logger: p.Logger, HTTP: telemetry.WithProfiles(c.Profiles, monitoring)}
 	metrics, responses := p.Network.Serve(observed, metricsListeners...), adminapi.NewMemory(n.deps.Memory)
 	if err := p.Metrics.Register(responses.Queue); err != nil {
 		return err

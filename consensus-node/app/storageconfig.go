@@ -1,7 +1,6 @@
 package app
 
 import (
-	"context"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -36,25 +35,4 @@ func (c *storageConfig) declare(set *config.Set) {
 		f.BoolVar(&c.noSync, "unsafe-no-fsync", false,
 			"Do not sync writes to disk. A power failure or kernel crash then loses acknowledged writes and can corrupt the member.")
 	})
-}
-
-// defragmentAtStart implements --bootstrap-defrag-threshold-megabytes. A failure leaves the database as
-// it was, so the member starts anyway.
-func (n *Node) defragmentAtStart() {
-	const megabyte = 1 << 20
-	database, threshold := n.disk.Store, n.cfg.storage.defragMegabytes
-	before := database.Size()
-	if threshold == 0 || max(before-database.SizeInUse(), 0)/megabyte < int64(threshold) {
-		return
-	}
-	release, err := n.volume.ClaimCopy(database.CopySize())
-	if err == nil {
-		defer release()
-		err = database.Defragment(context.Background())
-	}
-	if err != nil {
-		n.log.Warn("failed to defragment the database at start", "error", err)
-		return
-	}
-	n.log.Info("defragmented the database at start", "bytes_before", before, "bytes_after", database.Size())
 }

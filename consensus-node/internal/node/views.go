@@ -1,6 +1,8 @@
 package node
 
 import (
+	"errors"
+	"slices"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -124,4 +126,22 @@ func (v *Views) Members() *member.List {
 func (v *Views) Lists(id uint64) bool {
 	_, ok := v.Members().Get(id)
 	return ok
+}
+
+// Confidential reports whether the log and the links carry data that some client may not read. They must not
+// compress that together with the client's own writes, because metrics show their sizes.
+func (v *Views) Confidential() bool {
+	users := v.Auth()
+	return users == nil || users.Restricted()
+}
+
+// IsLimitedUser reports whether auth is enabled and name is that of a user without the root role, and not that
+// of a member.
+func (v *Views) IsLimitedUser(name string) bool {
+	state := v.State()
+	named := func(m member.Member) bool { return m.Name == name }
+	if state == nil || !state.Auth.Enabled() || slices.ContainsFunc(state.Members.Members(), named) {
+		return false
+	}
+	return errors.Is(state.Auth.Caller(name).Root(), rpctypes.ErrGRPCPermissionDenied)
 }
