@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
@@ -186,7 +187,7 @@ func snapshotStatus(program string, args []string, stdout io.Writer) error {
 }
 
 func writeSimple(w io.Writer, s restore.Status) error {
-	_, err := fmt.Fprintf(w, "%x, %d, %d, %s, %s\n", s.Hash, s.Revision, s.TotalKey, roundedBytes(s.TotalSize), s.Version)
+	_, err := fmt.Fprintf(w, "%x, %d, %d, %s, %s\n", s.Hash, s.Revision, s.TotalKey, humanize.Bytes(uint64(s.TotalSize)), s.Version)
 	return err
 }
 
@@ -201,7 +202,7 @@ func writeFields(w io.Writer, s restore.Status) error {
 // writeTable draws etcdutl's table, with centered titles and right-aligned values.
 func writeTable(w io.Writer, s restore.Status) error {
 	titles := []string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}
-	values := []string{fmt.Sprintf("%x", s.Hash), strconv.FormatInt(s.Revision, 10), strconv.Itoa(s.TotalKey), roundedBytes(s.TotalSize), s.Version}
+	values := []string{fmt.Sprintf("%x", s.Hash), strconv.FormatInt(s.Revision, 10), strconv.Itoa(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
 	var lines, heads, cells []string
 	for i, title := range titles {
 		width := max(len(title), len(values[i]))
@@ -213,20 +214,4 @@ func writeTable(w io.Writer, s restore.Status) error {
 	_, err := fmt.Fprintf(w, "┌%s┐\n│%s│\n├%s┤\n│%s│\n└%s┘\n", strings.Join(lines, "┬"), strings.Join(heads, "│"),
 		strings.Join(lines, "┼"), strings.Join(cells, "│"), strings.Join(lines, "┴"))
 	return err
-}
-
-// roundedBytes formats a size as etcdutl does: powers of 1000, with one decimal below ten.
-func roundedBytes(size int64) string {
-	const thousand, ten = 1000, 10
-	value, unit := float64(size), 0
-	units := []string{"B", "kB", "MB", "GB", "TB", "PB", "EB"}
-	for value >= thousand && unit < len(units)-1 {
-		value /= thousand
-		unit++
-	}
-	value = math.Floor(value*ten+0.5) / ten //nolint:mnd // half up
-	if unit > 0 && value < ten {
-		return fmt.Sprintf("%.1f %s", value, units[unit])
-	}
-	return fmt.Sprintf("%.0f %s", value, units[unit])
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -126,7 +127,7 @@ func failures(verdict *statusv1.Verdict) error {
 	var texts []string
 	for _, f := range verdict.GetFindings() {
 		if f.GetSeverity() == statusv1.Severity_SEVERITY_FAILED {
-			texts = append(texts, escape(f.GetText()))
+			texts = append(texts, escape.Line(f.GetText()))
 		}
 	}
 	if texts == nil {

@@ -16,6 +16,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -58,7 +59,7 @@ func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*stat
 		}
 	}
 	if answers == nil {
-		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape(problems(failed)))
+		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape.Line(problems(failed)))
 	}
 	recheckRivals(ctx, via, answers)
 	slices.SortStableFunc(answers, preference)

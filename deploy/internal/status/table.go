@@ -11,6 +11,7 @@ import (
 	"github.com/mattn/go-runewidth"
 	"golang.org/x/term"
 
+	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
@@ -73,9 +74,9 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 		if f.GetSeverity() == statusv1.Severity_SEVERITY_OK && findings[0].GetSeverity() >= statusv1.Severity_SEVERITY_DEGRADED {
 			word = "note" // "ok" would contradict the verdict in the first line
 		}
-		text = append(text, s.line("", word, ": "+escape(f.GetText())))
+		text = append(text, s.line("", word, ": "+escape.Line(f.GetText())))
 		if f.GetNextStep() != "" {
-			text = append(text, s.line("  ", "next", ": "+escape(f.GetNextStep())))
+			text = append(text, s.line("  ", "next", ": "+escape.Line(f.GetNextStep())))
 		}
 	}
 	processes := overview.GetVerdict().GetProcesses()
@@ -84,7 +85,7 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 	for n, i := range processes {
 		r, reason := newRow(i), ""
 		if r.Reason != "" {
-			reason = " (" + escape(r.Reason) + ")"
+			reason = " (" + escape.Line(r.Reason) + ")"
 		}
 		text = append(text, s.line(starts[n+1], r.Health, reason))
 	}
@@ -93,7 +94,7 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 		text = append(text, "\nTIME (UTC)           EVENT\n")
 	}
 	for _, e := range overview.GetEvents() {
-		text = append(text, s.line(newEvent(e).Time.Format(time.DateTime), "", "  "+escape(e.GetText())))
+		text = append(text, s.line(newEvent(e).Time.Format(time.DateTime), "", "  "+escape.Line(e.GetText())))
 	}
 	_, err := io.WriteString(w, strings.Join(text, ""))
 	return err
@@ -112,7 +113,7 @@ func cells(processes []*statusv1.Instance) [][]string {
 		}
 		row := []string{r.Name, r.Role, r.ID, r.Address, r.Version, lag, verified}
 		for c, cell := range row {
-			row[c] = cmp.Or(escape(cell), "-")
+			row[c] = cmp.Or(escape.Line(cell), "-")
 		}
 		rows = append(rows, row)
 	}

@@ -11,6 +11,9 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
+	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
@@ -69,21 +72,21 @@ type storageRow struct {
 
 func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageResponse, order string, rows int) *report {
 	load := response.GetLoad()
-	r := &report{Proxies: convert(response.GetProxies(), printable), Incomplete: printable(response.GetIncomplete()), Total: storageOf(storage.GetTotal())}
+	r := &report{Proxies: convert(response.GetProxies(), escape.Key), Incomplete: escape.Key(response.GetIncomplete()), Total: storageOf(storage.GetTotal())}
 	r.Clients = convert(load.GetClients(), func(c *statusv1.ClientLoad) clientRow {
 		return clientRow{clientOf(c.GetClient()), ratesOf(c.GetRates())}
 	})
 	r.Prefixes = convert(load.GetPrefixes(), func(p *statusv1.PrefixLoad) prefixRow {
-		return prefixRow{printable(string(p.GetPrefix())), ratesOf(p.GetRates())}
+		return prefixRow{escape.Key(string(p.GetPrefix())), ratesOf(p.GetRates())}
 	})
 	slices.SortFunc(r.Clients, func(a, b clientRow) int { return b.compare(a.rates, order) })
 	slices.SortFunc(r.Prefixes, func(a, b prefixRow) int { return b.compare(a.rates, order) })
 	r.Clients, r.Prefixes = first(r.Clients, rows), first(r.Prefixes, rows)
 	r.Slowest = convert(first(load.GetSlowest(), rows), func(s *statusv1.SlowRequest) slowRow {
 		return slowRow{
-			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: printable(s.GetMethod()), Key: printable(string(s.GetKey())),
-			client: clientOf(s.GetClient()), Code: printable(s.GetCode()), Bytes: s.GetBytes(), TraceID: printable(s.GetTraceId()), Proxy: printable(s.GetProxy()),
-			Stage: printable(s.GetLongestStage()),
+			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: escape.Key(s.GetMethod()), Key: escape.Key(string(s.GetKey())),
+			client: clientOf(s.GetClient()), Code: escape.Key(s.GetCode()), Bytes: s.GetBytes(), TraceID: escape.Key(s.GetTraceId()), Proxy: escape.Key(s.GetProxy()),
+			Stage: escape.Key(s.GetLongestStage()),
 		}
 	})
 	r.Storage = convert(first(storage.GetPrefixes(), rows), storageOf)
@@ -101,25 +104,18 @@ func convert[From, To any](list []From, f func(From) To) []To {
 }
 
 func clientOf(c *statusv1.Client) client {
-	return client{printable(c.GetUser()), printable(c.GetCertificate()), printable(c.GetAddress())}
+	return client{escape.Key(c.GetUser()), escape.Key(c.GetCertificate()), escape.Key(c.GetAddress())}
 }
 
 func ratesOf(r *statusv1.Rates) rates { return rates{r.GetCalls(), r.GetBytes(), r.GetSeconds()} }
 
 func storageOf(s *statusv1.PrefixStorage) storageRow {
-	return storageRow{printable(string(s.GetPrefix())), s.GetKeys(), s.GetRevisions(), s.GetBytes()}
+	return storageRow{escape.Key(string(s.GetPrefix())), s.GetKeys(), s.GetRevisions(), s.GetBytes()}
 }
 
 func (r rates) compare(other rates, order string) int {
 	calls, bytes := cmp.Compare(r.Calls, other.Calls), cmp.Compare(r.Bytes, other.Bytes)
 	return cmp.Or(map[string]int{"calls": calls, "bytes": bytes, "time": cmp.Compare(r.Time, other.Time)}[order], calls, bytes)
-}
-
-// printable escapes control characters and bytes that are not UTF-8 as Go does, so that a client
-// cannot send commands to the operator's terminal.
-func printable(text string) string {
-	quoted := strconv.Quote(text)
-	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 }
 
 func (r *report) writeJSON(w io.Writer) error {
@@ -167,24 +163,12 @@ func (r *report) tables(rows int, traces bool) string {
 	total := r.Total
 	total.Prefix = "(total)"
 	for _, s := range append(slices.Clip(first(r.Storage, rows)), total) {
-		row(size(float64(s.Bytes)), strconv.FormatInt(s.Keys, 10), strconv.FormatInt(s.Revisions, 10), s.Prefix)
+		row(humanize.Bytes(uint64(s.Bytes)), strconv.FormatInt(s.Keys, 10), strconv.FormatInt(s.Revisions, 10), s.Prefix)
 	}
 	_ = t.Flush() // a strings.Builder never fails
 	return text.String()
 }
 
 func (r rates) cells() []string {
-	return []string{fmt.Sprintf("%.1f", r.Calls), size(r.Bytes), fmt.Sprintf("%.3f", r.Time)}
-}
-
-// size formats bytes in decimal units, as etcdctl does.
-func size(bytes float64) string {
-	if bytes < 1000 {
-		return fmt.Sprintf("%.0f B", bytes)
-	}
-	unit := 0
-	for bytes /= 1000; bytes >= 1000 && unit < 3; bytes /= 1000 {
-		unit++
-	}
-	return fmt.Sprintf("%.1f %cB", bytes, "kMGT"[unit])
+	return []string{fmt.Sprintf("%.1f", r.Calls), humanize.Bytes(uint64(r.Bytes)), fmt.Sprintf("%.3f", r.Time)}
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
+	"github.com/holdfastdb/holdfast/internal/escape"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -31,7 +32,7 @@ func (s *source) refresh(ctx context.Context, screen *os.File) error {
 		case err != nil && first:
 			return err
 		case err != nil:
-			lines = []string{printable(err.Error())}
+			lines = []string{escape.Key(err.Error())}
 		default:
 			width, height, _ := term.GetSize(int(screen.Fd()))                  // 0 if unknown
 			lines = r.fit(int(s.rows), cmp.Or(width, 80), cmp.Or(height, 24)-1) // the last line says how to quit

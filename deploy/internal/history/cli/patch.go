@@ -7,14 +7,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/aymanbagabas/go-udiff"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/internal/escape"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/kubernetes"
 )
@@ -135,15 +134,7 @@ func verbatim(value []byte) string {
 	if !utf8.Valid(value) || bytes.IndexByte(value, 0) >= 0 {
 		return dump(value)
 	}
-	var b strings.Builder
-	for _, r := range string(value) {
-		if unicode.IsGraphic(r) || r == '\n' || r == '\t' {
-			b.WriteRune(r)
-		} else {
-			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
-	return b.String()
+	return escape.Lines(string(value))
 }
 
 func dump(value []byte) string { return strings.TrimSuffix(hex.Dump(value), "\n") }

@@ -132,7 +132,8 @@ func (c cluster) uncompacted() *statusv1.Finding {
 		size(int64(float64(growth.GetBytes())/period.Hours())), roughly(time.Duration(periodsLeft*float64(period))))
 }
 
-// size formats a number of bytes in decimal units.
+// size formats a number of bytes in decimal units. With go-humanize's two digits, a database that
+// is close to its quota would seem to have reached it.
 func size(bytes int64) string {
 	value, units := float64(bytes)/1000, []string{"kB", "MB", "GB", "TB"}
 	for ; value >= 999.5 && len(units) > 1; units = units[1:] {

@@ -1,0 +1,14 @@
+package escape
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func TestEscapes(t *testing.T) {
+	const text = "é \"a\\b\"\n\x1b[2J\xff\u202e"
+	assert.Equal(t, `é "a\b"\n\x1b[2J\xff\u202e`, Line(text))
+	assert.Equal(t, `é "a\b"`+"\n"+`\x1b[2J\xff\u202e`, Lines(text))
+	assert.Equal(t, `é "a\\b"\n\x1b[2J\xff\u202e`, Key(text))
+}
