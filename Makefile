@@ -230,18 +230,15 @@ RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfast
 RACE_OPTIONS := atexit_sleep_ms=0 no_huge_pages_for_shadow=0 clear_shadow_mmap_threshold=4194304
 GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" $(GO_TEST) -race
 
-# The quick set is these packages and a few tests of other suites. It must not need root, etcd or a released build.
+# The quick set. With -short, it must not need root, etcd or a released build.
 QUICK_RACED = tests/watchsim $(filter-out tests/% consensus-node/app,$(RACED))
-QUICK_SUITES := tests/docs lease-service/internal/decider
-SMOKE_TESTS := TestMutualTLSOnEveryHop|TestGRPCAndJSONShareAConnection
-SMOKE_PATTERN := ^($(SMOKE_TESTS))$$/^(standalone|split)
-SIMULATION_TESTS := TestRealStore|TestSameSeedSameRun|TestSimulatedAvailability
-QUICK_PATTERN := $(SMOKE_PATTERN)|^($(SIMULATION_TESTS))$$
-QUICK_PATTERN_SUITES = $(sort $(dir $(shell grep -lE '^func ($(SMOKE_TESTS)|$(SIMULATION_TESTS))\b' \
-	$(addsuffix /*_test.go,$(filter-out $(QUICK_SUITES),$(SUITES))))))
+QUICK_SUITES := tests/robustness tests/tls tests/docs consensus-node/internal/sim lease-service/internal/decider
 
 # The race detector compiles everything a second time, so only test-all turns it on for the quick set.
 RACE ?= $(filter test-all,$(MAKECMDGOALS))
+
+# test-all runs the whole of QUICK_SUITES later, beside the other suites.
+ALL ?= $(filter test-all,$(MAKECMDGOALS))
 
 # With TESTS_BIN, a suite does not build the tools that only its other tests need.
 ## test: Run the quick tests: unit tests, short simulations and each shape with real clients; RACE=1 adds the race detector
@@ -249,34 +246,27 @@ RACE ?= $(filter test-all,$(MAKECMDGOALS))
 test: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server
 	@failed=0; export TESTS_BIN="$${TESTS_BIN:-$(CURDIR)/bin}"; \
 	$(if $(RACE),$(GO_TEST_RACE),$(GO_TEST)) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
-	$(GO_TEST) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_SUITES)) || failed=1; \
-	$(GO_TEST) $(GO_TEST_FLAGS) -run '$(QUICK_PATTERN)' $(addprefix ./,$(QUICK_PATTERN_SUITES)) || failed=1; exit $$failed
+	$(if $(ALL),,$(GO_TEST) $(GO_TEST_FLAGS) -short $(addprefix ./,$(QUICK_SUITES)) || failed=1;) exit $$failed
 
 # `make test test-all` also runs each test once.
 ## test-all: Run all tests of all modules: the quick ones with the race detector, and then the others
 .PHONY: test-all
 test-all:
-	@$(MAKE) --no-print-directory --keep-going --jobs=1 RACE=1 AFTER_QUICK=1 $(filter-out $(MAKECMDGOALS),test) test-race test-suites
+	@$(MAKE) --no-print-directory --keep-going --jobs=1 RACE=1 ALL=1 $(filter-out $(MAKECMDGOALS),test) test-race test-suites
 
 ## test-race: Run the tests that have Holdfast's code in their own process, with the race detector
 .PHONY: test-race
 test-race: test-programs
-	@$(GO_TEST_RACE) $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_RACED)),$(RACED)))
+	@$(GO_TEST_RACE) $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(if $(ALL),$(QUICK_RACED)),$(RACED)))
 
 ## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
-	@$(GO_TEST) $(GO_TEST_FLAGS) $(if $(AFTER_QUICK),-skip '$(QUICK_PATTERN)') \
-	$(addprefix ./,$(filter-out $(if $(AFTER_QUICK),$(QUICK_SUITES)),$(SUITES)))
+	@$(GO_TEST) $(GO_TEST_FLAGS) $(addprefix ./,$(SUITES))
 
-# Packages that test-short leaves out: the suites in tests/, and those that start or simulate clusters.
-LONG_PACKAGES := /holdfast/tests/|/app$$|/internal/sim$$
-
-## test-short: Run the unit tests and tests/docs, which is the end-to-end smoke test, without the race detector
+# An older name of test.
 .PHONY: test-short
-test-short: build bin/cluster bin/etcdctl bin/nats-server
-	go test $$(go list $(PATTERNS) | grep -Ev '$(LONG_PACKAGES)')
-	$(GO_TEST) -count=1 ./tests/docs/...
+test-short: test
 
 # ---- Long tests -----------------------------------------------------------------------------------
 
@@ -520,7 +510,7 @@ test-arm64: bin/qemu-aarch64 bin/etcdctl bin/nats-server
 	$(addprefix ./consensus-node/internal/,storage/... raft/wal state/mvcc state/packed)
 	@cd bin/arm64 && ln -sf ../etcdctl ../nats-server . && for p in $(OURS); do \
 	printf '#!/bin/sh\nexec "%s" "%s" "$$@"\n' '$(CURDIR)/bin/qemu-aarch64' "$$PWD/programs/$$p" >$$p; chmod +x $$p; done
-	TESTS_BIN='$(CURDIR)/bin/arm64' go test -count=1 -vet=off -parallel 1 ./tests/tls -run '$(SMOKE_PATTERN)'
+	TESTS_BIN='$(CURDIR)/bin/arm64' go test -count=1 -vet=off -parallel 1 -short ./tests/tls
 # Installing Debian's package would register the emulator for the whole machine, so it is only unpacked.
 bin/qemu-aarch64:
 	@mkdir -p bin; if found=$$(command -v qemu-aarch64 || command -v qemu-aarch64-static); then ln -s "$$found" $@; exit; fi; \

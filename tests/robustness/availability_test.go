@@ -50,6 +50,7 @@ func shortPass(kind string, simulated bool) (plans []plan) {
 // TestAvailability plays generated faults and operator actions on generated clusters of real processes, several at
 // once. A monitor checks what clients can still do meanwhile, and the recorded history is checked at the end.
 func TestAvailability(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	need.That(t, relay.Identifies(), "links can be cut only on Linux")
 	generate(t, false)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/holdfastdb/holdfast/tests/history"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/relay"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
@@ -55,6 +56,7 @@ const startGrace = 5 * time.Second
 
 // TestLeases lets go wrong what the owners of leases stand on, again and again, for longer than the removal time.
 func TestLeases(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	for kind := range strings.SplitSeq(*systemFlag, ",") {
 		t.Run(kind, func(t *testing.T) {
@@ -77,6 +79,7 @@ func TestLeases(t *testing.T) {
 
 // TestLocks has programs lock with clientv3's concurrency package while the same goes wrong: no two hold a lock at once.
 func TestLocks(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	for kind := range strings.SplitSeq(*systemFlag, ",") {
 		t.Run(kind, func(t *testing.T) {

@@ -19,10 +19,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // TestPowerLoss cuts the power of all members at once, under writes and each activity that changes their files.
 func TestPowerLoss(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	p := startPowered(t)
 	for round := range *powerLossRoundsFlag {
@@ -45,6 +47,7 @@ func TestPowerLoss(t *testing.T) {
 
 // The control shows that the volume really loses what was not synced.
 func TestPowerLossWithoutFsyncLosesWrites(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	p := startPowered(t, "--unsafe-no-fsync")
 	err := p.restart(t, p.losePower(t, p.awaitWrites))

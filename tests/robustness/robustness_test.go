@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // TestRobustness lets faults of chance happen to each system.
 func TestRobustness(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	for kind := range strings.SplitSeq(*systemFlag, ",") {
 		t.Run(kind, func(t *testing.T) {

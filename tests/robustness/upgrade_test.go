@@ -9,11 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // TestRollingUpgrade replaces the released programs one at a time, in the documented order, and then
 // rolls them back in reverse. The history check finds any lost write, watch event or lease.
 func TestRollingUpgrade(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	for _, release := range framework.Releases() {
 		for _, kind := range []string{"standalone", "split"} {

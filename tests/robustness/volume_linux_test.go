@@ -22,6 +22,7 @@ import (
 
 // A small volume takes writes until the database has nearly filled it, and again after a compaction.
 func TestSmallVolume(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	t.Run("through one proxy", func(t *testing.T) {
 		fillAndEmpty(t, framework.Standalone(t, framework.Options{Data: smallVolume(t)}).Client(t))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // accepted returns the initials of the ports that accept a caller: c for HTTP and g for gRPC on the
@@ -47,6 +48,7 @@ func (m *member) trustClientsAsPeers(t *testing.T) {
 }
 
 func TestWhichCallersAreAccepted(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
 		m.trustClientsAsPeers(t)
@@ -73,6 +75,7 @@ func TestWhichCallersAreAccepted(t *testing.T) {
 }
 
 func TestAllowedNames(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
 		m.trustClientsAsPeers(t)
@@ -86,6 +89,7 @@ func TestAllowedNames(t *testing.T) {
 }
 
 func TestVersionsAndCipherSuites(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		only12, only13 := newMember(t), newMember(t)
 		only12.trustClientsAsPeers(t)
@@ -106,6 +110,7 @@ func TestVersionsAndCipherSuites(t *testing.T) {
 }
 
 func TestAutoTLS(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
 		m.start(t, program, m.urlFlags("--auto-tls", "--peer-auto-tls", "--client-cert-auth", "--trusted-ca-file", m.ClientCAFile))
@@ -117,6 +122,7 @@ func TestAutoTLS(t *testing.T) {
 }
 
 func TestConfigFile(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
 		m.trustClientsAsPeers(t)
@@ -149,6 +155,7 @@ peer-transport-security:
 }
 
 func TestUnixSockets(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
 		dir := must(os.MkdirTemp("", "tls")) // short enough for a socket's path
@@ -165,6 +172,7 @@ func TestUnixSockets(t *testing.T) {
 }
 
 func TestCurl(t *testing.T) {
+	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
 		m.start(t, program, m.flags())
@@ -213,6 +221,7 @@ func kubeadmFlags(t *testing.T, m *member) []string {
 }
 
 func TestKubeadm(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	current := []string{"--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"}
 	older := []string{"--experimental-initial-corrupt-check=true", "--experimental-watch-progress-notify-interval=5s"}

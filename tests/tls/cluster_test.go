@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -99,6 +100,9 @@ func TestMutualTLSOnEveryHop(t *testing.T) {
 	t.Parallel()
 	for _, runtime := range framework.Runtimes() {
 		t.Run(runtime.Name, func(t *testing.T) {
+			if runtime.Oracle {
+				need.FullRun(t)
+			}
 			t.Parallel()
 			c := runtime.Start(t, framework.Options{TLS: true})
 			for _, endpoint := range c.Endpoints() {
@@ -120,6 +124,7 @@ func TestMutualTLSOnEveryHop(t *testing.T) {
 }
 
 func TestJoiningFromASnapshot(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	c := framework.Standalone(t, framework.Options{TLS: true, Args: []string{"--snapshot-count=5", "--snapshot-catchup-entries=1"}})
 	client := c.Client(t)

@@ -11,9 +11,11 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 func TestBadFilesPreventTheStart(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMember(t)
 	data, missing := filepath.Join(m.dir, "data"), filepath.Join(m.dir, "missing")
@@ -38,6 +40,7 @@ func TestBadFilesPreventTheStart(t *testing.T) {
 
 // CVE-2020-15114.
 func TestProxyRefusesItsOwnAddress(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	url := "http://" + freeAddresses(t)[0]
 	output, err := run(t, "proxy", "--listen-client-urls", url, "--consensus-endpoints", url)
@@ -47,6 +50,7 @@ func TestProxyRefusesItsOwnAddress(t *testing.T) {
 
 // CVE-2020-15113.
 func TestSharedDataDirectoryIsReported(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMember(t)
 	require.NoError(t, os.Mkdir(filepath.Join(m.dir, "data"), 0o700))
@@ -56,6 +60,7 @@ func TestSharedDataDirectoryIsReported(t *testing.T) {
 }
 
 func TestWrongCANamesThePeer(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	c := framework.StandaloneCluster(t, framework.Options{TLS: true})
 	stop(t, c, "s3")
@@ -74,6 +79,7 @@ func TestWrongCANamesThePeer(t *testing.T) {
 
 // The health command of a service calls an https metrics port, whose certificate names no local address.
 func TestHealthCommandOnMetricsPort(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMember(t)
 	require.NoError(t, m.caller("server", "192.0.2.1").Write(m.ServerCertFile, m.ServerKeyFile))

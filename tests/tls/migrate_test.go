@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // withFlags appends flags to a process's arguments, where they override earlier ones.
@@ -109,6 +110,7 @@ func (m *migration) finish(peers ...string) {
 }
 
 func TestMovingStandaloneMembersToTLS(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMigration(t, framework.StandaloneCluster(t, framework.Options{}))
 	members := m.Processes()
@@ -128,6 +130,7 @@ func TestMovingStandaloneMembersToTLS(t *testing.T) {
 }
 
 func TestMovingTheSplitSystemToTLS(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMigration(t, framework.Split(t, framework.Options{}))
 	nodes, services, proxies := []string{"n1", "n2", "n3"}, []string{"hub1", "hub2", "lease1", "lease2"}, []string{"proxy1", "proxy2"}

@@ -22,6 +22,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 const authWarning = "auth is enabled, but an inner hop is unauthenticated"
@@ -69,6 +70,7 @@ func oneCA(t *testing.T, m *member) []string {
 }
 
 func TestOpenPeerPortOfAMemberIsReported(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		flags  func(*testing.T, *member) []string
@@ -110,6 +112,7 @@ func TestOpenPeerPortOfAMemberIsReported(t *testing.T) {
 
 // Only the proxies have client flags, so the others must learn of them.
 func TestOpenPeerPortsOfTheSplitSystemAreReported(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	inner := []string{"n1", "n2", "n3", "hub1", "hub2", "lease1", "lease2"}
 	extra := map[string][]string{}
@@ -132,6 +135,7 @@ func TestOpenPeerPortsOfTheSplitSystemAreReported(t *testing.T) {
 }
 
 func TestPlaintextPeerPortsBehindAProxyWithCertificatesAreReported(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	c, m := framework.Split(t, framework.Options{}), newMember(t)
 	url := "https://" + m.client
@@ -170,6 +174,7 @@ func (m *member) servesHistory(t *testing.T, caller issue.Pair) bool {
 }
 
 func TestPeerPortOfAMemberRefusesKnownClients(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMember(t)
 	revoked := m.caller("revoked")

@@ -14,12 +14,14 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // reloadTimeout is the documented time until a changed file is in effect.
 const reloadTimeout = 5 * time.Second
 
 func TestReplacingThePeerCA(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	c := framework.Split(t, framework.Options{TLS: true})
 	files, client := c.Credentials, c.Client(t)
@@ -54,6 +56,7 @@ func TestReplacingThePeerCA(t *testing.T) {
 }
 
 func TestHalfWrittenFilesLeaveTheOldOnesInForce(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	m := newMember(t)
 	revoked := m.caller("revoked")

@@ -8,11 +8,13 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // A watch-hub whose certificate lacks its address is reached by a proxy with --peer-server-name, and
 // not by one without it.
 func TestPeerServerName(t *testing.T) {
+	need.FullRun(t)
 	t.Parallel()
 	c := framework.Split(t, framework.Options{
 		TLS: true, Without: []string{"hub2"}, Extra: map[string][]string{"proxy1": {"--peer-server-name", "localhost"}},

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
 // balancer sends all requests on one HTTP/2 connection, as HAProxy does in HTTP mode.
@@ -125,6 +126,9 @@ func TestGRPCAndJSONShareAConnection(t *testing.T) {
 	t.Parallel()
 	for _, runtime := range framework.Runtimes() {
 		t.Run(runtime.Name, func(t *testing.T) {
+			if runtime.Oracle {
+				need.FullRun(t)
+			}
 			t.Parallel()
 			c := runtime.Start(t, framework.Options{TLS: true})
 			exercise(t, c.ClientAs(t, "root", c.Endpoints()[0]))

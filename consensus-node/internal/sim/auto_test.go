@@ -125,6 +125,7 @@ func simulateAuto(seed uint64, broken brokenRule, count map[string]int) (digest 
 // isolates and kills them between any two steps, while an operator resizes the cluster. All checks of TestSimulation
 // apply too. The time limit starts to apply after autoSeeds, so a slow machine checks the same coverage.
 func TestAutoMembership(t *testing.T) {
+	fullRunOnly(t)
 	seeds, duration := bounds()
 	if *seedsFlag == 0 && *durationFlag == 0 {
 		seeds = autoSeeds
@@ -150,6 +151,7 @@ func TestAutoMembership(t *testing.T) {
 }
 
 func TestAutoSameSeedSameRun(t *testing.T) {
+	fullRunOnly(t)
 	seed := firstSeed(t)
 	first, _ := simulateAuto(seed, allRulesHold, map[string]int{})
 	again, _ := simulateAuto(seed, allRulesHold, map[string]int{})
@@ -157,6 +159,7 @@ func TestAutoSameSeedSameRun(t *testing.T) {
 }
 
 func TestAutoMutations(t *testing.T) {
+	fullRunOnly(t)
 	for rule, want := range map[brokenRule]string{dirIDSurvivesWipe: "a second data directory", silenceIsDeath: "at most unreachable"} {
 		var failure string
 		for seed := uint64(1); failure == "" && seed <= 10*autoSeeds; seed++ {

@@ -78,6 +78,7 @@ func (w *timedWorld) leader() *machine {
 }
 
 func TestAnIllLeaderIsReplacedOnce(t *testing.T) {
+	fullRunOnly(t)
 	for name, c := range map[string]struct {
 		illness
 		cause string
@@ -114,6 +115,7 @@ func TestAnIllLeaderIsReplacedOnce(t *testing.T) {
 }
 
 func TestLeadershipStays(t *testing.T) {
+	fullRunOnly(t)
 	all := func(ill illness) func(*timedWorld) {
 		return func(w *timedWorld) {
 			for _, m := range w.members {
@@ -159,6 +161,7 @@ func TestLeadershipStays(t *testing.T) {
 
 // Priorities and verdicts, right or wrong, endanger nothing when they meet all other faults.
 func TestIllnessAmongOtherFaults(t *testing.T) {
+	fullRunOnly(t)
 	eachSeed(t, 100, func(seed uint64) {
 		r := simulate(seed, none, func(f *Faults) {
 			f.AvoidDegraded, f.Illness, f.Voters, f.DelayMax = true, 10, max(f.Voters, 3), min(f.DelayMax, 10)

@@ -50,6 +50,7 @@ var mutations = []struct {
 
 // TestMutations breaks one rule after the other and must see each.
 func TestMutations(t *testing.T) {
+	fullRunOnly(t)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
 			const seed = 1 // chance that a seed sees nothing must not fail the test

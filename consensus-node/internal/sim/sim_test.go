@@ -110,6 +110,7 @@ func firstSeed(t *testing.T) uint64 {
 // TestSimulation runs many clusters, each from one seed. It uses one process per CPU, because a run
 // replaces the process-wide source of randomness.
 func TestSimulation(t *testing.T) {
+	fullRunOnly(t)
 	if *shardsFlag <= 1 {
 		runSeeds(t)
 		return
@@ -188,5 +189,13 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 	if len(seen) != 10 {
 		t.Fatalf("10 seeds give %d runs", len(seen))
+	}
+}
+
+// fullRunOnly skips the test under -short, with which `make test` runs this package.
+func fullRunOnly(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("not a quick test: make test-all runs it")
 	}
 }

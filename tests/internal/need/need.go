@@ -17,3 +17,11 @@ func That(tb testing.TB, ok bool, format string, args ...any) {
 		tb.Skipf(format, args...)
 	}
 }
+
+// FullRun skips the test under -short, with which `make test` runs the quick part of a suite.
+func FullRun(tb testing.TB) {
+	tb.Helper()
+	if testing.Short() {
+		tb.Skip("not a quick test: make test-all runs it")
+	}
+}
