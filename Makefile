@@ -19,6 +19,7 @@ export GOFLAGS := $(filter-out -trimpath -buildvcs=false,$(shell go env GOFLAGS)
 # The builds of the released commits, oldest first.
 RELEASE_LIST := tests/framework/releases.txt
 RELEASES := $(shell awk '/^[0-9]/ {print "bin/" $$4}' $(RELEASE_LIST) 2>/dev/null)
+LATEST_RELEASE := $(lastword $(shell awk '/^[0-9]/ {print $$3}' $(RELEASE_LIST) 2>/dev/null))
 # The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd $(RELEASES)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
@@ -342,11 +343,16 @@ test-power-loss: test-programs
 
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
-lint: bin/golangci-lint bin/buf modules
+lint: bin/golangci-lint bin/buf modules line-length
 	cd proto && ../bin/buf lint
 	@unformatted=$$(gofmt -l $(PACKAGED)); test -z "$$unformatted" || { echo "not gofmt-ed: $$unformatted" >&2; exit 1; }
 	go vet $(PATTERNS)
 	bin/golangci-lint run $(PATTERNS)
+
+# Only lines that have changed since the latest release must fit into 120 columns.
+.PHONY: line-length
+line-length: bin/golangci-lint
+	bin/golangci-lint run --enable-only lll --new-from-rev $(LATEST_RELEASE) $(PATTERNS)
 
 ## fix: Format the code and apply the linters' automatic fixes
 .PHONY: fix
