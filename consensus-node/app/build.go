@@ -220,9 +220,11 @@ func (n *Node) buildTransport(applied *apply.View) {
 	cfg := transport.Config{
 		ID: n.memberID, ClusterID: n.clusterID, Name: n.cfg.Name, Dir: n.cfg.dir().SnapDir(), Logger: n.log, Metrics: n.metrics.Transport,
 		Timing:  n.cfg.timing(),
-		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.self.AnnouncedURLs(applied.Members), Hints: n.hints, OnHints: n.takeHints,
+		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.self.AnnouncedURLs(applied.Members), Hints: n.hints,
+		OnHints: n.takeHints,
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
-		Generation: n.self.Generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker, OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
+		Generation: n.self.Generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker,
+		OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
 		Compress: n.cfg.storage.compress, Confidential: n.views.Confidential, Admit: n.admit,
 		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
@@ -301,7 +303,8 @@ func (n *Node) buildAPI() {
 		ClusterID: n.clusterID, MemberID: n.memberID, Node: n.machine, Packer: n.packer, Raft: n.raft, Store: n.disk.Store, Audit: n.deps.Audit,
 		Buffers: n.deps.Buffers, Memory: n.deps.Memory, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program), Name: n.cfg.Name,
-		Network: n.deps.Network, Joining: n.standing.Joining, Observer: pacingObserver{n.metrics, n.transport}, Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
+		Network: n.deps.Network, Joining: n.standing.Joining, Observer: pacingObserver{n.metrics, n.transport},
+		Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
 	}

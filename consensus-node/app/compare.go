@@ -23,7 +23,9 @@ func (n *Node) buildComparisons() {
 func (n *Node) comparisonParts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "history", Run: func(ctx context.Context) error { return n.standing.MarkUnusable(n.hashChecker.Run(ctx)) }},
-		{Name: "edited database", Run: func(ctx context.Context) error { return n.standing.MarkUnusable(n.verifier.Run(ctx, n.hashes)) }},
+		{Name: "edited database", Run: func(ctx context.Context) error {
+			return n.standing.MarkUnusable(n.verifier.Run(ctx, n.hashes))
+		}},
 		{Name: "founder check", Run: n.founder.Run},
 		{Name: "prober", Run: n.prober.Run},
 	}

@@ -25,7 +25,8 @@ func withoutHalfClose(desc *grpc.ServiceDesc) *grpc.ServiceDesc {
 		handler := func(impl any, stream grpc.ServerStream) error {
 			return serveUnary(m.Handler, impl, stream)
 		}
-		changed.Streams = append(changed.Streams, grpc.StreamDesc{StreamName: m.MethodName, ClientStreams: true, Handler: handler})
+		changed.Streams = append(changed.Streams,
+			grpc.StreamDesc{StreamName: m.MethodName, ClientStreams: true, Handler: handler})
 	}
 	return &changed
 }

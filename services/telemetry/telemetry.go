@@ -99,7 +99,8 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 
 func (t *Telemetry) newProvider(config Config, sampler sdk.Sampler) *sdk.TracerProvider {
 	attrs := append(attributes(config), resource.Environment().Attributes()...) // for a repeated key, the last value wins
-	for i, a := range attrs {                                                   // one invalid string would make every export fail
+	// One invalid string would make every export fail.
+	for i, a := range attrs {
 		attrs[i] = a.Key.String(strings.ToValidUTF8(a.Value.AsString(), "?"))
 	}
 	if config.FixedName {

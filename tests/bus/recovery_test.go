@@ -75,8 +75,10 @@ func TestStatusSaysWhyNoMessagesArrive(t *testing.T) {
 	lease, err := c.Client(t).Grant(ctx, 600)
 	require.NoError(t, err)
 	id := lease.GetClusterId()
-	events := dial(t, bus.NATSConfig{URL: "nats://reader:pw@" + s.address}).awaitConnected(t).subscribe(t, bus.LeaseEventsSubject(id))
-	awaitStatus(t, c, "hub1 may not subscribe to "+bus.ChangesSubject(id), `n\d may not publish on `+bus.ChangesSubject(id),
+	events := dial(t, bus.NATSConfig{URL: "nats://reader:pw@" + s.address}).awaitConnected(t).subscribe(t,
+		bus.LeaseEventsSubject(id))
+	awaitStatus(t, c, "hub1 may not subscribe to "+bus.ChangesSubject(id),
+		`n\d may not publish on `+bus.ChangesSubject(id),
 		"lease1 may not publish on "+bus.LeaseEventsSubject(id))
 
 	s.reload(t, users(`permissions: {publish: ">", subscribe: ">"}`))
@@ -110,7 +112,8 @@ func TestASubscriptionReturnsWithItsPermission(t *testing.T) {
 	c.awaitLog(t, deniedSubscription+"x")
 	require.Equal(t, []string{"subscribe to x"}, bus.Link(c.Bus).GetDenied())
 	s.reload(t, fmt.Sprintf(user, "x"))
-	require.Eventually(t, func() bool { return c.Publish("x", nil, nil) == nil && len(messages) > 0 }, waitTimeout, 10*tick)
+	require.Eventually(t, func() bool { return c.Publish("x", nil, nil) == nil && len(messages) > 0 }, waitTimeout,
+		10*tick)
 }
 
 func TestMessagesForAFrozenServerGoToTheNext(t *testing.T) {

@@ -41,7 +41,10 @@ func modules(t *testing.T) []string {
 // may says which of our modules each may import.
 func may() map[string][]string {
 	service := []string{"internal", "services", "proto"}
-	everything := []string{"proto", "services", "internal", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy"}
+	everything := []string{
+		"proto", "services", "internal", "proxy", "consensus-node", "watch-hub",
+		"lease-service", "deploy",
+	}
 	return map[string][]string{
 		"proto":          nil,
 		"services":       {"proto"},
@@ -50,8 +53,11 @@ func may() map[string][]string {
 		"consensus-node": service,
 		"watch-hub":      service,
 		"lease-service":  service,
-		"deploy":         {"internal", "services", "proto", "proxy/app", "consensus-node/app", "watch-hub/app", "lease-service/app"},
-		"tests":          everything,
+		"deploy": {
+			"internal", "services", "proto", "proxy/app", "consensus-node/app", "watch-hub/app",
+			"lease-service/app",
+		},
+		"tests": everything,
 	}
 }
 

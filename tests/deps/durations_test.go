@@ -56,7 +56,10 @@ func units(ms int64) { _ = (time.Duration(ms) * time.Millisecond).Round(time.Sec
 func programFiles(t *testing.T) (paths []string) {
 	t.Helper()
 	testSupport := []string{"sim", "simtime", "bustest", "leaks", "testdata"}
-	for _, dir := range []string{"services", "internal", "proxy", "consensus-node", "watch-hub", "lease-service", "deploy/internal"} {
+	for _, dir := range []string{
+		"services", "internal", "proxy", "consensus-node", "watch-hub", "lease-service",
+		"deploy/internal",
+	} {
 		require.NoError(t, fs.WalkDir(os.DirFS(root(t)), dir, func(path string, entry fs.DirEntry, err error) error {
 			switch {
 			case err != nil:

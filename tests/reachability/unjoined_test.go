@@ -164,7 +164,8 @@ func requirePlainGRPCUndisturbed(t *testing.T, c *framework.Cluster) {
 	var puts int64
 	promptly(t, "Put without clientv3", 40, func(ctx context.Context) error {
 		for range state.Addresses { // each connection serves a call first
-			if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("before"), Serializable: true}); err != nil {
+			if _, err := pb.NewKVClient(conn).Range(ctx,
+				&pb.RangeRequest{Key: []byte("before"), Serializable: true}); err != nil {
 				return err
 			}
 		}

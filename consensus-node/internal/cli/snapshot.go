@@ -187,7 +187,8 @@ func snapshotStatus(program string, args []string, stdout io.Writer) error {
 }
 
 func writeSimple(w io.Writer, s restore.Status) error {
-	_, err := fmt.Fprintf(w, "%x, %d, %d, %s, %s\n", s.Hash, s.Revision, s.TotalKey, humanize.Bytes(uint64(s.TotalSize)), s.Version)
+	_, err := fmt.Fprintf(w, "%x, %d, %d, %s, %s\n", s.Hash, s.Revision, s.TotalKey,
+		humanize.Bytes(uint64(s.TotalSize)), s.Version)
 	return err
 }
 
@@ -202,7 +203,10 @@ func writeFields(w io.Writer, s restore.Status) error {
 // writeTable draws etcdutl's table, with centered titles and right-aligned values.
 func writeTable(w io.Writer, s restore.Status) error {
 	titles := []string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}
-	values := []string{fmt.Sprintf("%x", s.Hash), strconv.FormatInt(s.Revision, 10), strconv.Itoa(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
+	values := []string{
+		fmt.Sprintf("%x", s.Hash), strconv.FormatInt(s.Revision, 10), strconv.Itoa(s.TotalKey),
+		humanize.Bytes(uint64(s.TotalSize)), s.Version,
+	}
 	var lines, heads, cells []string
 	for i, title := range titles {
 		width := max(len(title), len(values[i]))

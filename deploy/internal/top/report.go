@@ -72,7 +72,10 @@ type storageRow struct {
 
 func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageResponse, order string, rows int) *report {
 	load := response.GetLoad()
-	r := &report{Proxies: convert(response.GetProxies(), escape.Key), Incomplete: escape.Key(response.GetIncomplete()), Total: storageOf(storage.GetTotal())}
+	r := &report{
+		Proxies:    convert(response.GetProxies(), escape.Key),
+		Incomplete: escape.Key(response.GetIncomplete()), Total: storageOf(storage.GetTotal()),
+	}
 	r.Clients = convert(load.GetClients(), func(c *statusv1.ClientLoad) clientRow {
 		return clientRow{clientOf(c.GetClient()), ratesOf(c.GetRates())}
 	})
@@ -84,8 +87,10 @@ func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageRespons
 	r.Clients, r.Prefixes = first(r.Clients, rows), first(r.Prefixes, rows)
 	r.Slowest = convert(first(load.GetSlowest(), rows), func(s *statusv1.SlowRequest) slowRow {
 		return slowRow{
-			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: escape.Key(s.GetMethod()), Key: escape.Key(string(s.GetKey())),
-			client: clientOf(s.GetClient()), Code: escape.Key(s.GetCode()), Bytes: s.GetBytes(), TraceID: escape.Key(s.GetTraceId()), Proxy: escape.Key(s.GetProxy()),
+			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: escape.Key(s.GetMethod()),
+			Key:    escape.Key(string(s.GetKey())),
+			client: clientOf(s.GetClient()), Code: escape.Key(s.GetCode()), Bytes: s.GetBytes(),
+			TraceID: escape.Key(s.GetTraceId()), Proxy: escape.Key(s.GetProxy()),
 			Stage: escape.Key(s.GetLongestStage()),
 		}
 	})

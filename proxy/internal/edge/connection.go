@@ -128,7 +128,9 @@ func HTTPConnection(r *http.Request) net.Addr {
 // addresses and the AuthInfo from a connection to its calls without a per-call cost. The state travels
 // as the local address, so that the AuthInfo stays a credentials.TLSInfo. With certAuth, a client's
 // verified certificate names its user.
-func Connections(inner credentials.TransportCredentials, certAuth bool, gate *startgate.Gate) credentials.TransportCredentials {
+func Connections(
+	inner credentials.TransportCredentials, certAuth bool, gate *startgate.Gate,
+) credentials.TransportCredentials {
 	return connections{inner, certAuth, gate}
 }
 

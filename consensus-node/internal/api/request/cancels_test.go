@@ -193,7 +193,9 @@ func TestAReadBecomesLong(t *testing.T) {
 				return nil, ctx.Err()
 			},
 		},
-		{arrival: a.of(nil), call: &consensusv1.Call{Id: 2}, run: func(context.Context, *node.View) (proto.Message, error) { return nil, nil }},
+		{arrival: a.of(nil), call: &consensusv1.Call{Id: 2}, run: func(context.Context, *node.View) (proto.Message, error) {
+			return nil, nil
+		}},
 	}...)
 	require.EqualValues(t, 2, (<-answers).GetId())
 	d.Cancel(1)
@@ -220,10 +222,13 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: log, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		refused := map[uint64]codes.Code{}
-		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, reply: func(call *consensusv1.Call, answer *consensusv1.Answer) {
-			require.True(t, answer.GetNotProposed())
-			refused[call.GetId()] = codes.Code(answer.GetCode())
-		}}
+		a := &arrival{
+			dispatcher: d, ctx: t.Context(), long: &long,
+			reply: func(call *consensusv1.Call, answer *consensusv1.Answer) {
+				require.True(t, answer.GetNotProposed())
+				refused[call.GetId()] = codes.Code(answer.GetCode())
+			},
+		}
 		for id, ms := range []uint32{9000, 2000, 2002, 0} {
 			call := &consensusv1.Call{Id: uint64(id), TimeoutMs: ms, Request: make([]byte, propose.InFlightBytesMax/3)}
 			d.submit(a.of(nil), call, work{write: &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}})
@@ -245,7 +250,9 @@ func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		answered := make(chan *consensusv1.Answer, waitingMax+3)
-		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, reply: func(_ *consensusv1.Call, answer *consensusv1.Answer) { answered <- answer }}
+		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, reply: func(_ *consensusv1.Call, answer *consensusv1.Answer) {
+			answered <- answer
+		}}
 		compact := func(id uint64, outcome error) {
 			d.submit(a.of(nil), &consensusv1.Call{Id: id}, work{
 				write: &journalv1.Command{Command: &journalv1.Command_Compact{}},

@@ -98,7 +98,8 @@ func (cs *clientStream) updateRights(ctx context.Context) error {
 // releases of Patroni ignore a cancellation that they did not ask for, and would wait for ever.
 func ignoresCancellations(ctx context.Context) bool {
 	headers, _ := metadata.FromIncomingContext(ctx)
-	return slices.ContainsFunc(append(headers["user-agent"], headers["grpcgateway-user-agent"]...), func(agent string) bool {
-		return strings.Contains(strings.ToLower(agent), "python")
-	})
+	return slices.ContainsFunc(append(headers["user-agent"], headers["grpcgateway-user-agent"]...),
+		func(agent string) bool {
+			return strings.Contains(strings.ToLower(agent), "python")
+		})
 }
