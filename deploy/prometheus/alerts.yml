@@ -245,3 +245,12 @@ groups:
         annotations:
           summary: "Backup {{ $labels.instance }} had to start a new timeline, or its bucket lost objects"
           description: Some revisions may not be restorable. `holdfast backup list` shows which, and why.
+  - name: holdfast-standby
+    rules:
+      - alert: HoldfastStandbyLagging
+        expr: max by (job) (holdfast_standby_lag_seconds) > 30
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The standby is {{ $value | printf "%.0f" }} s behind its primary'
+          description: A forced promotion would lose the writes of that time. Run holdfast status on the standby for the cause.

@@ -298,3 +298,16 @@ tests:
             exp_annotations:
               summary: "a is much slower than the other members: check its disk"
               description: The others have taken over its work. If one of them fails, every write may have to wait for this member.
+  - interval: 1m
+    input_series:
+      - {series: 'holdfast_standby_lag_seconds{job="holdfast-etcd",instance="a"}', values: "0.3x3 60+60x3"}
+      - {series: 'holdfast_standby_lag_seconds{job="holdfast-etcd",instance="b"}', values: "0.3x3 60+60x3"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: HoldfastStandbyLagging, exp_alerts: []}
+      - eval_time: 6m
+        alertname: HoldfastStandbyLagging
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast-etcd}
+            exp_annotations:
+              summary: The standby is 180 s behind its primary
+              description: A forced promotion would lose the writes of that time. Run holdfast status on the standby for the cause.

@@ -86,6 +86,9 @@ func (l *line) addImport(r *migrationv1.ImportRequest) bool {
 	if take := r.GetTake(); take != nil {
 		l.Details["step"], l.Details["source"], l.Details["reopen"] = "take", id(take.GetSourceClusterId()), take.GetReopen()
 	}
+	if bump := r.GetTake().GetBumpRevision(); bump != 0 {
+		l.Details["bump_revision"] = bump
+	}
 	if finish := r.GetFinish(); finish != nil {
 		l.Details["step"], l.Details["revision"] = "finish", finish.GetRevision()
 	}

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // passage is a message on its way through a relay.
@@ -37,7 +39,7 @@ func relay(t *testing.T, to *side, h hook) string {
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(1<<30), grpc.UnknownServiceHandler(func(_ any, client grpc.ServerStream) error {
 		return forward(client, to.conn, h)
 	}))
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := host.Current().Listen(&net.ListenConfig{}, t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)

@@ -214,8 +214,8 @@ func TestTargetMembersFail(t *testing.T) {
 	id := call(t, third, third.Status, &pb.StatusRequest{}).GetHeader().GetMemberId()
 	await(t, "the member to lead", func() bool {
 		for _, endpoint := range cluster.Endpoints() {
-			member := sideAt(t, cluster, endpoint)
-			_, _ = member.MoveLeader(member.ctx(t), &pb.MoveLeaderRequest{TargetID: id}) // only the leader accepts it
+			voter := sideAt(t, cluster, endpoint)
+			_, _ = voter.MoveLeader(voter.ctx(t), &pb.MoveLeaderRequest{TargetID: id}) // only the leader accepts it
 		}
 		return call(t, third, third.Status, &pb.StatusRequest{}).GetLeader() == id
 	})

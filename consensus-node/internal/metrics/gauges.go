@@ -3,6 +3,7 @@ package metrics
 import (
 	"context"
 	"fmt"
+	"math"
 	"runtime"
 	"strings"
 	"time"
@@ -189,6 +190,8 @@ var (
 	alarmsDesc = prometheus.NewDesc("etcd_debugging_server_alarms", "1 for each active alarm.", []string{"server_id", "alarm_type"}, nil)
 	gatesDesc  = prometheus.NewDesc("etcd_server_feature_enabled", "1 if a feature gate is enabled, 0 otherwise.", []string{"name", "stage"}, nil)
 
+	standbyLagDesc = prometheus.NewDesc("holdfast_standby_lag_seconds",
+		"How far this standby is behind its primary; +Inf while it has no complete copy. Only a standby reports it.", nil, nil)
 	degradedDesc = prometheus.NewDesc("holdfast_member_degraded",
 		"1 while this member is much slower than the others for this cause, and therefore does not lead or serve them.", []string{"cause"}, nil)
 )
@@ -202,6 +205,7 @@ func (n *Sources) Describe(out chan<- *prometheus.Desc) {
 	out <- alarmsDesc
 	out <- gatesDesc
 	out <- degradedDesc
+	out <- standbyLagDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -220,6 +224,13 @@ func (n *Sources) Collect(out chan<- prometheus.Metric) {
 	}
 	for _, alarm := range n.Views.Alarms() {
 		one(alarmsDesc, 1, fmt.Sprintf("%x", alarm.Member), alarm.Type.String())
+	}
+	if standby := n.Views.Standby(); standby != nil {
+		lag := math.Inf(1)
+		if standby.LagMs != nil {
+			lag = float64(standby.GetLagMs()) / 1000
+		}
+		one(standbyLagDesc, lag)
 	}
 }
 

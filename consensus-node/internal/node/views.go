@@ -12,6 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Views holds the latest read snapshot (View) that a Node has published. It is separate from the Node so that
@@ -88,6 +90,14 @@ func (v *Views) Auth() *auth.View {
 func (v *Views) Importing() bool {
 	state := v.State()
 	return state != nil && migration.Active(state.Import)
+}
+
+// Standby returns the lag of a standby, or nil if the cluster is not one.
+func (v *Views) Standby() *statusv1.Standby {
+	if state := v.State(); state != nil {
+		return migration.DescribeStandby(state.Import, state.KV.Revision(), host.Now().UnixMilli())
+	}
+	return nil
 }
 
 // Generation returns the cluster's generation, or 0 once the node has stopped.

@@ -94,6 +94,35 @@ func ViewDatabase(file *os.File, read func(*bbolt.Tx) error) (err error) {
 	})
 }
 
+// Scan calls fn for each row in the revisions (after, upTo], with its sub revision. The row that a restore with
+// --bump-revision writes has an empty key.
+func (s *Snapshot) Scan(after, upTo int64, fn func(event *mvccpb.Event, sub int64) error) (err error) {
+	// Pages of a mapped file count as the process's memory, so the file is mapped anew after this many bytes.
+	const mappedBytes = 1 << 20
+	for next := schema.AppendRevision(nil, after+1, 0, false); next != nil && err == nil; {
+		err = ViewDatabase(s.File, func(tx *bbolt.Tx) error {
+			rows := RevisionsOf(tx)
+			cursor := rows.Cursor()
+			key, value := cursor.Seek(next)
+			next = nil
+			for read := 0; key != nil && read < mappedBytes; key, value = cursor.Next() {
+				event, err := rows.Event(key, value)
+				if err != nil || event.GetKv().GetModRevision() > upTo {
+					return err
+				}
+				_, sub, _, _ := schema.ParseRevision(key)
+				if err := fn(event, sub); err != nil {
+					return err
+				}
+				read += len(key) + max(len(value), len(event.GetKv().GetValue()))
+			}
+			next = bytes.Clone(key)
+			return nil
+		})
+	}
+	return err
+}
+
 // ReadState returns the state in a snapshot file, without a cluster ID. It does not check the hash.
 func ReadState(file *os.File) (State, error) {
 	snapshot := &Snapshot{File: file}
@@ -106,6 +135,7 @@ func (s *Snapshot) read() error {
 	state := &s.State
 	return ViewDatabase(s.File, func(tx *bbolt.Tx) error {
 		state.Auth = &Auth{Settings: readRows(tx, schema.Auth), Users: readRows(tx, schema.AuthUsers), Roles: readRows(tx, schema.AuthRoles)}
+		s.Etcd = tx.Bucket([]byte(schema.OwnMeta)) == nil
 		state.Leases = map[int64]int64{}
 		for _, row := range readRows(tx, schema.Lease) {
 			id, ttl, err := parseLease(row.Value)

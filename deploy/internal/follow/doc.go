@@ -1,5 +1,5 @@
 // Package follow follows the history of a cluster over etcd's public gRPC API. The source may be
-// Holdfast or etcd 3.4 to 3.7. Backup and live migration are its two consumers.
+// Holdfast or etcd 3.4 to 3.7. Packages backup and migrate are its consumers.
 //
 // [Source.Download] saves a snapshot and returns its [State]. A [Follower] continues from a State and
 // delivers a [Record] for each later change. A consumer that applies the records to its own copy of the
@@ -10,7 +10,8 @@
 //   - Revisions are delivered whole, in order, exactly once and without gaps, across reconnects. If the
 //     source can no longer supply the next one, Run returns [ErrCompacted]. If the source is another
 //     cluster or its history differs from the delivered one, Run returns [ErrDiverged]. The follower
-//     compares Holdfast's generation and the last revision, and leaves the rest to [Options.Confirm].
+//     compares Holdfast's generation and the last revision, and leaves the rest to [Options.Confirm]
+//     or [Options.Verify].
 //   - A lease is granted before the first revision that uses it, and revoked only after the revision
 //     that deleted its last key. A lease that exists is never reported as revoked.
 //   - Memory is limited to a few watch responses, the largest revision, and the State. A slow consumer

@@ -21,6 +21,8 @@ var (
 	// ErrDiverged is returned, wrapped, if the source is another cluster, or was restored to an earlier
 	// state.
 	ErrDiverged = errors.New("the source is not the cluster or the generation that was copied")
+	// ErrInterrupted is returned, wrapped, if Options.Verify is set and the watch breaks.
+	ErrInterrupted = errors.New("the watch on the source was interrupted")
 	// ErrStopped is returned by Sync after Run has returned.
 	ErrStopped = errors.New("the follower has stopped")
 )
@@ -38,6 +40,9 @@ type Options struct {
 	// Confirm, if set, is called before a broken watch resumes after a revision, unless Source.Continues
 	// shows that the source still has the same history. Its error ends Run.
 	Confirm func(ctx context.Context, revision int64) error
+	// Verify, if set, limits the follower to one watch. It is called once that watch is open, and before any
+	// record is delivered. A restore would end the watch, so every revision comes from the history that Verify saw.
+	Verify func(ctx context.Context) error
 }
 
 // Follower delivers the changes of a source.
@@ -49,6 +54,7 @@ type Follower struct {
 	batches  chan []Record // revisions from the watch
 	findings chan finding
 	stopped  chan struct{}
+	verified chan struct{} // closed once Options.Verify has succeeded
 	// received is the last revision that the watch has assembled, and newest the highest that a poll
 	// has seen.
 	received, newest atomic.Int64
@@ -89,6 +95,7 @@ func New(source *Source, from State, options Options) *Follower {
 	f := &Follower{
 		source: source, options: options, state: from.Clone(), lastUse: map[int64]int64{}, complete: options.Complete, generation: from.Generation,
 		batches: make(chan []Record, batchesMax), findings: make(chan finding), stopped: make(chan struct{}),
+		verified: make(chan struct{}),
 	}
 	f.received.Store(from.Revision)
 	return f
@@ -96,7 +103,7 @@ func New(source *Source, from State, options Options) *Follower {
 
 // Run calls deliver for each record, one at a time, until ctx ends or an error occurs. It retries
 // while the source is unavailable. It always returns an error: the context's, deliver's, ErrCompacted,
-// ErrDiverged, or one that retrying cannot fix, such as a wrong password. Call it once.
+// ErrDiverged, ErrInterrupted, or one that retrying cannot fix, such as a wrong password. Call it once.
 func (f *Follower) Run(ctx context.Context, deliver func(Record) error) error {
 	defer close(f.stopped)
 	f.deliver = deliver
@@ -107,6 +114,13 @@ func (f *Follower) Run(ctx context.Context, deliver func(Record) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.run(ctx) })
 	group.Go(func() error {
+		if f.options.Verify != nil {
+			select {
+			case <-f.verified:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
 		m := &merger{Follower: f}
 		if err := m.run(ctx); !errors.Is(err, errNoChangelog) {
 			return err
@@ -172,6 +186,13 @@ func (f *Follower) Revision() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state.Revision
+}
+
+// State returns the state after the last record that was delivered.
+func (f *Follower) State() State {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.state.Clone()
 }
 
 // SourceRevision returns the highest revision that the source is known to have.

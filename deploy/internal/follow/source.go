@@ -54,6 +54,10 @@ type Snapshot struct {
 	Size int64
 	// Time is when the first bytes arrived. Every change in the snapshot is older.
 	Time time.Time
+	// Began is when the download began, with a read that brought the member up to date.
+	Began time.Time
+	// Etcd is set if the database is etcd's and not Holdfast's.
+	Etcd bool
 	// Bumped is set if a restore with a revision bump made the last compaction.
 	Bumped bool
 }
@@ -76,6 +80,7 @@ func (s *Source) Download(ctx context.Context, reporter *progress.Reporter) (_ *
 	var clusterID uint64
 	var generation *uint64
 	err = connect.Retry(ctx, s.Logger, "download a snapshot", func() error {
+		snapshot.Began = time.Now()
 		before, err := s.Head(ctx)
 		if err != nil {
 			return err

@@ -34,6 +34,8 @@ type watcher struct {
 	digest   uint64
 	// checkOnly ends the watch with errMatched, or another error, at the first revision.
 	checkOnly bool
+	// verifying is set once Options.Verify has been called.
+	verifying bool
 	// partial holds the events of a revision that the next fragment may continue.
 	partial []*mvccpb.Event
 	// idleSince is when the watcher began to wait for a response, in Unix nanoseconds, or 0.
@@ -52,7 +54,11 @@ func (w *watcher) run(ctx context.Context) error {
 			}
 		}
 		opened = time.Now()
-		return w.watch(ctx)
+		err := w.watch(ctx)
+		if w.verifying && connect.Transient(err) {
+			return fmt.Errorf("%w: %s", ErrInterrupted, status.Convert(err).Message())
+		}
+		return err
 	})
 }
 
@@ -72,6 +78,8 @@ func (w *watcher) confirm(ctx context.Context, opened time.Time) error {
 
 // watch runs one stream until it fails.
 func (w *watcher) watch(ctx context.Context) error {
+	// Fragments save memory, but etcd's time to make them grows with the square of a revision's events.
+	holdfast := w.follower.generation != nil
 	streaming, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
 	guarded := make(chan struct{})
 	go func() { defer close(guarded); w.guard(streaming); cancel() }()
@@ -80,7 +88,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: max(w.revision, 1), Fragment: true}
+	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: max(w.revision, 1), Fragment: holdfast}
 	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the error
 	for w.partial = nil; ; {
 		w.idleSince.Store(time.Now().UnixNano())
@@ -136,6 +144,13 @@ func (w *watcher) handle(ctx context.Context, response *pb.WatchResponse) error 
 	case response.GetCanceled():
 		w.follower.source.Client.Reset()
 		return status.Errorf(codes.Unavailable, "the source cancelled the watch: %s", reason)
+	}
+	if verify := w.follower.options.Verify; verify != nil && !w.verifying {
+		w.verifying = true
+		if err := verify(ctx); err != nil {
+			return err
+		}
+		close(w.follower.verified)
 	}
 	batch, err := w.assemble(ctx, response, time.Now())
 	if err != nil || len(batch) == 0 {

@@ -59,6 +59,9 @@ func (m *migrator) closeTarget(ctx context.Context) (*migrationv1.ImportResponse
 	if err != nil {
 		return nil, err
 	}
+	if target.GetState().GetFinished().GetForcedAtRevision() != 0 {
+		return nil, errors.New("a forced promotion cannot be undone")
+	}
 	finished := target.GetState().GetFinished() != nil
 	if finished { // before the claim, because "migrate run" lifts the fence as soon as it sees that
 		if err := m.returnLeases(ctx); err != nil {
@@ -110,8 +113,7 @@ func (m *migrator) returnLease(ctx context.Context, id int64) error {
 		return fmt.Errorf("lease %x is live on the target but has run out on the source, which would revoke it: "+
 			"restart the source's leader, which restarts all leases, and run this command again at once", id)
 	}
-	_, err = within(ctx, m, "source", func(ctx context.Context) (struct{}, error) {
-		return struct{}{}, connect.Retry(ctx, m.log, "renew a lease on the source", func() error { return keepAlive(ctx, leases, id) })
+	return m.onSource(ctx, func(ctx context.Context) error {
+		return connect.Retry(ctx, m.log, "renew a lease on the source", func() error { return keepAlive(ctx, leases, id) })
 	})
-	return err
 }

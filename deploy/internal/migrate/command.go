@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// options holds the flags of all four commands.
+// options holds the flags of all commands.
 type options struct {
 	from, to     *connect.Flags
 	timeout      time.Duration
@@ -25,11 +25,23 @@ type options struct {
 	format       string
 	yes, force   bool
 	discardV2    bool
+	// standby is set for the commands of "holdfast standby".
+	standby           bool
+	atomicBytes, bump int64
+}
+
+// group returns the word before the command's name.
+func (o *options) group() string {
+	if o.standby {
+		return "standby"
+	}
+	return "migrate"
 }
 
 // command describes one subcommand.
 type command struct {
 	name, summary, help string
+	standby             bool
 	// flags declares the flags that not all commands have.
 	flags func(*pflag.FlagSet, *options)
 	run   func(*migrator, context.Context) error
@@ -44,21 +56,13 @@ func commands() []command {
 		flags: declareCopying, run: (*migrator).run,
 	}, {
 		name: "status", summary: "Show the progress of a live migration and which side accepts writes.",
-		help: "--from is optional. Exits with 1 if a side does not answer, or if both or neither accept writes.",
-		flags: func(f *pflag.FlagSet, o *options) {
-			f.StringVarP(&o.format, "write-out", "w", o.format, "Output format: table or json.")
-		},
-		run: (*migrator).status,
+		help:  "--from is optional. Exits with 1 if a side does not answer, or if both or neither accept writes.",
+		flags: declareFormat, run: (*migrator).status,
 	}, {
 		name: "cutover", summary: "Fence the source, copy its last changes, compare both sides and open the target.",
 		help: "It works with or without a running \"migrate run\", but only that renews the leases of clients\n" +
 			"that have not moved yet. If it fails, it lifts the fence, or says which command makes one side writable.",
-		flags: func(f *pflag.FlagSet, o *options) {
-			declareCopying(f, o)
-			f.BoolVarP(&o.yes, "yes", "y", false, "Do not ask for confirmation.")
-			f.DurationVar(&o.fenceTimeout, "fence-timeout", o.fenceTimeout, "Give up and lift the fence if writes have been paused for this long.")
-		},
-		run: (*migrator).cutover,
+		flags: declareCutover, run: (*migrator).cutover,
 	}, {
 		name: "abort", summary: "Lift the fence, so that the source accepts writes and the target does not.",
 		help: "It also undoes a finished cutover if no client has written to the target yet, and none of\n" +
@@ -70,9 +74,30 @@ func commands() []command {
 	}}
 }
 
+func declareFormat(f *pflag.FlagSet, o *options) {
+	f.StringVarP(&o.format, "write-out", "w", o.format, "Output format: table or json.")
+}
+
+func declareTempDir(f *pflag.FlagSet, o *options) {
+	f.StringVar(&o.tempDir, "temp-dir", "",
+		"Directory for snapshots of the source, each as large as its database. Defaults to the system's.")
+}
+
 func declareCopying(f *pflag.FlagSet, o *options) {
-	f.StringVar(&o.tempDir, "temp-dir", "", "Directory for snapshots of the source, each as large as its database. Defaults to the system's.")
-	f.BoolVar(&o.discardV2, "discard-v2-keys", false, "Migrate even if the source serves etcd's v2 API, whose keys are not copied.")
+	declareTempDir(f, o)
+	f.BoolVar(&o.discardV2, "discard-v2-keys", false,
+		"Continue even if the source serves etcd's v2 API, whose keys are not copied.")
+	if o.standby {
+		f.Int64Var(&o.atomicBytes, "atomic-catch-up-bytes", atomicBytesDefault,
+			"Largest catch-up from a snapshot that the standby applies in one step, which needs memory on its members.")
+	}
+}
+
+func declareCutover(f *pflag.FlagSet, o *options) {
+	declareCopying(f, o)
+	f.BoolVarP(&o.yes, "yes", "y", false, "Do not ask for confirmation.")
+	f.DurationVar(&o.fenceTimeout, "fence-timeout", o.fenceTimeout,
+		"Give up and lift the fence if writes have been paused for this long.")
 }
 
 // Extend returns a program's commands with those of this package added to its "migrate" group.
@@ -80,17 +105,25 @@ func Extend(program []process.Command) []process.Command {
 	program = slices.Clone(program)
 	group := &program[slices.IndexFunc(program, func(c process.Command) bool { return c.Use == "migrate" })]
 	for _, c := range commands() {
-		group.Commands = append(slices.Clip(group.Commands), process.Command{
-			Use: c.name, Summary: c.summary, Flags: func(f *pflag.FlagSet) { c.declare(f) }, Run: c.main,
-		})
+		group.Commands = append(slices.Clip(group.Commands), c.command())
 	}
 	return program
+}
+
+func (c command) command() process.Command {
+	return process.Command{Use: c.name, Summary: c.summary, Flags: func(f *pflag.FlagSet) { c.declare(f) }, Run: c.main}
 }
 
 func (c command) declare(f *pflag.FlagSet) *options {
 	o := &options{from: connect.Declare(f, "from-"), to: connect.Declare(f, "to-"), fenceTimeout: 30 * time.Second, format: "table"}
 	f.Lookup("from").Usage = "Comma-separated client URLs of the source, which runs etcd 3.4 to 3.7."
 	f.Lookup("to").Usage = "Comma-separated client URLs of the target, which runs Holdfast."
+	o.standby = c.standby
+	o.bump = bumpDefault
+	if c.standby {
+		f.Lookup("from").Usage = "Comma-separated client URLs of the primary (the source), which runs Holdfast or etcd."
+		f.Lookup("to").Usage = "Comma-separated client URLs of the standby (the target), which runs Holdfast."
+	}
 	f.DurationVar(&o.timeout, "command-timeout", 10*time.Second, "Time to wait for a cluster that does not respond. Copying waits without limit.")
 	c.flags(f, o)
 	return o
@@ -102,19 +135,23 @@ func (c command) main(ctx context.Context, src config.Source, stdout, stderr io.
 	o := c.declare(flags)
 	switch err := connect.Parse(flags, src); {
 	case errors.Is(err, pflag.ErrHelp):
-		_, err := fmt.Fprintf(stdout, "Usage: holdfast migrate %s --from URLS --to URLS [flags]\n\n%s\n%s\n\n%s",
-			c.name, c.summary, c.help, flags.FlagUsages())
+		_, err := fmt.Fprintf(stdout, "Usage: holdfast %s %s --from URLS --to URLS [flags]\n\n%s\n%s\n\n%s",
+			o.group(), c.name, c.summary, c.help, flags.FlagUsages())
 		return err
 	case err != nil:
 		return badInput("%v", err)
 	case flags.NArg() > 0:
-		return badInput("migrate %s takes no arguments", c.name)
-	case len(o.from.Endpoints) == 0 && c.name != "status":
+		return badInput("%s %s takes no arguments", o.group(), c.name)
+	case len(o.from.Endpoints) == 0 && c.name != "status" && (!c.standby || !o.force):
 		return badInput("--from is empty: set it to the client URLs of the source")
-	case len(o.to.Endpoints) == 0 && !o.force:
+	case len(o.to.Endpoints) == 0 && (c.standby || !o.force):
 		return badInput("--to is empty: set it to the client URLs of the target")
 	case o.timeout <= 0 || o.fenceTimeout <= 0:
 		return badInput("a timeout must be positive")
+	case o.bump <= 0:
+		return badInput("--bump-revision is %d: must be positive", o.bump)
+	case o.atomicBytes < 0 || o.atomicBytes > atomicBytesMax:
+		return badInput("--atomic-catch-up-bytes is %d: must be from 0 to %d", o.atomicBytes, atomicBytesMax)
 	case o.format != "table" && o.format != "json":
 		return badInput("--write-out is %q: must be table or json", o.format)
 	}

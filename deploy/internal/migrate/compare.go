@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -40,7 +41,7 @@ const (
 )
 
 // errDiffers is returned, wrapped, if the key spaces are not equal.
-var errDiffers = errors.New("the target differs from the source, so migrate into a new cluster")
+var errDiffers = errors.New("the target differs from the source")
 
 // errPageTimeout is returned for a page of several keys that did not arrive in time.
 var errPageTimeout = errors.New("reading a page of keys timed out")
@@ -52,7 +53,7 @@ func keyAfter(page *pb.RangeResponse) []byte {
 }
 
 // read reads ranges from one side, in a transaction if there are several.
-func (c *copier) read(ctx context.Context, side string, kv pb.KVClient, ranges []*pb.RangeRequest) (all []*pb.RangeResponse, _ error) {
+func (m *migrator) read(ctx context.Context, side string, kv pb.KVClient, ranges []*pb.RangeRequest) (all []*pb.RangeResponse, _ error) {
 	if len(ranges) == 1 {
 		once := func(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
 			response, err := kv.Range(ctx, r)
@@ -61,21 +62,21 @@ func (c *copier) read(ctx context.Context, side string, kv pb.KVClient, ranges [
 			}
 			return response, err
 		}
-		response, err := connect.Call(ctx, c.log, "read the "+side, once, ranges[0])
+		response, err := connect.Call(ctx, m.log, "read the "+side, once, ranges[0])
 		return append(all, response), err
 	}
 	request := &pb.TxnRequest{}
 	for _, r := range ranges {
 		request.Success = append(request.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}})
 	}
-	response, err := connect.Call(ctx, c.log, "read the "+side, kv.Txn, request)
+	response, err := connect.Call(ctx, m.log, "read the "+side, kv.Txn, request)
 	// --max-txn-ops may be lower, and etcd 3.4 refuses every transaction while it is over its quota.
 	if errors.Is(err, rpctypes.ErrGRPCTooManyOps) || errors.Is(err, rpctypes.ErrGRPCNoSpace) {
-		first, err := c.read(ctx, side, kv, ranges[:len(ranges)/2])
+		first, err := m.read(ctx, side, kv, ranges[:len(ranges)/2])
 		if err != nil {
 			return nil, err
 		}
-		second, err := c.read(ctx, side, kv, ranges[len(ranges)/2:])
+		second, err := m.read(ctx, side, kv, ranges[len(ranges)/2:])
 		return append(first, second...), err
 	}
 	for _, r := range response.GetResponses() {
@@ -85,15 +86,15 @@ func (c *copier) read(ctx context.Context, side string, kv pb.KVClient, ranges [
 }
 
 // compare reads the same ranges from both sides, and returns the target's first response if they agree.
-func (c *copier) compare(ctx context.Context, ranges ...*pb.RangeRequest) (*pb.RangeResponse, error) {
+func (m *migrator) compare(ctx context.Context, ranges ...*pb.RangeRequest) (*pb.RangeResponse, error) {
 	var source, target []*pb.RangeResponse
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
-		source, err = c.read(ctx, "source", pb.NewKVClient(c.source.Client), ranges)
+		source, err = m.read(ctx, "source", pb.NewKVClient(m.source.Client), ranges)
 		return err
 	})
 	group.Go(func() (err error) {
-		target, err = c.read(ctx, "target", pb.NewKVClient(c.target), ranges)
+		target, err = m.read(ctx, "target", pb.NewKVClient(m.target), ranges)
 		return err
 	})
 	if err := group.Wait(); err != nil {
@@ -121,7 +122,7 @@ func difference(source, target *pb.RangeResponse, request *pb.RangeRequest) erro
 			return fmt.Errorf("%w: at revision %d the source has %s and the target %s", errDiffers, request.GetRevision(), describe(s), describe(t))
 		}
 	}
-	if request.GetCountOnly() && source.GetCount() != target.GetCount() {
+	if source.GetMore() != target.GetMore() || request.GetCountOnly() && source.GetCount() != target.GetCount() {
 		return fmt.Errorf("%w: at revision %d the source has %d keys and the target %d", errDiffers, request.GetRevision(), source.GetCount(), target.GetCount())
 	}
 	return nil
@@ -149,20 +150,31 @@ func (c *copier) compareAll(ctx context.Context) error {
 	}
 	task := c.progress.Start("comparing the keys", progress.Keys, c.writer.state().GetKeys())
 	defer task.End()
-	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, Limit: pageKeysFirst}
-	for {
-		page, err := c.compare(ctx, request)
-		if errors.Is(err, errPageTimeout) {
-			request.Limit /= 2
-			c.log.Warn("reading a page of keys timed out; retrying with fewer", "keys", request.GetLimit())
-			continue
-		}
-		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
-			if request.Revision, err = c.sync(ctx); err == nil {
-				continue
+	return eachPage(c.log, revision, func(request *pb.RangeRequest) (*pb.RangeResponse, error) {
+		for {
+			page, err := c.compare(ctx, request)
+			if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+				task.Add(int64(len(page.GetKvs())))
+				return page, err
+			}
+			if request.Revision, err = c.sync(ctx); err != nil {
+				return nil, err
 			}
 		}
-		if task.Add(int64(len(page.GetKvs()))); !page.GetMore() {
+	})
+}
+
+// eachPage calls read with the request for each page of the keys at a revision.
+func eachPage(log *slog.Logger, revision int64, read func(*pb.RangeRequest) (*pb.RangeResponse, error)) error {
+	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision, Limit: pageKeysFirst}
+	for {
+		page, err := read(request)
+		if errors.Is(err, errPageTimeout) {
+			request.Limit /= 2
+			log.Warn("reading a page of keys timed out; retrying with fewer", "keys", request.GetLimit())
+			continue
+		}
+		if !page.GetMore() {
 			return err
 		}
 		request.Key = keyAfter(page)

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -22,6 +23,10 @@ type copier struct {
 	writer *writer
 	// follower is nil while a snapshot is being copied.
 	follower atomic.Pointer[follow.Follower]
+	// beside, if set, runs while a verified source is being followed. It must return an error once its context ends.
+	beside func(context.Context, *follow.Follower) error
+	// verified is when the source was last known to have the copied history, or zero.
+	verified time.Time
 }
 
 func (m *migrator) newCopier(c *claim) *copier { return &copier{migrator: m, writer: newWriter(c)} }
@@ -32,16 +37,18 @@ func (c *copier) run(ctx context.Context, snapshot *follow.Snapshot) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.writer.run(ctx) })
 	group.Go(func() error {
-		for compacted := false; ; snapshot, compacted = nil, true {
-			from, err := c.start(ctx, snapshot, compacted)
-			if err == nil {
-				err = c.follow(ctx, from)
+		from, err := c.start(ctx, snapshot, false)
+		for err == nil {
+			switch from, err = c.follow(ctx, from); {
+			case errors.Is(err, follow.ErrCompacted):
+				c.log.Warn("continuing from a new snapshot", "reason", err)
+				from, err = c.start(ctx, nil, true)
+			case errors.Is(err, follow.ErrInterrupted):
+				c.log.Warn("reconnecting to the source", "reason", err)
+				err = cmp.Or(c.writer.flush(ctx), clock.Pause(ctx, pollInterval))
 			}
-			if !errors.Is(err, follow.ErrCompacted) {
-				return err
-			}
-			c.log.Warn("continuing from a new snapshot", "reason", err)
 		}
+		return err
 	})
 	return group.Wait()
 }
@@ -49,7 +56,8 @@ func (c *copier) run(ctx context.Context, snapshot *follow.Snapshot) error {
 // start brings the target to a state from which the source's history continues, and returns it.
 func (c *copier) start(ctx context.Context, snapshot *follow.Snapshot, compacted bool) (_ follow.State, err error) {
 	target := c.writer.state()
-	empty, incomplete := target.GetRevision() == 1, target.GetRevision() < target.GetState().GetBaseRevision()
+	state := target.GetState()
+	empty, incomplete := target.GetRevision() == 1, target.GetRevision() < state.GetBaseRevision()
 	if snapshot == nil && (compacted || empty || incomplete) {
 		if snapshot, err = c.source.Download(ctx, c.progress); err != nil {
 			return follow.State{}, err
@@ -57,35 +65,55 @@ func (c *copier) start(ctx context.Context, snapshot *follow.Snapshot, compacted
 	}
 	if snapshot != nil {
 		defer snapshot.File.Close()
+		c.verified = snapshot.Began
 		return snapshot.State, c.load(ctx, snapshot)
 	}
-	leases, err := c.source.Leases(ctx)
-	if err != nil {
-		return follow.State{}, err
-	}
-	c.writer.replaceLeases(leases)
-	return follow.State{ClusterID: target.GetState().GetSourceClusterId(), Revision: target.GetRevision(), Leases: leases}, nil
+	// The source's current leases would not do: the target needs each lease until the deletion of its keys is copied.
+	leases, err := c.target.leases(ctx)
+	return follow.State{
+		ClusterID: state.GetSourceClusterId(), Generation: state.GetClaim().SourceGeneration,
+		Revision: target.GetRevision(), Leases: leases,
+	}, err
 }
 
-func (c *copier) follow(ctx context.Context, from follow.State) error {
-	c.log.Info("following the source", "revision", from.Revision)
-	f := follow.New(c.source, from, follow.Options{})
-	c.follower.Store(f)
-	defer c.follower.Store(nil)
-	return f.Run(ctx, func(r follow.Record) error {
-		switch r.Kind {
-		case follow.KindRevision:
-			return c.writer.addRevision(ctx, revisionOf(r))
-		case follow.KindGrant:
-			c.writer.setLease(r.Lease.ID, r.Lease.TTL)
-		case follow.KindRevoke:
-			c.writer.setLease(r.Lease.ID, 0)
-		case follow.KindAuth:
-			c.writer.setAuth(r.Auth)
-		case follow.KindProgress:
+// follow copies the changes of one watch. It returns the state that it has reached, and always an error.
+func (c *copier) follow(ctx context.Context, from follow.State) (follow.State, error) {
+	group, following := errgroup.WithContext(ctx)
+	var f *follow.Follower
+	f = follow.New(c.source, from, follow.Options{Verify: func(ctx context.Context) error {
+		began := time.Now()
+		if err := c.verify(ctx, from, c.verified); err != nil {
+			return err
+		}
+		c.verified = began
+		c.log.Info("following the source", "revision", from.Revision)
+		if c.beside != nil {
+			group.Go(func() error { return c.beside(following, f) })
 		}
 		return nil
-	})
+	}})
+	c.follower.Store(f)
+	defer c.follower.Store(nil)
+	// A cancelled send would end the writer, so records are added under ctx, which outlasts the watch.
+	group.Go(func() error { return f.Run(following, func(r follow.Record) error { return c.add(ctx, r) }) })
+	err := group.Wait()
+	return f.State(), err
+}
+
+func (c *copier) add(ctx context.Context, r follow.Record) error {
+	switch r.Kind {
+	case follow.KindRevision:
+		return c.writer.addRevision(ctx, revisionOf(r), r.Time)
+	case follow.KindGrant:
+		c.writer.setLease(r.Lease.ID, r.Lease.TTL)
+	case follow.KindRevoke:
+		c.writer.setLease(r.Lease.ID, 0)
+	case follow.KindAuth:
+		c.writer.setAuth(r.Auth)
+	case follow.KindProgress:
+		c.writer.setCurrent(r.Time)
+	}
+	return nil
 }
 
 // sync returns the target's revision once it has every change that the source made before the call. It

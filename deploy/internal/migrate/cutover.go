@@ -1,14 +1,16 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // The source is fenced (made read-only) after a round of comparisons with at most settledKeys changed keys,
@@ -18,14 +20,20 @@ const (
 	roundsMax   = 5
 )
 
-// These endings of error messages say which side accepts writes, or how to make one writable.
-const (
-	sourceWritable  = "the source accepts writes and the target does not"
-	neitherWritable = `run "holdfast migrate cutover" to open the target, or "holdfast migrate abort" to lift the fence`
-)
+// sourceWritable ends the error of a cutover that has left both sides as they were.
+const sourceWritable = "the source accepts writes and the target does not"
+
+// neitherWritable says how to make one side writable.
+func (m *migrator) neitherWritable() string {
+	command := "migrate cutover"
+	if m.standby {
+		command = "standby promote"
+	}
+	return `run "holdfast ` + command + `" to open the target, or "holdfast migrate abort" to lift the fence`
+}
 
 // relayNotice is printed before and after a cutover with leases.
-const relayNotice = `Keepalives sent to the source reach the target only while "holdfast migrate run" is running. ` +
+const relayNotice = `Keepalives sent to the source reach the target only while "holdfast %s run" is running. ` +
 	"Without it, move each client within its lease's TTL.\n"
 
 // cutover is "migrate cutover".
@@ -46,13 +54,17 @@ func (m *migrator) cutover(ctx context.Context) error {
 	if err := foreignAlarm(fences, target.GetState()); err != nil {
 		return err
 	}
+	if err := m.onSource(ctx, func(ctx context.Context) error { return m.checkBeforeClaim(ctx, target) }); err != nil {
+		return m.explain(err)
+	}
 	if err := m.checkV2(ctx, true); err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	if target.GetLeases() > 0 && !m.yes {
-		fmt.Fprint(m.stderr, relayNotice)
+		fmt.Fprintf(m.stderr, relayNotice, m.group())
 	}
-	if err := m.confirm(ctx, source.GetClusterId()); err != nil {
+	question := fmt.Sprintf("Stop all writes to cluster %x and open the target instead?", source.GetClusterId())
+	if err := m.confirm(ctx, question, "the cutover stops all writes to the source"); err != nil {
 		return err
 	}
 	claim, err := within(ctx, m, "target", func(ctx context.Context) (*claim, error) {
@@ -71,7 +83,7 @@ func (m *migrator) cutover(ctx context.Context) error {
 		"The target accepts writes and the source is fenced. Move the clients to the target, then stop the source.\n",
 		a.revision, a.writer.state().GetKeys(), a.writer.state().GetLeases(), a.opened.Sub(a.fenced).Round(time.Millisecond))
 	if err == nil && a.writer.state().GetLeases() > 0 {
-		_, err = fmt.Fprint(m.stdout, relayNotice)
+		_, err = fmt.Fprintf(m.stdout, relayNotice, m.group())
 	}
 	return err
 }
@@ -91,13 +103,14 @@ func (m *migrator) reportFinished(ctx context.Context, target *migrationv1.Impor
 	return err
 }
 
-func (m *migrator) confirm(ctx context.Context, clusterID uint64) error {
+// confirm asks a question unless --yes is set. Without a terminal, its error states the consequence.
+func (m *migrator) confirm(ctx context.Context, question, consequence string) error {
 	if m.yes {
 		return nil
 	}
-	switch confirmed, err := progress.Confirm(ctx, m.stderr, fmt.Sprintf("Stop all writes to cluster %x and open the target instead?", clusterID)); {
+	switch confirmed, err := progress.Confirm(ctx, m.stderr, question); {
 	case err != nil:
-		return badInput("the cutover stops all writes to the source: confirm it with --yes")
+		return badInput("%s: confirm it with --yes", consequence)
 	case !confirmed:
 		return errors.New("the cutover was not confirmed; nothing was changed")
 	}
@@ -128,7 +141,18 @@ func (a *attempt) run(ctx context.Context) error {
 		stop(a.copier.run(copying, nil))
 	}()
 	defer func() { stop(nil); <-stopped }()
+	preparing, prepared := context.WithCancel(copying)
+	var monitor sync.WaitGroup
+	if a.standby {
+		monitor.Go(func() {
+			if err := a.awaitOutage(preparing); preparing.Err() == nil {
+				stop(err)
+			}
+		})
+	}
 	err := a.prepare(copying)
+	prepared()
+	monitor.Wait()
 	if err == nil {
 		// The timeout also ends the copier, because switchOver may be waiting behind its blocked send.
 		timeout := time.AfterFunc(a.fenceTimeout, func() { stop(fmt.Errorf("it did not finish within --fence-timeout=%v", a.fenceTimeout)) })
@@ -146,10 +170,24 @@ func (a *attempt) run(ctx context.Context) error {
 	return err
 }
 
+// awaitOutage returns an error once a side has not answered for the command's timeout, or ctx has ended. Copying
+// alone would wait for ever, while the operator needs to learn that the promotion takes --force.
+func (a *attempt) awaitOutage(ctx context.Context) error {
+	for {
+		_, err := within(ctx, a.migrator, "source", a.source.Head)
+		if err == nil || a.writer.state().GetState().GetProgress().GetLoading() { // loading does not need the source
+			_, err = within(ctx, a.migrator, "target", a.target.status)
+		}
+		if err := cmp.Or(err, clock.Pause(ctx, heartbeatInterval)); err != nil {
+			return err
+		}
+	}
+}
+
 // prepare does all the work that is possible while the source accepts writes.
 func (a *attempt) prepare(ctx context.Context) error {
 	// An earlier cutover's fence would stop writes for the whole comparison.
-	if _, err := a.lift(ctx, func(f fence) bool { return f.before(a.fence) }); err != nil {
+	if _, err := a.liftBefore(ctx, a.fence); err != nil {
 		return err
 	}
 	if err := a.compareAll(ctx); err != nil {
@@ -211,7 +249,7 @@ func (a *attempt) switchOver(ctx context.Context) (err error) {
 // recover makes one side writable after a failure. It returns nil if the target turns out to be open,
 // and otherwise an error that gives the cause and the state of both sides.
 func (a *attempt) recover(ctx context.Context, cause error) error {
-	failed := fmt.Errorf("the cutover failed: %w", plain(cause))
+	failed := fmt.Errorf("the cutover failed: %w", a.explain(cause))
 	upTo := a.fence
 	if a.finishSent {
 		// The request that opens the target may still be in flight. Only a new claim, which invalidates it,
@@ -223,28 +261,20 @@ func (a *attempt) recover(ctx context.Context, cause error) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("%w; %w; the source stays fenced, because the target may be open: once it responds, %s", failed, err, neitherWritable)
+			return fmt.Errorf("%w; %w; the source stays fenced, because the target may be open: once it responds, %s", failed, err, a.neitherWritable())
 		}
 		upTo = claim.fence()
 	} else {
-		defer a.release(ctx)
+		defer a.target.release(ctx, a.claimed)
 	}
 	remaining, err := within(ctx, a.migrator, "source", func(ctx context.Context) ([]fence, error) {
 		return a.lift(ctx, func(f fence) bool { return f == upTo || f.before(upTo) })
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w; %w; the target is closed and the source may be fenced: once it responds, %s", failed, err, neitherWritable)
+		return fmt.Errorf("%w; %w; the target is closed and the source may be fenced: once it responds, %s", failed, err, a.neitherWritable())
 	case len(remaining) > 0 || a.fencePending || errors.Is(cause, errDisplaced):
 		return fmt.Errorf(`%w; "holdfast migrate status" shows which side accepts writes`, failed)
 	}
 	return fmt.Errorf("%w; %s", failed, sourceWritable)
-}
-
-// release gives up the cutover's claim, so that a waiting "migrate run" continues at once. Errors are
-// ignored, because "migrate run" also continues once the cutover's heartbeats have stopped.
-func (a *attempt) release(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, min(a.timeout, a.target.wait(2*timing.T)))
-	defer cancel()
-	_, _ = a.target.take(ctx, a.claimed, migrationv1.Purpose_PURPOSE_UNSPECIFIED, &migrationv1.Take{SourceClusterId: a.claimed.GetSourceClusterId()})
 }

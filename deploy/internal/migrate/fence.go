@@ -85,6 +85,11 @@ func (m *migrator) lift(ctx context.Context, matches func(fence) bool) ([]fence,
 	return slices.DeleteFunc(all, matches), nil
 }
 
+// liftBefore removes the fences of the claims before own's, and returns the CORRUPT alarms that remain.
+func (m *migrator) liftBefore(ctx context.Context, own fence) ([]fence, error) {
+	return m.lift(ctx, func(f fence) bool { return f.before(own) })
+}
+
 // checkFence returns an error unless f is raised, the source refuses a write, and every other alarm is a
 // fence for the same import. Of two overlapping cutovers to different targets, at most one passes.
 func (m *migrator) checkFence(ctx context.Context, f fence, state *migrationv1.State) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/status"
@@ -63,18 +64,36 @@ func (m *migrator) close() {
 	}
 }
 
+// errSilent is returned by within, wrapped, after the timeout.
+var errSilent = errors.New("did not respond")
+
 // within runs a call to one side with the command's timeout, and names the side in its error.
 func within[T any](ctx context.Context, m *migrator, side string, call func(context.Context) (T, error)) (T, error) {
-	bounded, cancel := context.WithTimeout(ctx, m.timeout)
+	return withinLimit(ctx, m, m.timeout, side, call)
+}
+
+func withinLimit[T any](ctx context.Context, m *migrator, timeout time.Duration, side string,
+	call func(context.Context) (T, error),
+) (T, error) {
+	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result, err := call(bounded)
+	if m.standby {
+		side = map[string]string{"source": "primary", "target": "standby"}[side]
+	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		err = fmt.Errorf("the %s did not respond within %v", side, m.timeout)
-	case err != nil:
+		err = fmt.Errorf("the %s %w within %v", side, errSilent, timeout)
+	case err != nil && !errors.Is(err, follow.ErrDiverged):
 		err = fmt.Errorf("the %s: %w", side, plain(err))
 	}
 	return result, err
+}
+
+// onSource is within for calls to the source that have no result.
+func (m *migrator) onSource(ctx context.Context, call func(context.Context) error) error {
+	_, err := within(ctx, m, "source", func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
+	return err
 }
 
 // plain removes gRPC's prefix from the text of an error.

@@ -29,12 +29,8 @@ func (m *migrator) retired(ctx context.Context, target *migrationv1.ImportRespon
 	if !diverged(target) {
 		return false, nil
 	}
-	return within(ctx, m, "target", func(ctx context.Context) (bool, error) {
-		response, err := connect.Call(ctx, m.log, "read the target's alarms", pb.NewMaintenanceClient(m.target).Alarm, &pb.AlarmRequest{})
-		return slices.ContainsFunc(response.GetAlarms(), func(alarm *pb.AlarmMember) bool {
-			return alarm.GetAlarm() == pb.AlarmType_CORRUPT && fence(alarm.GetMemberID()).sameImport(fenceOf(target.GetState(), 0))
-		}), err
-	})
+	fences, err := m.targetFences(ctx)
+	return slices.ContainsFunc(fences, fenceOf(target.GetState(), 0).sameImport), err
 }
 
 // checkNotRetired returns an error if the target is retired.

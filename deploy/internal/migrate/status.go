@@ -9,6 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -48,7 +49,7 @@ func phaseOf(source *sourceReport, target *migrationv1.ImportResponse) string {
 		return "finished"
 	case state.GetClaim().GetPurpose() == migrationv1.Purpose_PURPOSE_CUTOVER:
 		return "cutover"
-	case target.GetRevision() < max(state.GetBaseRevision(), state.GetClaim().GetSnapshotRevision()):
+	case !complete(target):
 		return "copying"
 	case target.GetRevision() == 1 && source != nil && source.Revision > 1: // the first snapshot was empty, or an older release took it
 		return "copying"
@@ -79,7 +80,12 @@ func (m *migrator) status(ctx context.Context) error {
 	if r.Phase = phaseOf(r.Source, target); retired {
 		r.Phase = "aborted"
 	}
-	if r.Source != nil && r.Target != nil {
+	if err == nil {
+		err = m.explain(m.checkFollowable(ctx, target))
+	}
+	if errors.Is(err, follow.ErrDiverged) {
+		r.Phase = "refused"
+	} else if r.Source != nil && r.Target != nil {
 		if state.GetFinished() == nil {
 			r.Lag = new(max(r.Source.Revision-r.Target.Revision, 0))
 		}
@@ -87,7 +93,7 @@ func (m *migrator) status(ctx context.Context) error {
 		case !r.Source.Writable && retired:
 			err = errors.New(`neither side accepts writes: run "holdfast migrate abort" to lift the source's fence, or "etcdctl alarm disarm" on the target to open it`)
 		case !r.Source.Writable && !r.Target.Writable:
-			err = errors.New("neither side accepts writes: unless a cutover is running, " + neitherWritable)
+			err = errors.New("neither side accepts writes: unless a cutover is running, " + m.neitherWritable())
 		case r.Source.Writable && r.Target.Writable && state != nil:
 			err = errors.New(bothWritable)
 		}
@@ -96,6 +102,18 @@ func (m *migrator) status(ctx context.Context) error {
 		return errors.Join(json.NewEncoder(m.stdout).Encode(r), err)
 	}
 	return errors.Join(r.writeTable(m.stdout), err)
+}
+
+// checkFollowable returns follow.ErrDiverged if the source of an active import is known to have another history.
+func (m *migrator) checkFollowable(ctx context.Context, target *migrationv1.ImportResponse) error {
+	switch state := target.GetState(); {
+	case state == nil || state.GetFinished() != nil:
+	case state.GetClaim().GetSourceRefused():
+		return follow.ErrDiverged
+	case m.source != nil:
+		return m.onSource(ctx, func(ctx context.Context) error { return m.checkIdentity(ctx, target) })
+	}
+	return nil
 }
 
 func (m *migrator) reportSource(ctx context.Context, state *migrationv1.State) (*sourceReport, error) {

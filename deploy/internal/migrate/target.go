@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -14,8 +15,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -64,6 +68,28 @@ func (t *target) status(ctx context.Context) (*migrationv1.ImportResponse, error
 	return response, err
 }
 
+// leases returns the granted TTL of each of the target's leases.
+func (t *target) leases(ctx context.Context) (map[int64]int64, error) {
+	request := &changelogv1.ChangesRequest{Revision: math.MaxInt64, State: true}
+	response, err := connect.Call(ctx, t.log, "read the target's leases", changelogv1.NewChangelogClient(t).Changes, request)
+	ttls := map[int64]int64{}
+	for _, lease := range response.GetState().GetLeases() {
+		ttls[lease.GetId()] = lease.GetTtlS()
+	}
+	return ttls, err
+}
+
+// asSource returns the target for the reads that package follow offers.
+func (t *target) asSource() *follow.Source {
+	return &follow.Source{Client: t.logins[t.current.Load()], Logger: t.log}
+}
+
+// complete reports whether the target has all keys of the source as of its revision, and has reached the first snapshot.
+func complete(target *migrationv1.ImportResponse) bool {
+	state := target.GetState()
+	return target.GetRevision() >= max(state.GetBaseRevision(), state.GetClaim().GetSnapshotRevision())
+}
+
 // step sends one import request, and retries until its outcome is known or ctx ends.
 func (t *target) step(ctx context.Context, request *migrationv1.ImportRequest) (*migrationv1.ImportResponse, error) {
 	send := func(ctx context.Context, request *migrationv1.ImportRequest, _ ...grpc.CallOption) (*migrationv1.ImportResponse, error) {
@@ -87,23 +113,36 @@ type claim struct {
 	target *target
 	// last is the target's state after the claim's latest step.
 	last *migrationv1.ImportResponse
-	own  *migrationv1.Claim
+	// answered is when last arrived.
+	answered time.Time
+	own      *migrationv1.Claim
+	// continuing is set while the target has a message without its last part.
+	continuing bool
 }
 
-// take claims the target as the successor of the claim in seen. It returns errDisplaced if another command
-// has claimed the target since seen was read.
+// take claims the target as the successor of the claim in seen, whose description of the source it keeps.
+// It returns errDisplaced if another command has claimed the target since seen was read.
 func (t *target) take(ctx context.Context, seen *migrationv1.State, purpose migrationv1.Purpose, take *migrationv1.Take) (*claim, error) {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // it never fails
-	own := &migrationv1.Claim{
-		Generation: seen.GetClaim().GetGeneration() + 1, Token: max(binary.BigEndian.Uint64(random[:]), 1), Purpose: purpose,
-		SnapshotRevision: seen.GetClaim().GetSnapshotRevision(),
-	}
+	own := proto.CloneOf(seen.GetClaim())
+	own.Generation++
+	own.Token = max(binary.BigEndian.Uint64(random[:]), 1)
+	own.Purpose = purpose
+	take.SourceClusterId = seen.GetSourceClusterId()
 	last, err := t.step(ctx, &migrationv1.ImportRequest{Claim: own, Step: &migrationv1.ImportRequest_Take{Take: take}})
 	if err != nil {
 		return nil, err
 	}
-	return &claim{target: t, last: last, own: own}, nil
+	return &claim{target: t, last: last, answered: time.Now(), own: own}, nil
+}
+
+// release ends the claim in seen, so that a waiting command continues at once. It ignores errors, because that command
+// also continues once the claim's heartbeats have stopped.
+func (t *target) release(ctx context.Context, seen *migrationv1.State) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.wait(2*timing.T))
+	defer cancel()
+	_, _ = t.take(ctx, seen, migrationv1.Purpose_PURPOSE_UNSPECIFIED, &migrationv1.Take{})
 }
 
 // errFinished is returned by seize if the target is open.
@@ -121,7 +160,7 @@ func (t *target) seize(ctx context.Context, purpose migrationv1.Purpose, reopen 
 		case state.GetFinished() != nil && !reopen:
 			return nil, errFinished
 		default:
-			c, err := t.take(ctx, state, purpose, &migrationv1.Take{SourceClusterId: state.GetSourceClusterId(), Reopen: reopen})
+			c, err := t.take(ctx, state, purpose, &migrationv1.Take{Reopen: reopen})
 			if !errors.Is(err, errDisplaced) {
 				return c, err
 			}
@@ -135,17 +174,27 @@ func (c *claim) next(ctx context.Context, request *migrationv1.ImportRequest) er
 	response, err := c.target.step(ctx, request)
 	if err == nil {
 		c.last = response
+		c.answered = time.Now()
 	}
 	return err
 }
 
-// send applies changes on the target, in as many parts as they need.
-func (c *claim) send(ctx context.Context, changes *migrationv1.Changes) error {
+// targetTime converts a time of this process to the clock of a standby's leader, in Unix milliseconds. The leader
+// read its clock before it answered, so the result errs toward the past.
+func (c *claim) targetTime(t time.Time) int64 {
+	return c.last.GetState().GetStepUnixMs() + t.Sub(c.answered).Milliseconds()
+}
+
+// send sends changes to the target, in as many parts as they need. If hold is set, the target applies them only
+// together with those of the next call: protobuf decodes concatenated messages as one.
+func (c *claim) send(ctx context.Context, changes *migrationv1.Changes, hold bool) error {
 	data, err := changes.MarshalVT()
-	for first := true; err == nil && (first || len(data) > 0); first = false {
+	for more := true; err == nil && more; more = len(data) > 0 {
 		n := min(len(data), partBytes)
-		part := &migrationv1.Part{Data: data[:n], First: first, Last: n == len(data)}
-		data, err = data[n:], c.next(ctx, &migrationv1.ImportRequest{Step: &migrationv1.ImportRequest_Part{Part: part}})
+		part := &migrationv1.Part{Data: data[:n], First: !c.continuing, Last: n == len(data) && !hold}
+		c.continuing = !part.GetLast()
+		data = data[n:]
+		err = c.next(ctx, &migrationv1.ImportRequest{Step: &migrationv1.ImportRequest_Part{Part: part}})
 	}
 	return err
 }

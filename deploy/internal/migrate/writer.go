@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
@@ -21,6 +22,8 @@ const (
 	// heartbeatInterval is the longest time between two requests to the target. Each request shows that this
 	// command is alive, and fails once another command has taken over the target.
 	heartbeatInterval = time.Second
+	// progressInterval is the least time between two requests that only report an idle standby's progress.
+	progressInterval = 200 * time.Millisecond
 )
 
 // writer batches changes and sends them to the target in order. It is safe for concurrent use.
@@ -42,10 +45,19 @@ type writer struct {
 	revision int64
 	// changed, if not nil, maps keys to the revision of their last change.
 	changed map[string]int64
+	// holding is set while the target must not apply the batches yet.
+	holding bool
+	// progress is that of a standby once the batch is applied. current replaces its CurrentUnixMs, unless it is zero.
+	progress *migrationv1.Progress
+	current  time.Time
+	// taken is when the last batch was taken.
+	taken time.Time
 }
 
 func newWriter(c *claim) *writer {
 	w := &writer{claim: c, wake: make(chan struct{}, 1), batch: &migrationv1.Changes{}, leases: map[int64]int64{}, revision: c.last.GetRevision()}
+	stored := c.last.GetState().GetProgress()
+	w.progress = &migrationv1.Progress{CurrentUnixMs: stored.GetCurrentUnixMs(), ChangedUnixMs: stored.GetChangedUnixMs()}
 	w.last.Store(c.last)
 	return w
 }
@@ -73,16 +85,25 @@ func (w *writer) flush(ctx context.Context) error {
 	w.sending.Lock()
 	defer w.sending.Unlock()
 	if w.ended == nil {
-		w.ended = w.claim.send(ctx, w.takeBatch())
+		batch, hold := w.takeBatch()
+		w.ended = w.claim.send(ctx, batch, hold)
 		w.last.Store(w.claim.last)
 	}
 	return w.ended
 }
 
-func (w *writer) takeBatch() *migrationv1.Changes {
+// takeBatch returns the batch and begins the next. The caller holds w.sending.
+func (w *writer) takeBatch() (_ *migrationv1.Changes, hold bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	batch := w.batch
+	if w.claim.own.GetStandby() {
+		batch.Progress = proto.CloneOf(w.progress)
+		if !w.current.IsZero() {
+			batch.Progress.CurrentUnixMs = w.claim.targetTime(w.current)
+		}
+	}
+	w.taken = time.Now()
 	for _, id := range slices.Sorted(maps.Keys(w.leases)) {
 		if ttl := w.leases[id]; ttl > 0 {
 			batch.GrantedLeases = append(batch.GrantedLeases, &migrationv1.Lease{Id: id, TtlS: ttl})
@@ -95,7 +116,7 @@ func (w *writer) takeBatch() *migrationv1.Changes {
 	case <-w.wake:
 	default:
 	}
-	return batch
+	return batch, w.holding
 }
 
 // edit changes the batch and has run send it.
@@ -103,16 +124,37 @@ func (w *writer) edit(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change()
+	if !w.holding { // a message has a limited number of parts, so held batches are sent when they are full
+		w.notify()
+	}
+}
+
+func (w *writer) notify() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (w *writer) addRevision(ctx context.Context, r *migrationv1.Revision) error {
+// setCurrent records that every revision which the source committed before a time has been added.
+func (w *writer) setCurrent(current time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.current = current
+	if w.claim.own.GetStandby() && time.Since(w.taken) >= progressInterval {
+		w.notify()
+	}
+}
+
+// setLoading records whether the revisions come from a downloaded snapshot.
+func (w *writer) setLoading(loading bool) { w.edit(func() { w.progress.Loading = loading }) }
+
+// addRevision adds a revision that the source committed no later than the given time.
+func (w *writer) addRevision(ctx context.Context, r *migrationv1.Revision, committed time.Time) error {
 	full := false
 	w.edit(func() {
 		w.batch.Revisions, w.revision = append(w.batch.Revisions, r), r.GetRevision()
+		w.progress.ChangedUnixMs = committed.UnixMilli()
 		w.bytes += r.SizeVT()
 		full = w.bytes >= batchBytes
 		for _, change := range r.GetChanges() {
@@ -127,12 +169,22 @@ func (w *writer) addRevision(ctx context.Context, r *migrationv1.Revision) error
 	return nil
 }
 
-// beginBase notifies the target that compaction has left gaps in the revisions up to base. completeBase notifies it
-// that all of those revisions have been added.
-func (w *writer) beginBase(base int64) { w.edit(func() { w.batch.BaseRevision = base }) }
+// beginBase notifies the target that compaction has left gaps in the revisions up to base. If atOnce is set, the
+// target applies none of them before completeBase.
+func (w *writer) beginBase(base int64, atOnce bool) {
+	w.edit(func() {
+		w.batch.BaseRevision = base
+		w.holding = atOnce
+	})
+}
 
+// completeBase notifies the target that all revisions up to base have been added.
 func (w *writer) completeBase(base int64) {
-	w.edit(func() { w.batch.BaseComplete, w.revision = true, max(w.revision, base) })
+	w.edit(func() {
+		w.batch.BaseComplete = true
+		w.revision = max(w.revision, base)
+		w.holding = false
+	})
 }
 
 // compact compacts the target at revision, or at the last revision added if that is lower.

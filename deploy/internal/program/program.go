@@ -47,7 +47,8 @@ func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra
 			set.CommonFlags(commonFlags...)
 		}
 		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
-			[]process.Command{top.Command(), backup.Command()}, migrate.Extend(consensus.Commands(prog.Name)))
+			[]process.Command{top.Command(), backup.Command(), migrate.Standby()},
+			migrate.Extend(consensus.Commands(prog.Name)))
 		return prog.Main(ctx, src, stdout, stderr)
 	})
 }

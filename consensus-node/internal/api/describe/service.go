@@ -81,6 +81,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	}
 	response.UptimeMs, response.Disk = new(uint64(time.Since(s.Started).Milliseconds())), s.disk()
 	response.Growth.AutoCompaction, response.Compression = s.AutoCompaction, s.compression()
+	response.Standby = s.Backend.Node.Standby()
 	s.describeTiming(response, view.Members.Members())
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))

@@ -13,6 +13,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // importStepBytesMax limits the size of one step of a live migration, regardless of --max-request-bytes.
@@ -41,7 +42,11 @@ func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportR
 				return b.Failed(ctx, call, err)
 			}
 		}
-		return p.auth.Propose(ctx, call, id, &journalv1.Command{Command: &journalv1.Command_ImportStep{ImportStep: call.GetRequest()}})
+		command := &journalv1.Command{Command: &journalv1.Command_ImportStep{ImportStep: call.GetRequest()}}
+		if request.GetClaim().GetStandby() {
+			command.StandbyUnixMs = host.Now().UnixMilli()
+		}
+		return p.auth.Propose(ctx, call, id, command)
 	}}, nil
 }
 
@@ -61,6 +66,8 @@ func (p *parser) checkFirstImportStep(ctx context.Context, request *migrationv1.
 
 func importStatus(*consensusv1.Call, *migrationv1.ImportStatusRequest) (work, error) {
 	return work{linear: true, read: func(_ context.Context, view *node.View) (proto.Message, error) {
-		return view.ImportStatus(), nil
+		response := view.ImportStatus()
+		response.NowUnixMs = host.Now().UnixMilli()
+		return response, nil
 	}}, nil
 }

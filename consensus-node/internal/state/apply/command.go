@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -116,7 +115,9 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	case *journalv1.Command_AllowCompression: // its entry has raised the feature level
 		return s.done(nil), nil
 	case *journalv1.Command_ImportStep:
-		return decode(cmd.ImportStep, &migrationv1.ImportRequest{}, s.importStep)
+		return decode(cmd.ImportStep, &migrationv1.ImportRequest{}, func(r *migrationv1.ImportRequest) (answer, error) {
+			return s.importStep(r, c.GetStandbyUnixMs())
+		})
 	}
 	return answer{}, ErrEntry
 }
@@ -126,7 +127,7 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 // NOSPACE later, once it is decoded.
 func (s *step) barred(c *journalv1.Command) error {
 	if s.m.imports.Active() && !allowedDuringImport(c) {
-		return migration.ErrImporting
+		return s.m.imports.WriteError()
 	}
 	if len(s.m.alarms) == 0 {
 		return nil

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -57,7 +58,8 @@ func checkEmpty(revision int64, leases int, users *auth.View) error {
 	return nil
 }
 
-func (s *step) importStep(r *migrationv1.ImportRequest) (answer, error) {
+// importStep applies one step. standbyUnixMs is 0 unless it is the step of a standby.
+func (s *step) importStep(r *migrationv1.ImportRequest, standbyUnixMs int64) (answer, error) {
 	if err := s.caller.Root(); err != nil {
 		return refused(err), nil
 	}
@@ -67,7 +69,10 @@ func (s *step) importStep(r *migrationv1.ImportRequest) (answer, error) {
 	}
 	if !repeated {
 		next := s.m.imports.Next(r)
+		next.StepUnixMs = standbyUnixMs
 		switch {
+		case migration.IsStandby(next) && r.GetTake().GetBumpRevision() != 0:
+			err = s.forcePromotion(r.GetTake().GetBumpRevision(), next)
 		case r.GetTake() != nil:
 			err = s.takeImport()
 		case r.GetFinish() != nil:
@@ -127,6 +132,21 @@ func (s *step) finishImport(finish *migrationv1.Finish, next *migrationv1.State)
 	return s.putView(s.m.leases.PauseExpiry(false))
 }
 
+// forcePromotion skips revisions and finishes the import. The compaction that goes with the skip makes clients
+// list their keys again, since they may have seen revisions of the source that were never copied.
+func (s *step) forcePromotion(bump int64, next *migrationv1.State) error {
+	head := s.m.kv.Revision()
+	if err := cmp.Or(s.m.imports.CheckPromotion(head, bump), s.importAlarm()); err != nil {
+		return err
+	}
+	s.importKeys(&migration.Changes{SkipTo: head + bump})
+	if err := s.finishImport(&migrationv1.Finish{Revision: head + bump}, next); err != nil {
+		return err
+	}
+	next.Finished.ForcedAtRevision = head
+	return nil
+}
+
 // importAlarm returns the error for an active CORRUPT or NOSPACE alarm. The step in which a migrator claims
 // the import skips this check, so that a migration can always be aborted.
 func (s *step) importAlarm() error {
@@ -148,6 +168,9 @@ func (s *step) importPart(part *migrationv1.Part, next *migrationv1.State) error
 		return err
 	}
 	next.BaseRevision = c.Base
+	if migration.IsStandby(next) && c.Progress != nil {
+		next.Progress = c.Progress
+	}
 	if c.Auth != nil {
 		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), s.m.level.Row()) // the store requires it before a row that enables auth
 		s.m.auth.Replace(c.Auth, &s.res.Batch)

@@ -35,8 +35,10 @@ const (
 	Import Level = 3
 	// Compression lets each member compress the values in its database and its log.
 	Compression Level = 4
+	// Standby adds the progress and the forced promotion of an import.
+	Standby Level = 5
 	// Supported is the highest level that this program understands.
-	Supported = Compression
+	Supported = Standby
 	// unknown is above every level, so a command that Of does not list is never proposed.
 	unknown = ^Level(0)
 )
@@ -61,6 +63,9 @@ func Of(c *journalv1.Command) Level {
 	case *journalv1.Command_Auth, *journalv1.Command_Login, *journalv1.Command_ExtendTokens:
 		return Auth
 	case *journalv1.Command_ImportStep:
+		if c.GetStandbyUnixMs() != 0 {
+			return Standby
+		}
 		return Import
 	case *journalv1.Command_AllowCompression:
 		return Compression

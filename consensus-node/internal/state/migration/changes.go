@@ -32,6 +32,9 @@ type Changes struct {
 	ReplaceLeases bool
 	Revoked       []int64
 	Granted       []*migrationv1.Lease
+
+	// Progress is nil if it stays as it is.
+	Progress *migrationv1.Progress
 }
 
 // Parse decodes and validates the changes to a cluster that is at revision head. base is the import's base
@@ -43,7 +46,7 @@ func Parse(message []byte, head, base int64) (*Changes, error) {
 		return nil, Invalid("the changes cannot be decoded")
 	}
 	c := &Changes{
-		Base: max(base, m.GetBaseRevision()), Compact: m.GetCompactRevision(),
+		Base: max(base, m.GetBaseRevision()), Compact: m.GetCompactRevision(), Progress: m.GetProgress(),
 		ReplaceLeases: m.GetReplaceLeases(), Revoked: m.GetRevokedLeases(), Granted: m.GetGrantedLeases(),
 	}
 	if a := m.GetAuth(); a != nil {

@@ -79,6 +79,8 @@ func (im *Import) Check(r *migrationv1.ImportRequest) (repeated bool, err error)
 	switch {
 	case claim.GetToken() == 0 || r.GetStep() == nil || (r.GetTake() != nil) != (r.GetSequence() == 0):
 		return false, Invalid("it needs a claim and an action, and only a new claim has sequence 0")
+	case IsStandby(im.state) && !claim.GetStandby():
+		return false, errOldMigrator
 	case holds && r.GetSequence() <= im.state.GetSequence():
 		return true, nil
 	case r.GetTake() != nil:
@@ -97,6 +99,8 @@ func (im *Import) checkTake(claim *migrationv1.Claim, take *migrationv1.Take) er
 	switch {
 	case claim.GetGeneration() != im.state.GetClaim().GetGeneration()+1, im.state.GetFinished() != nil && !take.GetReopen():
 		return ErrClaim
+	case im.state.GetFinished().GetForcedAtRevision() != 0:
+		return errForced
 	case im.state != nil && take.GetSourceClusterId() != im.state.GetSourceClusterId():
 		return status.Errorf(codes.FailedPrecondition, "holdfast: the cluster has imported from cluster %x, not from %x",
 			im.state.GetSourceClusterId(), take.GetSourceClusterId())

@@ -120,6 +120,13 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i -= size
 	}
+	if m.StandbyUnixMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.StandbyUnixMs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
+	}
 	if len(m.User) > 0 {
 		i -= len(m.User)
 		copy(dAtA[i:], m.User)
@@ -972,6 +979,9 @@ func (m *Command) SizeVT() (n int) {
 	l = len(m.User)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.StandbyUnixMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.StandbyUnixMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2242,6 +2252,25 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			}
 			b := bool(v != 0)
 			m.Command = &Command_AllowCompression{AllowCompression: b}
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StandbyUnixMs", wireType)
+			}
+			m.StandbyUnixMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.StandbyUnixMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -4326,6 +4355,25 @@ func (m *Command) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			b := bool(v != 0)
 			m.Command = &Command_AllowCompression{AllowCompression: b}
+		case 22:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StandbyUnixMs", wireType)
+			}
+			m.StandbyUnixMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.StandbyUnixMs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

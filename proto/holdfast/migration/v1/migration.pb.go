@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: holdfast/migration/v1/migration.proto
 
-// The import of another cluster's data, which `holdfast migrate` drives. ImportRequest is stored in
-// the Raft log, and State in the database.
+// The import of another cluster's data, which `holdfast migrate` and `holdfast standby` drive. ImportRequest is
+// stored in the Raft log, and State in the database.
 
 package migrationv1
 
@@ -205,8 +205,17 @@ type Claim struct {
 	//
 	// It is part of the claim because every release stores a claim as it is, including fields that it does not know.
 	SnapshotRevision int64 `protobuf:"varint,4,opt,name=snapshot_revision,json=snapshotRevision,proto3" json:"snapshot_revision,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The Raft index of that snapshot if the source is etcd, and otherwise 0. Each claim copies it too, like the
+	// following fields.
+	SnapshotIndex uint64 `protobuf:"varint,5,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
+	// The source's generation (holdfast.feed.v1.View.lineage), if it has one.
+	SourceGeneration *uint64 `protobuf:"varint,6,opt,name=source_generation,json=sourceGeneration,proto3,oneof" json:"source_generation,omitempty"`
+	// The source was refused, because its history does not continue the imported one.
+	SourceRefused bool `protobuf:"varint,7,opt,name=source_refused,json=sourceRefused,proto3" json:"source_refused,omitempty"`
+	// The cluster is a standby. The steps of such a claim need feature level 5.
+	Standby       bool `protobuf:"varint,8,opt,name=standby,proto3" json:"standby,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Claim) Reset() {
@@ -267,6 +276,34 @@ func (x *Claim) GetSnapshotRevision() int64 {
 	return 0
 }
 
+func (x *Claim) GetSnapshotIndex() uint64 {
+	if x != nil {
+		return x.SnapshotIndex
+	}
+	return 0
+}
+
+func (x *Claim) GetSourceGeneration() uint64 {
+	if x != nil && x.SourceGeneration != nil {
+		return *x.SourceGeneration
+	}
+	return 0
+}
+
+func (x *Claim) GetSourceRefused() bool {
+	if x != nil {
+		return x.SourceRefused
+	}
+	return false
+}
+
+func (x *Claim) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
+}
+
 // Take claims the exclusive right to import. The first claim needs an empty cluster, which then refuses
 // client writes.
 type Take struct {
@@ -274,7 +311,10 @@ type Take struct {
 	// Must be the same in all claims.
 	SourceClusterId uint64 `protobuf:"varint,1,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
 	// Resumes a finished import, provided that clients have not written since.
-	Reopen        bool `protobuf:"varint,2,opt,name=reopen,proto3" json:"reopen,omitempty"`
+	Reopen bool `protobuf:"varint,2,opt,name=reopen,proto3" json:"reopen,omitempty"`
+	// If it is not 0, the same step promotes a standby by force: it advances the cluster by this many revisions,
+	// compacts it there, and finishes the import. It fails unless the cluster has a complete state of the source.
+	BumpRevision  int64 `protobuf:"varint,3,opt,name=bump_revision,json=bumpRevision,proto3" json:"bump_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -321,6 +361,13 @@ func (x *Take) GetReopen() bool {
 		return x.Reopen
 	}
 	return false
+}
+
+func (x *Take) GetBumpRevision() int64 {
+	if x != nil {
+		return x.BumpRevision
+	}
+	return 0
 }
 
 // Part is a piece of an encoded Changes message. The changes take effect together, with the last part.
@@ -451,6 +498,8 @@ type Changes struct {
 	// Removing a lease deletes no keys: the source's revisions do that.
 	RevokedLeases []int64  `protobuf:"varint,7,rep,packed,name=revoked_leases,json=revokedLeases,proto3" json:"revoked_leases,omitempty"`
 	GrantedLeases []*Lease `protobuf:"bytes,8,rep,name=granted_leases,json=grantedLeases,proto3" json:"granted_leases,omitempty"`
+	// If set, replaces State.progress of a standby.
+	Progress      *Progress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,6 +590,77 @@ func (x *Changes) GetGrantedLeases() []*Lease {
 	return nil
 }
 
+func (x *Changes) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// Progress says how recent a standby's data is. A time is 0 if it is unknown.
+type Progress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The standby has every revision that the source committed before this time, by the clock of State.step_unix_ms.
+	CurrentUnixMs int64 `protobuf:"varint,1,opt,name=current_unix_ms,json=currentUnixMs,proto3" json:"current_unix_ms,omitempty"`
+	// The standby's last revision was committed no later than this time, by the source's or the migrator's clock.
+	ChangedUnixMs int64 `protobuf:"varint,2,opt,name=changed_unix_ms,json=changedUnixMs,proto3" json:"changed_unix_ms,omitempty"`
+	// The migrator is loading a snapshot that it has downloaded, for which it does not need the source.
+	Loading       bool `protobuf:"varint,3,opt,name=loading,proto3" json:"loading,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Progress) Reset() {
+	*x = Progress{}
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Progress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Progress) ProtoMessage() {}
+
+func (x *Progress) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Progress.ProtoReflect.Descriptor instead.
+func (*Progress) Descriptor() ([]byte, []int) {
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Progress) GetCurrentUnixMs() int64 {
+	if x != nil {
+		return x.CurrentUnixMs
+	}
+	return 0
+}
+
+func (x *Progress) GetChangedUnixMs() int64 {
+	if x != nil {
+		return x.ChangedUnixMs
+	}
+	return 0
+}
+
+func (x *Progress) GetLoading() bool {
+	if x != nil {
+		return x.Loading
+	}
+	return false
+}
+
 type Revision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -551,7 +671,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[6]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +683,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[6]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +696,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Revision) GetRevision() int64 {
@@ -611,7 +731,7 @@ type KeyChange struct {
 
 func (x *KeyChange) Reset() {
 	*x = KeyChange{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[7]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +743,7 @@ func (x *KeyChange) String() string {
 func (*KeyChange) ProtoMessage() {}
 
 func (x *KeyChange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[7]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +756,7 @@ func (x *KeyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyChange.ProtoReflect.Descriptor instead.
 func (*KeyChange) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KeyChange) GetSubRevision() int64 {
@@ -698,7 +818,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[8]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +830,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[8]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +843,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Lease) GetId() int64 {
@@ -754,7 +874,7 @@ type Auth struct {
 
 func (x *Auth) Reset() {
 	*x = Auth{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[9]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +886,7 @@ func (x *Auth) String() string {
 func (*Auth) ProtoMessage() {}
 
 func (x *Auth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[9]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +899,7 @@ func (x *Auth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Auth.ProtoReflect.Descriptor instead.
 func (*Auth) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Auth) GetEnabled() bool {
@@ -818,7 +938,7 @@ type ImportStatusRequest struct {
 
 func (x *ImportStatusRequest) Reset() {
 	*x = ImportStatusRequest{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[10]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -830,7 +950,7 @@ func (x *ImportStatusRequest) String() string {
 func (*ImportStatusRequest) ProtoMessage() {}
 
 func (x *ImportStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[10]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -843,7 +963,7 @@ func (x *ImportStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportStatusRequest.ProtoReflect.Descriptor instead.
 func (*ImportStatusRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{11}
 }
 
 type ImportResponse struct {
@@ -857,13 +977,15 @@ type ImportResponse struct {
 	Leases          int64 `protobuf:"varint,6,opt,name=leases,proto3" json:"leases,omitempty"`
 	Users           int64 `protobuf:"varint,7,opt,name=users,proto3" json:"users,omitempty"`
 	AuthEnabled     bool  `protobuf:"varint,8,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The wall clock of the node, in a response of ImportStatus. Releases that cannot be a standby omit it.
+	NowUnixMs     int64 `protobuf:"varint,9,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[11]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -875,7 +997,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[11]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -888,7 +1010,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ImportResponse) GetState() *State {
@@ -940,6 +1062,13 @@ func (x *ImportResponse) GetAuthEnabled() bool {
 	return false
 }
 
+func (x *ImportResponse) GetNowUnixMs() int64 {
+	if x != nil {
+		return x.NowUnixMs
+	}
+	return 0
+}
+
 // State is the replicated state of an import.
 type State struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -952,14 +1081,17 @@ type State struct {
 	// Until the cluster reaches this revision, its key space is incomplete.
 	BaseRevision int64 `protobuf:"varint,5,opt,name=base_revision,json=baseRevision,proto3" json:"base_revision,omitempty"`
 	// Set once the cluster accepts client writes.
-	Finished      *Finished `protobuf:"bytes,6,opt,name=finished,proto3" json:"finished,omitempty"`
+	Finished *Finished `protobuf:"bytes,6,opt,name=finished,proto3" json:"finished,omitempty"`
+	// When the leader proposed the last step, by its wall clock. It is 0 unless the cluster is or was a standby.
+	StepUnixMs    int64     `protobuf:"varint,7,opt,name=step_unix_ms,json=stepUnixMs,proto3" json:"step_unix_ms,omitempty"`
+	Progress      *Progress `protobuf:"bytes,8,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *State) Reset() {
 	*x = State{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[12]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1103,7 @@ func (x *State) String() string {
 func (*State) ProtoMessage() {}
 
 func (x *State) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[12]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1116,7 @@ func (x *State) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use State.ProtoReflect.Descriptor instead.
 func (*State) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *State) GetId() uint64 {
@@ -1029,19 +1161,35 @@ func (x *State) GetFinished() *Finished {
 	return nil
 }
 
+func (x *State) GetStepUnixMs() int64 {
+	if x != nil {
+		return x.StepUnixMs
+	}
+	return 0
+}
+
+func (x *State) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 // Finished holds the cluster's counters at the end of the import.
 type Finished struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	LeaseSequence uint64                 `protobuf:"varint,2,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
 	AuthVersion   uint64                 `protobuf:"varint,3,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// After a forced promotion, the last revision that was copied. Otherwise 0.
+	ForcedAtRevision int64 `protobuf:"varint,4,opt,name=forced_at_revision,json=forcedAtRevision,proto3" json:"forced_at_revision,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Finished) Reset() {
 	*x = Finished{}
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[13]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1201,7 @@ func (x *Finished) String() string {
 func (*Finished) ProtoMessage() {}
 
 func (x *Finished) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[13]
+	mi := &file_holdfast_migration_v1_migration_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1214,7 @@ func (x *Finished) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finished.ProtoReflect.Descriptor instead.
 func (*Finished) Descriptor() ([]byte, []int) {
-	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_migration_v1_migration_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Finished) GetRevision() int64 {
@@ -1090,6 +1238,13 @@ func (x *Finished) GetAuthVersion() uint64 {
 	return 0
 }
 
+func (x *Finished) GetForcedAtRevision() int64 {
+	if x != nil {
+		return x.ForcedAtRevision
+	}
+	return 0
+}
+
 var File_holdfast_migration_v1_migration_proto protoreflect.FileDescriptor
 
 const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
@@ -1101,23 +1256,29 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x04take\x18\x03 \x01(\v2\x1b.holdfast.migration.v1.TakeH\x00R\x04take\x121\n" +
 	"\x04part\x18\x04 \x01(\v2\x1b.holdfast.migration.v1.PartH\x00R\x04part\x127\n" +
 	"\x06finish\x18\x05 \x01(\v2\x1d.holdfast.migration.v1.FinishH\x00R\x06finishB\x06\n" +
-	"\x04step\"\xa4\x01\n" +
+	"\x04step\"\xd4\x02\n" +
 	"\x05Claim\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x04R\x05token\x128\n" +
 	"\apurpose\x18\x03 \x01(\x0e2\x1e.holdfast.migration.v1.PurposeR\apurpose\x12+\n" +
-	"\x11snapshot_revision\x18\x04 \x01(\x03R\x10snapshotRevision\"J\n" +
+	"\x11snapshot_revision\x18\x04 \x01(\x03R\x10snapshotRevision\x12%\n" +
+	"\x0esnapshot_index\x18\x05 \x01(\x04R\rsnapshotIndex\x120\n" +
+	"\x11source_generation\x18\x06 \x01(\x04H\x00R\x10sourceGeneration\x88\x01\x01\x12%\n" +
+	"\x0esource_refused\x18\a \x01(\bR\rsourceRefused\x12\x18\n" +
+	"\astandby\x18\b \x01(\bR\astandbyB\x14\n" +
+	"\x12_source_generation\"o\n" +
 	"\x04Take\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\x04R\x0fsourceClusterId\x12\x16\n" +
-	"\x06reopen\x18\x02 \x01(\bR\x06reopen\"D\n" +
+	"\x06reopen\x18\x02 \x01(\bR\x06reopen\x12#\n" +
+	"\rbump_revision\x18\x03 \x01(\x03R\fbumpRevision\"D\n" +
 	"\x04Part\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\bR\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04last\"$\n" +
 	"\x06Finish\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x03R\brevision\"\x81\x03\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\"\xbe\x03\n" +
 	"\aChanges\x12/\n" +
 	"\x04auth\x18\x01 \x01(\v2\x1b.holdfast.migration.v1.AuthR\x04auth\x12#\n" +
 	"\rbase_revision\x18\x02 \x01(\x03R\fbaseRevision\x12=\n" +
@@ -1126,7 +1287,12 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\x12%\n" +
 	"\x0ereplace_leases\x18\x06 \x01(\bR\rreplaceLeases\x12%\n" +
 	"\x0erevoked_leases\x18\a \x03(\x03R\rrevokedLeases\x12C\n" +
-	"\x0egranted_leases\x18\b \x03(\v2\x1c.holdfast.migration.v1.LeaseR\rgrantedLeases\"b\n" +
+	"\x0egranted_leases\x18\b \x03(\v2\x1c.holdfast.migration.v1.LeaseR\rgrantedLeases\x12;\n" +
+	"\bprogress\x18\t \x01(\v2\x1f.holdfast.migration.v1.ProgressR\bprogress\"t\n" +
+	"\bProgress\x12&\n" +
+	"\x0fcurrent_unix_ms\x18\x01 \x01(\x03R\rcurrentUnixMs\x12&\n" +
+	"\x0fchanged_unix_ms\x18\x02 \x01(\x03R\rchangedUnixMs\x12\x18\n" +
+	"\aloading\x18\x03 \x01(\bR\aloading\"b\n" +
 	"\bRevision\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12:\n" +
 	"\achanges\x18\x02 \x03(\v2 .holdfast.migration.v1.KeyChangeR\achanges\"\xc9\x01\n" +
@@ -1146,7 +1312,7 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05users\x18\x03 \x03(\fR\x05users\x12\x14\n" +
 	"\x05roles\x18\x04 \x03(\fR\x05roles\"\x15\n" +
-	"\x13ImportStatusRequest\"\xf6\x01\n" +
+	"\x13ImportStatusRequest\"\x96\x02\n" +
 	"\x0eImportResponse\x122\n" +
 	"\x05state\x18\x02 \x01(\v2\x1c.holdfast.migration.v1.StateR\x05state\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12)\n" +
@@ -1154,18 +1320,23 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x04keys\x18\x05 \x01(\x03R\x04keys\x12\x16\n" +
 	"\x06leases\x18\x06 \x01(\x03R\x06leases\x12\x14\n" +
 	"\x05users\x18\a \x01(\x03R\x05users\x12!\n" +
-	"\fauth_enabled\x18\b \x01(\bR\vauthEnabledJ\x04\b\x01\x10\x02\"\xf5\x01\n" +
+	"\fauth_enabled\x18\b \x01(\bR\vauthEnabled\x12\x1e\n" +
+	"\vnow_unix_ms\x18\t \x01(\x03R\tnowUnixMsJ\x04\b\x01\x10\x02\"\xd4\x02\n" +
 	"\x05State\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x122\n" +
 	"\x05claim\x18\x03 \x01(\v2\x1c.holdfast.migration.v1.ClaimR\x05claim\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12#\n" +
 	"\rbase_revision\x18\x05 \x01(\x03R\fbaseRevision\x12;\n" +
-	"\bfinished\x18\x06 \x01(\v2\x1f.holdfast.migration.v1.FinishedR\bfinished\"p\n" +
+	"\bfinished\x18\x06 \x01(\v2\x1f.holdfast.migration.v1.FinishedR\bfinished\x12 \n" +
+	"\fstep_unix_ms\x18\a \x01(\x03R\n" +
+	"stepUnixMs\x12;\n" +
+	"\bprogress\x18\b \x01(\v2\x1f.holdfast.migration.v1.ProgressR\bprogress\"\x9e\x01\n" +
 	"\bFinished\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12%\n" +
 	"\x0elease_sequence\x18\x02 \x01(\x04R\rleaseSequence\x12!\n" +
-	"\fauth_version\x18\x03 \x01(\x04R\vauthVersion*K\n" +
+	"\fauth_version\x18\x03 \x01(\x04R\vauthVersion\x12,\n" +
+	"\x12forced_at_revision\x18\x04 \x01(\x03R\x10forcedAtRevision*K\n" +
 	"\aPurpose\x12\x17\n" +
 	"\x13PURPOSE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0ePURPOSE_FOLLOW\x10\x01\x12\x13\n" +
@@ -1187,7 +1358,7 @@ func file_holdfast_migration_v1_migration_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_migration_v1_migration_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_migration_v1_migration_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_holdfast_migration_v1_migration_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_holdfast_migration_v1_migration_proto_goTypes = []any{
 	(Purpose)(0),                // 0: holdfast.migration.v1.Purpose
 	(*ImportRequest)(nil),       // 1: holdfast.migration.v1.ImportRequest
@@ -1196,14 +1367,15 @@ var file_holdfast_migration_v1_migration_proto_goTypes = []any{
 	(*Part)(nil),                // 4: holdfast.migration.v1.Part
 	(*Finish)(nil),              // 5: holdfast.migration.v1.Finish
 	(*Changes)(nil),             // 6: holdfast.migration.v1.Changes
-	(*Revision)(nil),            // 7: holdfast.migration.v1.Revision
-	(*KeyChange)(nil),           // 8: holdfast.migration.v1.KeyChange
-	(*Lease)(nil),               // 9: holdfast.migration.v1.Lease
-	(*Auth)(nil),                // 10: holdfast.migration.v1.Auth
-	(*ImportStatusRequest)(nil), // 11: holdfast.migration.v1.ImportStatusRequest
-	(*ImportResponse)(nil),      // 12: holdfast.migration.v1.ImportResponse
-	(*State)(nil),               // 13: holdfast.migration.v1.State
-	(*Finished)(nil),            // 14: holdfast.migration.v1.Finished
+	(*Progress)(nil),            // 7: holdfast.migration.v1.Progress
+	(*Revision)(nil),            // 8: holdfast.migration.v1.Revision
+	(*KeyChange)(nil),           // 9: holdfast.migration.v1.KeyChange
+	(*Lease)(nil),               // 10: holdfast.migration.v1.Lease
+	(*Auth)(nil),                // 11: holdfast.migration.v1.Auth
+	(*ImportStatusRequest)(nil), // 12: holdfast.migration.v1.ImportStatusRequest
+	(*ImportResponse)(nil),      // 13: holdfast.migration.v1.ImportResponse
+	(*State)(nil),               // 14: holdfast.migration.v1.State
+	(*Finished)(nil),            // 15: holdfast.migration.v1.Finished
 }
 var file_holdfast_migration_v1_migration_proto_depIdxs = []int32{
 	2,  // 0: holdfast.migration.v1.ImportRequest.claim:type_name -> holdfast.migration.v1.Claim
@@ -1211,22 +1383,24 @@ var file_holdfast_migration_v1_migration_proto_depIdxs = []int32{
 	4,  // 2: holdfast.migration.v1.ImportRequest.part:type_name -> holdfast.migration.v1.Part
 	5,  // 3: holdfast.migration.v1.ImportRequest.finish:type_name -> holdfast.migration.v1.Finish
 	0,  // 4: holdfast.migration.v1.Claim.purpose:type_name -> holdfast.migration.v1.Purpose
-	10, // 5: holdfast.migration.v1.Changes.auth:type_name -> holdfast.migration.v1.Auth
-	7,  // 6: holdfast.migration.v1.Changes.revisions:type_name -> holdfast.migration.v1.Revision
-	9,  // 7: holdfast.migration.v1.Changes.granted_leases:type_name -> holdfast.migration.v1.Lease
-	8,  // 8: holdfast.migration.v1.Revision.changes:type_name -> holdfast.migration.v1.KeyChange
-	13, // 9: holdfast.migration.v1.ImportResponse.state:type_name -> holdfast.migration.v1.State
-	2,  // 10: holdfast.migration.v1.State.claim:type_name -> holdfast.migration.v1.Claim
-	14, // 11: holdfast.migration.v1.State.finished:type_name -> holdfast.migration.v1.Finished
-	1,  // 12: holdfast.migration.v1.Migration.Import:input_type -> holdfast.migration.v1.ImportRequest
-	11, // 13: holdfast.migration.v1.Migration.ImportStatus:input_type -> holdfast.migration.v1.ImportStatusRequest
-	12, // 14: holdfast.migration.v1.Migration.Import:output_type -> holdfast.migration.v1.ImportResponse
-	12, // 15: holdfast.migration.v1.Migration.ImportStatus:output_type -> holdfast.migration.v1.ImportResponse
-	14, // [14:16] is the sub-list for method output_type
-	12, // [12:14] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	11, // 5: holdfast.migration.v1.Changes.auth:type_name -> holdfast.migration.v1.Auth
+	8,  // 6: holdfast.migration.v1.Changes.revisions:type_name -> holdfast.migration.v1.Revision
+	10, // 7: holdfast.migration.v1.Changes.granted_leases:type_name -> holdfast.migration.v1.Lease
+	7,  // 8: holdfast.migration.v1.Changes.progress:type_name -> holdfast.migration.v1.Progress
+	9,  // 9: holdfast.migration.v1.Revision.changes:type_name -> holdfast.migration.v1.KeyChange
+	14, // 10: holdfast.migration.v1.ImportResponse.state:type_name -> holdfast.migration.v1.State
+	2,  // 11: holdfast.migration.v1.State.claim:type_name -> holdfast.migration.v1.Claim
+	15, // 12: holdfast.migration.v1.State.finished:type_name -> holdfast.migration.v1.Finished
+	7,  // 13: holdfast.migration.v1.State.progress:type_name -> holdfast.migration.v1.Progress
+	1,  // 14: holdfast.migration.v1.Migration.Import:input_type -> holdfast.migration.v1.ImportRequest
+	12, // 15: holdfast.migration.v1.Migration.ImportStatus:input_type -> holdfast.migration.v1.ImportStatusRequest
+	13, // 16: holdfast.migration.v1.Migration.Import:output_type -> holdfast.migration.v1.ImportResponse
+	13, // 17: holdfast.migration.v1.Migration.ImportStatus:output_type -> holdfast.migration.v1.ImportResponse
+	16, // [16:18] is the sub-list for method output_type
+	14, // [14:16] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_migration_v1_migration_proto_init() }
@@ -1239,13 +1413,14 @@ func file_holdfast_migration_v1_migration_proto_init() {
 		(*ImportRequest_Part)(nil),
 		(*ImportRequest_Finish)(nil),
 	}
+	file_holdfast_migration_v1_migration_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_migration_v1_migration_proto_rawDesc), len(file_holdfast_migration_v1_migration_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

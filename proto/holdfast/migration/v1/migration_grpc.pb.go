@@ -4,8 +4,8 @@
 // - protoc             (unknown)
 // source: holdfast/migration/v1/migration.proto
 
-// The import of another cluster's data, which `holdfast migrate` drives. ImportRequest is stored in
-// the Raft log, and State in the database.
+// The import of another cluster's data, which `holdfast migrate` and `holdfast standby` drive. ImportRequest is
+// stored in the Raft log, and State in the database.
 
 package migrationv1
 

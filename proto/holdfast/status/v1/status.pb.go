@@ -1025,7 +1025,7 @@ type DescribeResponse struct {
 	// Unset if the node uses no external NATS server.
 	Bus    *v1.BusLink `protobuf:"bytes,6,opt,name=bus,proto3" json:"bus,omitempty"`
 	Leases *uint64     `protobuf:"varint,7,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
-	// A live migration is in progress, so client writes are refused.
+	// The cluster is a standby or the target of a live migration, so client writes are refused.
 	Importing bool    `protobuf:"varint,8,opt,name=importing,proto3" json:"importing,omitempty"`
 	Growth    *Growth `protobuf:"bytes,9,opt,name=growth,proto3" json:"growth,omitempty"`
 	// The last report of each backup process of the last 24 hours.
@@ -1059,7 +1059,9 @@ type DescribeResponse struct {
 	// half of the quota is in use.
 	NoHistory bool `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
 	// Older releases omit it.
-	Memory        *v1.MemoryBudget `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
+	Memory *v1.MemoryBudget `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
+	// Set while the cluster is a standby.
+	Standby       *Standby `protobuf:"bytes,70,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1269,6 +1271,78 @@ func (x *DescribeResponse) GetMemory() *v1.MemoryBudget {
 	return nil
 }
 
+func (x *DescribeResponse) GetStandby() *Standby {
+	if x != nil {
+		return x.Standby
+	}
+	return nil
+}
+
+// Standby describes how well a standby follows its primary.
+type Standby struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Time since the standby was last known to have all of the primary's revisions. Unset while it has no complete
+	// state of the primary.
+	LagMs *uint64 `protobuf:"varint,1,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	// Time since `holdfast standby run` last wrote to the standby.
+	SilentMs uint64 `protobuf:"varint,2,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`
+	// The primary has another history than the one that was copied.
+	PrimaryRefused bool `protobuf:"varint,3,opt,name=primary_refused,json=primaryRefused,proto3" json:"primary_refused,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Standby) Reset() {
+	*x = Standby{}
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standby) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standby) ProtoMessage() {}
+
+func (x *Standby) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standby.ProtoReflect.Descriptor instead.
+func (*Standby) Descriptor() ([]byte, []int) {
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Standby) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
+func (x *Standby) GetSilentMs() uint64 {
+	if x != nil {
+		return x.SilentMs
+	}
+	return 0
+}
+
+func (x *Standby) GetPrimaryRefused() bool {
+	if x != nil {
+		return x.PrimaryRefused
+	}
+	return false
+}
+
 // Disk is the state of a member's storage.
 type Disk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1284,7 +1358,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1370,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[11]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1383,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -1351,7 +1425,7 @@ type Compression struct {
 
 func (x *Compression) Reset() {
 	*x = Compression{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1437,7 @@ func (x *Compression) String() string {
 func (*Compression) ProtoMessage() {}
 
 func (x *Compression) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[12]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1450,7 @@ func (x *Compression) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compression.ProtoReflect.Descriptor instead.
 func (*Compression) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Compression) GetWanted() bool {
@@ -1426,7 +1500,7 @@ type Growth struct {
 
 func (x *Growth) Reset() {
 	*x = Growth{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1512,7 @@ func (x *Growth) String() string {
 func (*Growth) ProtoMessage() {}
 
 func (x *Growth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[13]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1525,7 @@ func (x *Growth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Growth.ProtoReflect.Descriptor instead.
 func (*Growth) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Growth) GetPeriodMs() uint64 {
@@ -1508,7 +1582,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1594,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[14]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1607,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReportRequest) GetName() string {
@@ -1586,7 +1660,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1672,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[15]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1685,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{16}
 }
 
 type BackupRecord struct {
@@ -1625,7 +1699,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1711,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[16]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1724,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BackupRecord) GetReport() *ReportRequest {
@@ -1682,7 +1756,7 @@ type Registration struct {
 
 func (x *Registration) Reset() {
 	*x = Registration{}
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[17]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1694,7 +1768,7 @@ func (x *Registration) String() string {
 func (*Registration) ProtoMessage() {}
 
 func (x *Registration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_status_v1_status_proto_msgTypes[17]
+	mi := &file_holdfast_status_v1_status_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1707,7 +1781,7 @@ func (x *Registration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registration.ProtoReflect.Descriptor instead.
 func (*Registration) Descriptor() ([]byte, []int) {
-	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_status_v1_status_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Registration) GetAnnouncement() *v1.Announcement {
@@ -1816,7 +1890,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\fauth_version\x18\x01 \x01(\x04R\vauthVersion\x12\x12\n" +
 	"\x04auth\x18\x02 \x01(\aR\x04auth\x12%\n" +
 	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\x16\n" +
-	"\x06leases\x18\x04 \x01(\aR\x06leases\"\x9e\n" +
+	"\x06leases\x18\x04 \x01(\aR\x06leases\"\xd5\n" +
 	"\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
@@ -1848,7 +1922,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"table_sums\x18) \x01(\v2\x1d.holdfast.status.v1.TableSumsR\ttableSums\x12\x1d\n" +
 	"\n" +
 	"no_history\x182 \x01(\bR\tnoHistory\x12;\n" +
-	"\x06memory\x18< \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memory\x1a>\n" +
+	"\x06memory\x18< \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memory\x125\n" +
+	"\astandby\x18F \x01(\v2\x1b.holdfast.status.v1.StandbyR\astandby\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -1858,7 +1933,12 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\a_leasesB\x12\n" +
 	"\x10_verified_age_msB\f\n" +
 	"\n" +
-	"_uptime_ms\"w\n" +
+	"_uptime_ms\"v\n" +
+	"\aStandby\x12\x1a\n" +
+	"\x06lag_ms\x18\x01 \x01(\x04H\x00R\x05lagMs\x88\x01\x01\x12\x1b\n" +
+	"\tsilent_ms\x18\x02 \x01(\x04R\bsilentMs\x12'\n" +
+	"\x0fprimary_refused\x18\x03 \x01(\bR\x0eprimaryRefusedB\t\n" +
+	"\a_lag_ms\"w\n" +
 	"\x04Disk\x12\"\n" +
 	"\n" +
 	"free_bytes\x18\x01 \x01(\x03H\x00R\tfreeBytes\x88\x01\x01\x12#\n" +
@@ -1940,7 +2020,7 @@ func file_holdfast_status_v1_status_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_status_v1_status_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_holdfast_status_v1_status_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(Severity)(0),            // 0: holdfast.status.v1.Severity
 	(Role)(0),                // 1: holdfast.status.v1.Role
@@ -1956,19 +2036,20 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	(*DescribeRequest)(nil),  // 11: holdfast.status.v1.DescribeRequest
 	(*TableSums)(nil),        // 12: holdfast.status.v1.TableSums
 	(*DescribeResponse)(nil), // 13: holdfast.status.v1.DescribeResponse
-	(*Disk)(nil),             // 14: holdfast.status.v1.Disk
-	(*Compression)(nil),      // 15: holdfast.status.v1.Compression
-	(*Growth)(nil),           // 16: holdfast.status.v1.Growth
-	(*ReportRequest)(nil),    // 17: holdfast.status.v1.ReportRequest
-	(*ReportResponse)(nil),   // 18: holdfast.status.v1.ReportResponse
-	(*BackupRecord)(nil),     // 19: holdfast.status.v1.BackupRecord
-	(*Registration)(nil),     // 20: holdfast.status.v1.Registration
-	nil,                      // 21: holdfast.status.v1.MemberDetails.RoundTripUsEntry
-	nil,                      // 22: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
-	nil,                      // 23: holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
-	(*v1.MemoryBudget)(nil),  // 24: holdfast.consensus.v1.MemoryBudget
-	(*v1.BusLink)(nil),       // 25: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 26: holdfast.consensus.v1.Announcement
+	(*Standby)(nil),          // 14: holdfast.status.v1.Standby
+	(*Disk)(nil),             // 15: holdfast.status.v1.Disk
+	(*Compression)(nil),      // 16: holdfast.status.v1.Compression
+	(*Growth)(nil),           // 17: holdfast.status.v1.Growth
+	(*ReportRequest)(nil),    // 18: holdfast.status.v1.ReportRequest
+	(*ReportResponse)(nil),   // 19: holdfast.status.v1.ReportResponse
+	(*BackupRecord)(nil),     // 20: holdfast.status.v1.BackupRecord
+	(*Registration)(nil),     // 21: holdfast.status.v1.Registration
+	nil,                      // 22: holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	nil,                      // 23: holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	nil,                      // 24: holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
+	(*v1.MemoryBudget)(nil),  // 25: holdfast.consensus.v1.MemoryBudget
+	(*v1.BusLink)(nil),       // 26: holdfast.consensus.v1.BusLink
+	(*v1.Announcement)(nil),  // 27: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -1981,33 +2062,34 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	1,  // 7: holdfast.status.v1.Instance.role:type_name -> holdfast.status.v1.Role
 	2,  // 8: holdfast.status.v1.Instance.health:type_name -> holdfast.status.v1.Health
 	10, // 9: holdfast.status.v1.Instance.details:type_name -> holdfast.status.v1.MemberDetails
-	24, // 10: holdfast.status.v1.Instance.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	21, // 11: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
-	14, // 12: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
-	20, // 13: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
-	25, // 14: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
-	16, // 15: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
-	19, // 16: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
-	22, // 17: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
+	25, // 10: holdfast.status.v1.Instance.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	22, // 11: holdfast.status.v1.MemberDetails.round_trip_us:type_name -> holdfast.status.v1.MemberDetails.RoundTripUsEntry
+	15, // 12: holdfast.status.v1.MemberDetails.disk:type_name -> holdfast.status.v1.Disk
+	21, // 13: holdfast.status.v1.DescribeResponse.services:type_name -> holdfast.status.v1.Registration
+	26, // 14: holdfast.status.v1.DescribeResponse.bus:type_name -> holdfast.consensus.v1.BusLink
+	17, // 15: holdfast.status.v1.DescribeResponse.growth:type_name -> holdfast.status.v1.Growth
+	20, // 16: holdfast.status.v1.DescribeResponse.backups:type_name -> holdfast.status.v1.BackupRecord
+	23, // 17: holdfast.status.v1.DescribeResponse.round_trip_us:type_name -> holdfast.status.v1.DescribeResponse.RoundTripUsEntry
 	4,  // 18: holdfast.status.v1.DescribeResponse.events:type_name -> holdfast.status.v1.Event
-	14, // 19: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
-	15, // 20: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
-	23, // 21: holdfast.status.v1.DescribeResponse.clock_offset_ms:type_name -> holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
+	15, // 19: holdfast.status.v1.DescribeResponse.disk:type_name -> holdfast.status.v1.Disk
+	16, // 20: holdfast.status.v1.DescribeResponse.compression:type_name -> holdfast.status.v1.Compression
+	24, // 21: holdfast.status.v1.DescribeResponse.clock_offset_ms:type_name -> holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
 	12, // 22: holdfast.status.v1.DescribeResponse.table_sums:type_name -> holdfast.status.v1.TableSums
-	24, // 23: holdfast.status.v1.DescribeResponse.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	17, // 24: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	26, // 25: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 26: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	11, // 27: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	17, // 28: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	5,  // 29: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	13, // 30: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	18, // 31: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	29, // [29:32] is the sub-list for method output_type
-	26, // [26:29] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	25, // 23: holdfast.status.v1.DescribeResponse.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	14, // 24: holdfast.status.v1.DescribeResponse.standby:type_name -> holdfast.status.v1.Standby
+	18, // 25: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	27, // 26: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 27: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	11, // 28: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	18, // 29: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 30: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	13, // 31: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	19, // 32: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	30, // [30:33] is the sub-list for method output_type
+	27, // [27:30] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }
@@ -2020,13 +2102,14 @@ func file_holdfast_status_v1_status_proto_init() {
 	file_holdfast_status_v1_status_proto_msgTypes[7].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_status_v1_status_proto_rawDesc), len(file_holdfast_status_v1_status_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -14,7 +14,7 @@ func (c cluster) causes(rows []*statusv1.Instance) []*statusv1.Finding {
 	lost := voters.where(func(m Instance) bool { return !m.replicates() })
 	slow := voters.where(func(m Instance) bool { return m.reports(DegradedPrefix) })
 	stopped, troubled := withHealth(rows, down), withHealth(rows, unhealthy).without(lost).without(slow)
-	if findings[0].GetSeverity() != ok {
+	if findings[0].GetSeverity() != ok && findings[0].GetText() != c.importing().GetText() {
 		troubled = nil // they report that same problem
 	}
 	for _, role := range []statusv1.Role{statusv1.Role_ROLE_WATCH_HUB, statusv1.Role_ROLE_LEASE_SERVICE} {

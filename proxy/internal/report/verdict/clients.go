@@ -24,7 +24,10 @@ func (c cluster) experience() []*statusv1.Finding {
 		return present(f)
 	}
 	if findings := present(c.damagedLeader(), c.refusedWrites(), c.noWatches(), c.noKeepalives()); len(findings) > 0 {
-		return findings
+		return present(append(findings, c.importing())...)
+	}
+	if f := c.importing(); f != nil {
+		return present(f)
 	}
 	if cutOff := c.withRole(statusv1.Role_ROLE_PROXY).where(Instance.failsClients); len(cutOff) > 0 {
 		return present(finding(degraded, "Check the connections from there to the leader and the watch-hubs.",
@@ -111,8 +114,6 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 		return finding(failed, c.freeSpace(fullest)+" Then run `holdfast ctl alarm disarm`.", WritesRefused+"the quota is full%s", use)
 	case len(low) > 0 && len(voters)-len(low) < c.quorum():
 		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", WritesRefused+"disk space is low on %s", low.names())
-	case c.current().GetImporting():
-		return finding(failed, "Finish it with `holdfast migrate cutover`.", WritesRefused+"a live migration into this cluster is in progress")
 	}
 	return nil
 }

@@ -19,7 +19,8 @@ func corruptAlarm(leader Instance) *statusv1.Finding {
 		id, err := strconv.ParseUint(match[1], 16, 64)
 		if err == nil && fenceid.Is(id) {
 			step := "Do not disarm it while the other side can accept writes. Run `holdfast migrate status`, and "
-			return finding(failed, step+manual, WritesRefused+"a CORRUPT alarm is the fence of a live migration")
+			return finding(failed, step+manual,
+				WritesRefused+"a CORRUPT alarm is the fence of a live migration or a promoted standby")
 		}
 	}
 	step := "Find the member with `holdfast ctl alarm list`, replace it, and run `holdfast ctl alarm disarm`."

@@ -1,0 +1,89 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/spf13/pflag"
+
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+const (
+	bumpDefault        = 1_000_000_000
+	atomicBytesDefault = 64 << 20
+	// atomicBytesMax keeps a message within the target's 4,096 parts, which are half full on average at worst.
+	atomicBytesMax = 384 << 20
+)
+
+var errOldStandby = errors.New("--to runs a release that cannot be a standby: upgrade all of its members")
+
+// Standby returns the command "holdfast standby".
+func Standby() process.Command {
+	group := process.Command{Use: "standby", Summary: "Keep a second cluster up to date, and make it the primary."}
+	for _, c := range []command{{
+		name: "run", summary: "Copy the primary into an empty cluster, and keep that standby up to date.",
+		help: "The standby serves reads and watches, and refuses writes. The command can be stopped and run again,\n" +
+			"and a second copy waits until the first stops. After a promotion it keeps the old primary fenced.",
+		flags: declareCopying, run: (*migrator).runStandby,
+	}, {
+		name: "promote", summary: "Make the standby the primary.",
+		help: "If the primary answers, it is fenced first, and nothing is lost. Otherwise the command needs --force,\n" +
+			"and both sites accept writes until the old primary can be reached and fenced.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareCutover(f, o)
+			f.BoolVar(&o.force, "force", false,
+				"Promote even if the primary does not answer, and lose its last writes. Without --from, do not ask it.")
+			f.Int64Var(&o.bump, "bump-revision", o.bump, "Number of revisions that a forced promotion skips.")
+		},
+		run: (*migrator).promote,
+	}, {
+		name: "lost", summary: "List the writes that only the old primary has after a forced promotion.",
+		help: "Give it the --from and --to of the promotion. It changes nothing.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareTempDir(f, o)
+			declareFormat(f, o)
+		},
+		run: (*migrator).lost,
+	}} {
+		c.standby = true
+		group.Commands = append(group.Commands, c.command())
+	}
+	return group
+}
+
+// runStandby is "standby run". Once the copy has begun, it waits for either side without limit.
+func (m *migrator) runStandby(ctx context.Context) error {
+	for first := true; ; first = false {
+		target, err := m.target.status(ctx)
+		if err == nil && first && target.GetState() != nil {
+			err = m.checkFlags(ctx, target.GetState())
+		}
+		switch {
+		case err != nil:
+		case target.GetNowUnixMs() == 0:
+			err = errOldStandby
+		case target.GetState().GetFinished() != nil:
+			err = m.guard(ctx, target)
+		default:
+			err = m.claimAndCopy(ctx, target)
+		}
+		if !errors.Is(err, errDisplaced) {
+			return m.ended(ctx, err)
+		}
+	}
+}
+
+// checkFlags returns an error if the source answers, and is not the cluster that the import in state copies.
+func (m *migrator) checkFlags(ctx context.Context, state *migrationv1.State) error {
+	source, err := m.probe(ctx)
+	if err == nil {
+		err = m.checkDirection(ctx)
+	}
+	if errors.Is(err, errSilent) {
+		return nil
+	}
+	return cmp.Or(err, checkSource(source, state))
+}
