@@ -41,6 +41,20 @@ func TestCommands(t *testing.T) {
 	}
 }
 
+func TestStandbyDrill(t *testing.T) {
+	r := newReader(t)
+	blocks := parse(read(t, root(t), "docs/standby.md")).blocks
+	require.NotEmpty(t, blocks)
+	r.shell.run(t, "export TMPDIR=$PWD")
+	for _, b := range blocks {
+		if b.language == "console" {
+			r.transcript(t, b.text)
+		} else {
+			r.script(t, b.text)
+		}
+	}
+}
+
 const readyLine = `holdfast: ready, clients at (\S+)\n`
 
 // defaultPort matches the ports of the pages, and the bases from which they compute ports.

@@ -49,6 +49,8 @@ func TestDashboardsAndRulesNameWhatIsThere(t *testing.T) {
 	_, err = pb.NewMaintenanceClient(conn).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE})
 	require.NoError(t, err)
 	shown := map[string]bool{"holdfast_watch_gaps_total": true, "holdfast_watch_backfills_total": true} // shown once there is a gap
+	// Only a standby shows this one, which tests/migrate reads.
+	shown["holdfast_standby_lag_seconds"] = true
 	for _, ports := range c.Ports {
 		if ports.Metrics == 0 || ports.Metrics == c.Ports["nats"].Metrics {
 			continue

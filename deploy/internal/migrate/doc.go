@@ -1,5 +1,5 @@
 // Package migrate implements the live migration of a running etcd into an empty Holdfast cluster:
-// "holdfast migrate run", "status", "cutover" and "abort".
+// "holdfast migrate run", "status", "cutover" and "abort". It also implements "holdfast standby"; see DESIGN.md.
 //
 // The commands keep no state of their own. The target stores the progress of the copy and the latest claim,
 // which is one command's exclusive right to send it numbered requests, or steps (see holdfast.migration.v1),
@@ -19,4 +19,5 @@
 //
 // A command that dies or stalls can thus leave both sides read-only, but not both writable. Any later
 // claim can end that: "abort" makes one at once, and "run" once the cutover's heartbeats have stopped.
+// The exceptions are "abort --force" and the forced promotion of a standby.
 package migrate
