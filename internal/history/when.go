@@ -53,7 +53,7 @@ func ParseWhen(text string, now time.Time) (When, error) {
 		}
 		return When{Time: now.Add(-ago), Ago: ago}, nil
 	}
-	named := strings.NewReplacer("NOON", "12:00", "MIDNIGHT", "0:00")
+	named := strings.NewReplacer("12 NOON", "12:00", "NOON", "12:00", "12 MIDNIGHT", "0:00", "MIDNIGHT", "0:00")
 	return parseTime(named.Replace(strings.ToUpper(text)), now)
 }
 
@@ -147,9 +147,14 @@ func parseTime(text string, now time.Time) (When, error) {
 func relativeDays(date string, now time.Time) []time.Time {
 	yesterday := now.AddDate(0, 0, -1)
 	const week = 7
+	latest := now
+	name, beforeToday := strings.CutPrefix(date, "LAST ")
+	if beforeToday {
+		latest = yesterday
+	}
 	for back := range week {
-		day := now.AddDate(0, 0, -back)
-		if len(date) >= len("MON") && strings.HasPrefix(strings.ToUpper(day.Weekday().String()), date) {
+		day := latest.AddDate(0, 0, -back)
+		if len(name) >= len("MON") && strings.HasPrefix(strings.ToUpper(day.Weekday().String()), name) {
 			return []time.Time{day, day.AddDate(0, 0, -week)}
 		}
 	}
