@@ -135,8 +135,7 @@ func (all members) whole() (ids map[string]uint64) {
 func (m *member) start(listed members, more ...string) *member {
 	m.process = launch.Start(m.t, exec.Command(m.program, slices.Concat([]string{
 		"--name", m.name, "--data-dir", m.dir, listed.flag(), "--listen-metrics-urls", m.metrics,
-		"--listen-client-urls", m.client, "--advertise-client-urls", m.client, "--listen-peer-urls", m.peer, "--initial-advertise-peer-urls", m.peer,
-	}, m.flags, more)...), timeout)
+	}, harness.URLFlags(m.client, m.peer), m.flags, more)...), timeout)
 	return m
 }
 
@@ -162,11 +161,7 @@ func (m *member) await(text string) {
 func (m *member) waits(reason string) {
 	m.t.Helper()
 	m.await("looking for a cluster")
-	require.EventuallyWithT(m.t, func(c *assert.CollectT) {
-		code, body := framework.Get(m.t, m.metrics+"/health")
-		require.Equal(c, http.StatusServiceUnavailable, code)
-		require.Contains(c, body, reason)
-	}, timeout, poll)
+	harness.AwaitProbe(m.t, m.metrics+"/health", http.StatusServiceUnavailable, reason, timeout, poll)
 	for _, path := range []string{"/livez", "/metrics"} {
 		code, _ := framework.Get(m.t, m.metrics+path)
 		require.Equal(m.t, http.StatusOK, code, path)

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -75,8 +74,7 @@ func (s *server) start(args ...string) {
 
 func (s *server) stop() {
 	s.t.Helper()
-	require.NoError(s.t, s.process.Process.Signal(syscall.SIGTERM))
-	require.Zero(s.t, s.process.ExitCode(s.t))
+	require.Zero(s.t, s.process.Stop(s.t))
 }
 
 func (s *server) read(file string) string {

@@ -3,14 +3,12 @@ package identity
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -63,8 +61,7 @@ func (p *process) peerURL() string    { return p.url(2380) }
 func (p *process) metricsURL() string { return p.url(2381) }
 
 func (p *process) stop() *process {
-	require.NoError(p.t, p.run.Signal(syscall.SIGTERM))
-	p.run.ExitCode(p.t)
+	p.run.Stop(p.t)
 	return p
 }
 
@@ -75,29 +72,13 @@ func (p *process) await(text string) {
 
 // get requests a route of the metrics URL. The code is 0 if the process does not answer.
 func (p *process) get(path string) (code int, body string) {
-	request, err := http.NewRequestWithContext(p.t.Context(), http.MethodGet, p.metricsURL()+path, nil)
-	require.NoError(p.t, err)
-	request.Close = true
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return 0, err.Error()
-	}
-	defer response.Body.Close()
-	data, err := io.ReadAll(response.Body)
-	if err != nil {
-		return 0, err.Error()
-	}
-	return response.StatusCode, string(data)
+	return harness.Probe(p.t, p.metricsURL()+path)
 }
 
 // answers waits until a route of the metrics URL has the status code and contains the text.
 func (p *process) answers(path string, code int, text string) {
 	p.t.Helper()
-	require.EventuallyWithT(p.t, func(c *assert.CollectT) {
-		got, body := p.get(path)
-		require.Equal(c, code, got, body)
-		require.Contains(c, body, text)
-	}, timeout, poll, p.machine)
+	harness.AwaitProbe(p.t, p.metricsURL()+path, code, text, timeout, poll)
 }
 
 func (p *process) client() *clientv3.Client { return harness.Login(p.t, "", "", p.clientURL()) }

@@ -3,7 +3,6 @@ package tls
 import (
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
@@ -53,12 +53,10 @@ func newMember(t *testing.T) *member {
 
 // urlFlags returns the flags for https on all ports but plain, followed by more.
 func (m *member) urlFlags(more ...string) []string {
-	return append([]string{
+	return slices.Concat(harness.URLFlags("https://"+m.client, "https://"+m.peer), []string{
 		"--data-dir=data", "--initial-cluster=default=https://" + m.peer,
-		"--listen-client-urls=https://" + m.client, "--advertise-client-urls=https://" + m.client,
-		"--listen-peer-urls=https://" + m.peer, "--initial-advertise-peer-urls=https://" + m.peer,
 		"--listen-metrics-urls=https://" + m.metrics + ",http://" + m.plain,
-	}, more...)
+	}, more)
 }
 
 // flags is like urlFlags, with mutual TLS.
@@ -70,15 +68,7 @@ func (m *member) start(t *testing.T, program string, args []string) {
 	cmd := exec.Command(framework.Program(t, program), args...)
 	cmd.Dir, cmd.SysProcAttr = m.dir, runner.ChildAttributes()
 	m.process = launch.Start(t, cmd, timeout)
-	require.Eventually(t, func() bool {
-		response, err := http.Get("http://" + m.plain + "/health")
-		if err != nil {
-			return false
-		}
-		defer response.Body.Close()
-		io.Copy(io.Discard, response.Body)
-		return response.StatusCode == http.StatusOK
-	}, timeout, tick)
+	harness.AwaitProbe(t, "http://"+m.plain+"/health", http.StatusOK, "", timeout, tick)
 }
 
 func (m *member) awaitLog(t *testing.T, texts ...string) {

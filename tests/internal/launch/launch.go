@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -131,4 +132,11 @@ func (p *Process) Signal(signal os.Signal) error { return p.child.Signal(signal)
 func (p *Process) Kill() {
 	_ = p.Signal(os.Kill)
 	<-p.exited
+}
+
+// Stop sends SIGTERM to the process, which must be running, and returns its exit code.
+func (p *Process) Stop(tb testing.TB) int {
+	tb.Helper()
+	require.NoError(tb, p.Signal(syscall.SIGTERM))
+	return p.ExitCode(tb)
 }
