@@ -350,7 +350,8 @@ func logIn(b tab) {
 	b.awaitText("#keys tbody", "/team/1")
 	b.click("#view")
 	b.awaitText("#keys tbody", "/team/a/config")
-	b.await(`document.querySelectorAll("#keys tbody tr").length == 1 && document.querySelector("nav").textContent == "KeysTimelineLeases"`)
+	b.await(`document.querySelectorAll("#keys tbody tr").length == 1 &&
+		document.querySelector("nav").textContent == "KeysChangesLeases"`)
 	b.await(`location.hash = "#key?key=%s"`, id("/team/b/secret"))
 	b.awaitText("#error", "permission denied")
 	b.await(`!document.body.textContent.includes("hidden")`)

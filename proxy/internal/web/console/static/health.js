@@ -60,6 +60,6 @@ function processCard(p) {
 }
 
 /** @type {(events: Happening[], limit: number) => Element} */
-export const timeline = (events, limit) => card('events', 'What happened', events.length > limit && h('a', {href: '#events'}, 'All events'),
+export const eventList = (events, limit) => card('events', 'What happened', events.length > limit && h('a', {href: '#events'}, 'All events'),
   table(['When', 'Event'], events.slice(-limit).reverse().map(e => [new Date(Date.now() - e.ageMs).toLocaleString(), e.text]),
     'No member remembers an event.'));

@@ -26,7 +26,7 @@ export async function keys(page) {
   const [prefix, from] = ['prefix', 'from'].map(name => page.parameters.get(name) ?? '');
   const target = (/** @type {string} */ prefix, button = '') => address(button === 'changes' ? 'timeline' : 'keys', {prefix, ...button === 'follow' && {tail: '1'}});
   const result = h('div', {class: 'row'});
-  page.main.append(prefixForm(prefix, target, h('button', {id: 'browse'}, 'Browse'), h('button', {id: 'follow'}, 'Live tail'), h('button', {id: 'changes'}, 'Timeline')),
+  page.main.append(prefixForm(prefix, target, h('button', {id: 'browse'}, 'Browse'), h('button', {id: 'follow'}, 'Live tail'), h('button', {id: 'changes'}, 'Changes')),
     breadcrumbs(prefix), result);
   if (page.parameters.has('tail')) return tail(page, prefix, result);
 

@@ -19,7 +19,7 @@ const pages = new Map([
   ['key', {show: key, title: '', root: false}],
   ['create', {show: create, title: '', root: false, writes: true}],
   ['edit', {show: edit, title: '', root: false, writes: true}],
-  ['timeline', {show: timeline, title: 'Timeline', root: false}],
+  ['timeline', {show: timeline, title: 'Changes', root: false}],
   ['undo', {show: undo, title: '', root: false, writes: true}],
   ['leases', {show: leases, title: 'Leases', root: false}],
   ['watches', {show: watches, title: 'Watches', root: true}],

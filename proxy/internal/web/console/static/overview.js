@@ -4,7 +4,7 @@
 import {address} from './address.js';
 import {every, get} from './api.js';
 import {bytes, card, dim, h, keyLink, number, prefixLink, redraw, table, text} from './dom.js';
-import {processes, quota, timeline, verdict} from './health.js';
+import {eventList, processes, quota, verdict} from './health.js';
 import {traffic} from './traffic.js';
 
 /**
@@ -38,7 +38,7 @@ export async function overview(page) {
     health.replaceChildren(verdict(state.findings));
     cluster.replaceChildren(processes(state.cluster, state.processes));
     totals.replaceChildren(spaceCard(state), countsCard(state));
-    redraw(happened, timeline(state.events, rows));
+    redraw(happened, eventList(state.events, rows));
   });
   every(page, 2, async () => {
     const load = await get(page, 'load');
@@ -120,5 +120,5 @@ export async function watches(page) {
 
 /** @param {Page} page */
 export async function events(page) {
-  every(page, 2, async () => redraw(page.main, timeline((await get(page, 'overview')).events, Infinity)));
+  every(page, 2, async () => redraw(page.main, eventList((await get(page, 'overview')).events, Infinity)));
 }

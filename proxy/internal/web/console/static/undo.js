@@ -41,7 +41,7 @@ async function confirm(page, leased) {
   show(page, h('p', {id: 'outcome', class: result.error ? 'bad' : '', role: 'status'},
     result.error ? `The undo stopped: ${result.error}. As far as is known, it has ${done(result)}.` : `The undo has ${done(result)}.`),
   ...leftAlone(result),
-  actions(result.error && h('button', {click: () => undo(page).catch(report)}, 'Preview the rest'), h('a', {href: '#timeline'}, 'Timeline')));
+  actions(result.error && h('button', {click: () => undo(page).catch(report)}, 'Preview the rest'), h('a', {href: '#timeline'}, 'Changes')));
 }
 
 /**
