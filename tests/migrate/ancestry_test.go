@@ -57,8 +57,11 @@ func TestAnotherHistoryIsRefused(t *testing.T) {
 		"old disk, compacted":        {rollback: oldDisk, simulated: true, compacted: true},
 		"etcd restored":              {rollback: restoredBy("etcdutl"), etcd: true, paused: true},
 		"etcd restored, compacted":   {rollback: restoredBy("etcdutl"), etcd: true, compacted: true, erased: true},
-		"etcd bumped":                {rollback: restoredBy("etcdutl", "--bump-revision=1000", "--mark-compacted"), etcd: true},
-		"etcd wiped":                 {rollback: wiped, etcd: true, compacted: true},
+		"etcd bumped": {
+			rollback: restoredBy("etcdutl", "--bump-revision=1000", "--mark-compacted"),
+			etcd:     true,
+		},
+		"etcd wiped": {rollback: wiped, etcd: true, compacted: true},
 	} {
 		sim.RunIf(t, c.simulated, name, func(t *testing.T) {
 			var source *side

@@ -288,7 +288,8 @@ func TestStandbyRefusals(t *testing.T) {
 		m.standby(t, "lost").fails(t, "has not been promoted")
 		m.start(t, "run").fails(t, "is a standby")
 		force := []string{"standby", "promote", "--force", "--yes", "--to", standby.Endpoints()[0]}
-		startProgram(t, "holdfast", append(force, fmt.Sprint("--bump-revision=", math.MaxInt64))...).fails(t, "cannot be raised")
+		startProgram(t, "holdfast", append(force, fmt.Sprint("--bump-revision=", math.MaxInt64))...).fails(t,
+			"cannot be raised")
 		require.True(t, small.has(t, "precious") && small.writable(t))
 		m.requireEqual(t)
 		m.requireWritable(t, true, false)

@@ -59,6 +59,10 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		_, err = client.KeepAliveOnce(ctx, lease.ID)
 		require.NoError(t, err)
 		require.True(t, (<-client.Watch(ctx, "watch", clientv3.WithCreatedNotify(), clientv3.WithRev(2))).Created)
+		require.True(t, (<-client.Watch(ctx, "empty", clientv3.WithRange("a"))).Canceled)
+		_, err = client.UserAdd(ctx, "guest", password)
+		require.NoError(t, err)
+		require.True(t, (<-harness.Login(t, "guest", password, r.ClientURL(r.proxy)).Watch(ctx, "denied")).Canceled)
 		login, err := client.Authenticate(ctx, "root", password)
 		require.NoError(t, err)
 		require.NoError(t, r.post(ctx, "/v3/kv/range", map[string][]byte{"key": []byte("json"), "range_end": []byte("z")},
@@ -73,13 +77,15 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		has(t, byKey("if"), ".txn.compare.count", 1, ".txn.success.count", 2, ".txn.success.key", "then",
 			".txn.success.lease", lease.ID, ".txn.failure.type", "DeleteRange", ".txn.succeeded", false, ".txn.read_only", false)
 		has(t, byKey("watch"), "rpc.method", "Watch", ".request.revision", 2, "user.name", "root")
+		has(t, byKey("empty"), "rpc.response.status_code", "INVALID_ARGUMENT")
+		has(t, byKey("denied"), "rpc.response.status_code", "PERMISSION_DENIED", "user.name", "guest")
 		has(t, byKey("json"), "client.address", "192.0.2.7", "user.name", "root", ".response.count", 1)
 		require.Contains(t, byKey("json").events, "encode")
 		has(t, only(t, having(spans, "rpc.method", "DeleteRange")), "rpc.response.status_code", "INVALID_ARGUMENT")
 		has(t, named(spans, "etcdserverpb.Auth/Authenticate")[0], "user.name", "root")
 		has(t, only(t, named(spans, "etcdserverpb.Lease/LeaseGrant")), ".lease.hex", fmt.Sprintf("%016x", lease.ID))
 		has(t, only(t, named(spans, "etcdserverpb.Lease/LeaseKeepAlive")), ".lease.id", lease.ID, ".lease.ttl_s", 60)
-		require.Contains(t, show(r.collector.of(only(t, named(spans, "etcdserverpb.Auth/UserAdd")).trace)), "fsync "+r.leader)
+		require.Contains(t, show(r.collector.of(named(spans, "etcdserverpb.Auth/UserAdd")[0].trace)), "fsync "+r.leader)
 		has(t, byKey("mistake"), "rpc.response.status_code", "NOT_FOUND", "error.type", "")
 		for _, s := range r.collector.of(byKey("mistake").trace) {
 			require.False(t, s.failed, s.name)

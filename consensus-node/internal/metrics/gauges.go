@@ -191,7 +191,8 @@ var (
 	gatesDesc  = prometheus.NewDesc("etcd_server_feature_enabled", "1 if a feature gate is enabled, 0 otherwise.", []string{"name", "stage"}, nil)
 
 	standbyLagDesc = prometheus.NewDesc("holdfast_standby_lag_seconds",
-		"How far this standby is behind its primary; +Inf while it has no complete copy. Only a standby reports it.", nil, nil)
+		"How far this standby is behind its primary; +Inf while it has no complete copy. Only a standby reports it.",
+		nil, nil)
 	degradedDesc = prometheus.NewDesc("holdfast_member_degraded",
 		"1 while this member is much slower than the others for this cause, and therefore does not lead or serve them.", []string{"cause"}, nil)
 )

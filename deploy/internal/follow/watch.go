@@ -88,7 +88,10 @@ func (w *watcher) watch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: max(w.revision, 1), Fragment: holdfast}
+	create := &pb.WatchCreateRequest{
+		Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: max(w.revision, 1),
+		Fragment: holdfast,
+	}
 	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the error
 	for w.partial = nil; ; {
 		w.idleSince.Store(time.Now().UnixNano())

@@ -60,7 +60,8 @@ func (m *migrator) checkBeforeClaim(ctx context.Context, target *migrationv1.Imp
 	}
 	err := m.checkKeys(ctx, target.GetRevision())
 	if errors.Is(err, follow.ErrCompacted) {
-		return fmt.Errorf("%w: it was refused before, and has compacted revision %d since", follow.ErrDiverged, target.GetRevision())
+		return fmt.Errorf("%w: it was refused before, and has compacted revision %d since", follow.ErrDiverged,
+			target.GetRevision())
 	}
 	return err
 }
@@ -83,7 +84,8 @@ func (c *copier) verify(ctx context.Context, from follow.State, verified time.Ti
 	return c.checkKeys(ctx, from.Revision)
 }
 
-// checkKeys compares all keys of both sides at a revision. It returns follow.ErrCompacted if the source no longer has it.
+// checkKeys compares all keys of both sides at a revision. It returns follow.ErrCompacted if the
+// source no longer has it.
 func (m *migrator) checkKeys(ctx context.Context, revision int64) error {
 	if m.sameHash(ctx, revision) {
 		return nil
@@ -107,7 +109,10 @@ func (m *migrator) sameHash(ctx context.Context, revision int64) bool {
 	defer cancel()
 	var hashes [2]uint32
 	group, ctx := errgroup.WithContext(ctx)
-	for i, side := range []pb.MaintenanceClient{pb.NewMaintenanceClient(m.source.Client), pb.NewMaintenanceClient(m.target)} {
+	for i, side := range []pb.MaintenanceClient{
+		pb.NewMaintenanceClient(m.source.Client),
+		pb.NewMaintenanceClient(m.target),
+	} {
 		group.Go(func() error {
 			response, err := side.HashKV(ctx, &pb.HashKVRequest{Revision: revision})
 			hashes[i] = response.GetHash()
@@ -173,7 +178,8 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 		differing[deleted[0]] = true
 	}
 	for key := range differing {
-		return nil, fmt.Errorf("%w: its key %q does not follow from the target's revision %d", follow.ErrDiverged, key, l.head)
+		return nil, fmt.Errorf("%w: its key %q does not follow from the target's revision %d", follow.ErrDiverged,
+			key, l.head)
 	}
 	slices.Sort(deleted)
 	return deleted, nil
@@ -201,7 +207,8 @@ func checkCounters(snapshot *follow.Snapshot, state *migrationv1.State, copied i
 	first := state.GetClaim()
 	entries, revisions := int64(snapshot.Index-first.GetSnapshotIndex()), snapshot.Revision-first.GetSnapshotRevision()
 	if first.GetSnapshotIndex() != 0 && revisions > 0 && entries < revisions {
-		return fmt.Errorf("%w: its Raft index %d is too low for revision %d", follow.ErrDiverged, snapshot.Index, snapshot.Revision)
+		return fmt.Errorf("%w: its Raft index %d is too low for revision %d", follow.ErrDiverged, snapshot.Index,
+			snapshot.Revision)
 	}
 	return sameGeneration(state, snapshot.Generation)
 }

@@ -53,7 +53,9 @@ func keyAfter(page *pb.RangeResponse) []byte {
 }
 
 // read reads ranges from one side, in a transaction if there are several.
-func (m *migrator) read(ctx context.Context, side string, kv pb.KVClient, ranges []*pb.RangeRequest) (all []*pb.RangeResponse, _ error) {
+func (m *migrator) read(ctx context.Context, side string, kv pb.KVClient,
+	ranges []*pb.RangeRequest,
+) (all []*pb.RangeResponse, _ error) {
 	if len(ranges) == 1 {
 		once := func(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
 			response, err := kv.Range(ctx, r)

@@ -261,7 +261,8 @@ func (a *attempt) recover(ctx context.Context, cause error) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("%w; %w; the source stays fenced, because the target may be open: once it responds, %s", failed, err, a.neitherWritable())
+			return fmt.Errorf("%w; %w; the source stays fenced, because the target may be open: once it responds, %s",
+				failed, err, a.neitherWritable())
 		}
 		upTo = claim.fence()
 	} else {
@@ -272,7 +273,8 @@ func (a *attempt) recover(ctx context.Context, cause error) error {
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w; %w; the target is closed and the source may be fenced: once it responds, %s", failed, err, a.neitherWritable())
+		return fmt.Errorf("%w; %w; the target is closed and the source may be fenced: once it responds, %s", failed,
+			err, a.neitherWritable())
 	case len(remaining) > 0 || a.fencePending || errors.Is(cause, errDisplaced):
 		return fmt.Errorf(`%w; "holdfast migrate status" shows which side accepts writes`, failed)
 	}

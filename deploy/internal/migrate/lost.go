@@ -65,7 +65,8 @@ func (m *migrator) listWrites(snapshot *follow.Snapshot, after int64) error {
 	}
 	fmt.Fprintf(m.stderr, "Writes that only the old primary has, after revision %d: %d.\n", after, count)
 	if snapshot.CompactRevision > after {
-		fmt.Fprintf(m.stderr, "It was compacted at revision %d. Up to there, the list lacks deletions and overwritten values.\n",
+		fmt.Fprintf(m.stderr,
+			"It was compacted at revision %d. Up to there, the list lacks deletions and overwritten values.\n",
 			snapshot.CompactRevision)
 	}
 	return nil

@@ -118,7 +118,8 @@ func (m *migrator) promoteByForce(ctx context.Context, source *pb.ResponseHeader
 				`let "holdfast standby run" finish the copy, or restore a backup; nothing was changed`)
 		case !confirmed:
 			fmt.Fprint(m.stdout, describeCopy(target))
-			err := m.confirm(ctx, "Promote the standby without them?", "a forced promotion loses the writes that were not copied")
+			err := m.confirm(ctx, "Promote the standby without them?",
+				"a forced promotion loses the writes that were not copied")
 			if err != nil {
 				return err
 			}
@@ -143,9 +144,11 @@ func (m *migrator) reportForced(ctx context.Context, promoted *claim, answers bo
 	if answers && m.raise(ctx, promoted.fence()) == nil {
 		notice = "The old primary is fenced."
 	}
-	_, err := fmt.Fprintf(m.stdout, "The standby is now the primary, with %d keys and %d leases. Move the clients to it.\n"+
-		"Its revision was raised from %d to %d, and each lease has its full TTL.\n%s\n",
-		target.GetKeys(), target.GetLeases(), target.GetState().GetFinished().GetForcedAtRevision(), target.GetRevision(), notice)
+	_, err := fmt.Fprintf(m.stdout,
+		"The standby is now the primary, with %d keys and %d leases. Move the clients to it.\n"+
+			"Its revision was raised from %d to %d, and each lease has its full TTL.\n%s\n",
+		target.GetKeys(), target.GetLeases(), target.GetState().GetFinished().GetForcedAtRevision(),
+		target.GetRevision(), notice)
 	return err
 }
 

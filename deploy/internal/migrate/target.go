@@ -71,7 +71,8 @@ func (t *target) status(ctx context.Context) (*migrationv1.ImportResponse, error
 // leases returns the granted TTL of each of the target's leases.
 func (t *target) leases(ctx context.Context) (map[int64]int64, error) {
 	request := &changelogv1.ChangesRequest{Revision: math.MaxInt64, State: true}
-	response, err := connect.Call(ctx, t.log, "read the target's leases", changelogv1.NewChangelogClient(t).Changes, request)
+	response, err := connect.Call(ctx, t.log, "read the target's leases",
+		changelogv1.NewChangelogClient(t).Changes, request)
 	ttls := map[int64]int64{}
 	for _, lease := range response.GetState().GetLeases() {
 		ttls[lease.GetId()] = lease.GetTtlS()
@@ -84,7 +85,8 @@ func (t *target) asSource() *follow.Source {
 	return &follow.Source{Client: t.logins[t.current.Load()], Logger: t.log}
 }
 
-// complete reports whether the target has all keys of the source as of its revision, and has reached the first snapshot.
+// complete reports whether the target has all keys of the source as of its revision, and has
+// reached the first snapshot.
 func complete(target *migrationv1.ImportResponse) bool {
 	state := target.GetState()
 	return target.GetRevision() >= max(state.GetBaseRevision(), state.GetClaim().GetSnapshotRevision())

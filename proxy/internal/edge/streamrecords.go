@@ -2,9 +2,12 @@ package edge
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -78,7 +81,7 @@ func (w *watchCreations) SendMsg(message any) error {
 		response := &pb.WatchResponse{}
 		err := proto.Unmarshal(data, response)
 		if response.GetCanceled() {
-			err = status.Error(codes.Canceled, response.GetCancelReason())
+			err = refusalOf(response.GetCancelReason())
 		}
 		w.finishOldest(response, err)
 	}
@@ -103,4 +106,14 @@ func (w *watchCreations) finishOldest(response any, err error) {
 	r.decoded.response = response
 	r.Add(stage.Stage{Name: stage.ReadBarrier, Start: r.received, End: stage.Now()})
 	w.edge.finish(r, err)
+}
+
+// refusalOf returns the error behind the reason for which a watch was not created. The reason is the
+// text of one of etcd's errors, or else says what is wrong with the request.
+func refusalOf(reason string) error {
+	_, message, _ := strings.Cut(reason, " desc = ")
+	if known, ok := errors.AsType[rpctypes.EtcdError](rpctypes.Error(errors.New(message))); ok {
+		return status.Error(known.Code(), message)
+	}
+	return status.Error(codes.InvalidArgument, reason)
 }

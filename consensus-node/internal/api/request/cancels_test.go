@@ -250,9 +250,12 @@ func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		answered := make(chan *consensusv1.Answer, waitingMax+3)
-		a := &arrival{dispatcher: d, ctx: t.Context(), long: &long, reply: func(_ *consensusv1.Call, answer *consensusv1.Answer) {
-			answered <- answer
-		}}
+		a := &arrival{
+			dispatcher: d, ctx: t.Context(), long: &long,
+			reply: func(_ *consensusv1.Call, answer *consensusv1.Answer) {
+				answered <- answer
+			},
+		}
 		compact := func(id uint64, outcome error) {
 			d.submit(a.of(nil), &consensusv1.Call{Id: id}, work{
 				write: &journalv1.Command{Command: &journalv1.Command_Compact{}},

@@ -27,7 +27,8 @@ func (c cluster) importing() *statusv1.Finding {
 	}
 	switch {
 	case standby.GetPrimaryRefused():
-		return finding(failed, `The standby may have the only good copy: see "A restored or wiped primary" in docs/standby.md.`,
+		return finding(failed,
+			`The standby may have the only good copy: see "A restored or wiped primary" in docs/standby.md.`,
 			"%s. It has stopped following, because the primary was restored or wiped", state)
 	case silent > standbyLagMax:
 		return finding(degraded, "Check that it runs, and read its log. If the primary is lost, see docs/standby.md.",
@@ -35,7 +36,8 @@ func (c cluster) importing() *statusv1.Finding {
 	case standby.LagMs == nil:
 		return finding(degraded, "The log of `holdfast standby run` shows the progress.", "%s", state)
 	case lag > standbyLagMax:
-		return finding(degraded, "Check the primary and the link to it. If the primary is lost, see docs/standby.md.", "%s", state)
+		return finding(degraded, "Check the primary and the link to it. If the primary is lost, see docs/standby.md.",
+			"%s", state)
 	}
 	return finding(ok, "", "%s. Reads and watches work, and writes are refused", state)
 }

@@ -120,9 +120,15 @@ func TestFindings(t *testing.T) {
 		{"corruption", func(c cluster) { c.complain("alarm:CORRUPT", n1) }, "^FAILED Writes are refused: a CORRUPT"},
 		{"one full disk", func(c cluster) { c.complain(lowDisk, n3) }, lastOne},
 		{"two full disks", func(c cluster) { c.complain(lowDisk, n2, n3) }, "^FAILED Writes are refused: disk space is low on n2, n3"},
-		{"an import under an older leader", func(c cluster) { c[n1].Description, c[n2].Description.Importing = nil, true }, "^WARNING .*live migration"},
+		{"an import under an older leader", func(c cluster) {
+			c[n1].Description, c[n2].Description.Importing = nil,
+				true
+		}, "^WARNING .*live migration"},
 		{"a standby", standby(&statusv1.Standby{LagMs: new(uint64(300))}), "^OK This standby is 0.3 s behind"},
-		{"a standby without its primary", standby(&statusv1.Standby{LagMs: new(uint64(60_000))}), "^DEGRADED .* 60.0 s behind"},
+		{
+			"a standby without its primary", standby(&statusv1.Standby{LagMs: new(uint64(60_000))}),
+			"^DEGRADED .* 60.0 s behind",
+		},
 		{"a standby during its first copy", standby(&statusv1.Standby{}), "^DEGRADED .*no complete copy"},
 		{"a standby without its command", standby(&statusv1.Standby{SilentMs: 60_000}), "^DEGRADED .*sent nothing for 60 s"},
 		{"a standby of a restored primary", standby(&statusv1.Standby{PrimaryRefused: true}), "^FAILED .*restored or wiped"},
