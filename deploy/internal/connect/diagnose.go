@@ -63,7 +63,7 @@ func (d diagnosis) cause(ctx context.Context) string {
 			return &tls.Certificate{}, nil
 		}
 	}
-	err := probe(ctx, socket, settings)
+	err := d.probe(ctx, socket, settings)
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
 	op, ok := errors.AsType[*net.OpError](err)
@@ -86,10 +86,10 @@ func (d diagnosis) cause(ctx context.Context) string {
 }
 
 // probe makes a TLS connection and sends no data on it.
-func probe(ctx context.Context, socket config.Socket, settings *tls.Config) error {
+func (d *Dialer) probe(ctx context.Context, socket config.Socket, settings *tls.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	plain, err := dialResponsive(ctx, host.Current(), socket)
+	plain, err := d.dialResponsive(ctx, host.Current(), socket)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -63,7 +64,8 @@ type Dialer struct {
 	// preferTLS is true if a TLS flag is set. As in etcdctl, endpoints without a scheme then use TLS.
 	preferTLS      bool
 	user, password string
-	prefix         string // of the flags
+	prefix         string       // of the flags
+	received       atomic.Int64 // bytes
 }
 
 // Dialer reads the credential files. logger receives the results of reloading the TLS files. Errors
@@ -102,7 +104,7 @@ func (d *Dialer) Dial(endpoint string) (*grpc.ClientConn, error) {
 			if err != nil { // grpcclient leaves an address without a port to the dialer
 				socket = config.Socket{Network: "tcp", Address: address}
 			}
-			return dialResponsive(ctx, from, socket)
+			return d.dialResponsive(ctx, from, socket)
 		}),
 		grpc.WithUnaryInterceptor(explained.unary), grpc.WithStreamInterceptor(explained.stream),
 	}}, explained.target)

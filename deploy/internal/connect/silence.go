@@ -3,6 +3,7 @@ package connect
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/config"
@@ -14,20 +15,27 @@ import (
 const silenceMax = 2 * time.Second
 
 // dialResponsive returns a connection that closes itself if the endpoint stays silent, as a paused process does.
-func dialResponsive(ctx context.Context, from *host.Host, socket config.Socket) (net.Conn, error) {
+func (d *Dialer) dialResponsive(ctx context.Context, from *host.Host, socket config.Socket) (net.Conn, error) {
 	conn, err := from.DialWithin(ctx, silenceMax, socket.Network, socket.Address)
 	if err != nil {
 		return nil, err
 	}
-	return responsiveConn{conn, time.AfterFunc(silenceMax, func() { _ = conn.Close() })}, nil
+	return responsiveConn{conn, time.AfterFunc(silenceMax, func() { _ = conn.Close() }), &d.received}, nil
 }
 
 type responsiveConn struct {
 	net.Conn
-	silence *time.Timer
+	silence  *time.Timer
+	received *atomic.Int64
 }
 
 func (c responsiveConn) Read(buffer []byte) (int, error) {
 	defer c.silence.Stop()
-	return c.Conn.Read(buffer)
+	n, err := c.Conn.Read(buffer)
+	c.received.Add(int64(n))
+	return n, err
 }
+
+// Received returns the number of bytes that have arrived from all endpoints. It grows while a large message is
+// on its way over a slow link.
+func (c *Client) Received() int64 { return c.dialer.received.Load() }

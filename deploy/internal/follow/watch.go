@@ -112,12 +112,15 @@ func (w *watcher) watch(ctx context.Context) error {
 // stallMax is how long a watch may stay silent while the source is known to have later revisions.
 const stallMax = 10 * timing.T
 
+// pollBytesMax is more than the polls receive in that time. Any more is a large response that is still arriving.
+const pollBytesMax = 64 << 10
+
 // guard returns when ctx ends or the watch stalls, as it does on a member that has stopped applying.
 func (w *watcher) guard(ctx context.Context) {
 	f := w.follower
 	for {
 		since, behind := w.idleSince.Load(), f.newest.Load() > f.received.Load()
-		pause := time.Second
+		pause, received := time.Second, f.source.Client.Received()
 		suspect := behind && since != 0
 		if suspect {
 			pause = f.source.Client.Wait(stallMax)
@@ -125,7 +128,7 @@ func (w *watcher) guard(ctx context.Context) {
 		if clock.Pause(ctx, pause) != nil {
 			return
 		}
-		if suspect && w.idleSince.Load() == since {
+		if suspect && w.idleSince.Load() == since && f.source.Client.Received()-received <= pollBytesMax {
 			f.source.Client.Reset()
 			return
 		}
