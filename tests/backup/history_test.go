@@ -284,7 +284,7 @@ func TestVerifyNoticesAStoppedBackup(t *testing.T) {
 }
 
 // The clone has all of the original's history, but the backup in the bucket is not of the clone.
-func TestStandbyOfAnExactCloneCountsNoProgress(t *testing.T) {
+func TestPassiveOfAnExactCloneCountsNoProgress(t *testing.T) {
 	t.Parallel()
 	m, bucket := startMember(t, false), t.TempDir()
 	put(t, m.client, "a", "1")

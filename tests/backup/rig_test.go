@@ -105,6 +105,8 @@ type s3Server struct {
 	full atomic.Pointer[string]
 	// cutAfter, if not 0, breaks the connection of each download after that many bytes, or before the first.
 	cutAfter atomic.Int64
+	// badRequest, if set, is the error code with which every request gets status 400.
+	badRequest atomic.Pointer[string]
 }
 
 func newS3(t *testing.T) *s3Server {
@@ -122,7 +124,10 @@ func newS3(t *testing.T) *s3Server {
 				s.full.Store(nil)
 			}
 		}
-		switch full := s.full.Load(); {
+		switch full, code := s.full.Load(), s.badRequest.Load(); {
+		case code != nil:
+			w.WriteHeader(http.StatusBadRequest)
+			_, _ = io.WriteString(w, "<Error><Code>"+*code+"</Code><Message>"+*code+"</Message></Error>")
 		case r.Method == http.MethodPut && full != nil && strings.Contains(r.URL.Path, *full):
 			w.WriteHeader(http.StatusInsufficientStorage)
 		case !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/"):

@@ -84,24 +84,24 @@ func TestTwoInstancesOnOneBucket(t *testing.T) {
 			c, bucket := framework.Standalone(t, framework.Options{}), newBucket(t)
 			client := c.Client(t)
 			pair := []*instance{startBackup(t, c, bucket, "--takeover-timeout=1s"), startBackup(t, c, bucket, "--takeover-timeout=1s")}
-			var active, standby *instance
+			var active, passive *instance
 			settle := func() bool {
 				put(t, client, "k", time.Now().String())
 				pair[0], pair[1] = pair[1], pair[0]
-				active, standby = pair[0], pair[1]
-				return active.metric("active") == 1 && standby.metric("active") == 0 && strings.Contains(standby.Output(), "standing by")
+				active, passive = pair[0], pair[1]
+				return active.metric("active") == 1 && passive.metric("active") == 0 && strings.Contains(passive.Output(), "standing by")
 			}
 			pair[0].await(t, "one stood by", settle)
-			standby.catchUp(t)
+			passive.catchUp(t)
 			require.NoError(t, active.Signal(syscall.SIGSTOP))
 			put(t, client, "k", "while paused")
-			standby.await(t, "it took over", func() bool { return standby.metric("active") == 1 })
-			standby.catchUp(t)
+			passive.await(t, "it took over", func() bool { return passive.metric("active") == 1 })
+			passive.catchUp(t)
 			require.NoError(t, active.Signal(syscall.SIGCONT))
 			pair[0].await(t, "one stood by again", settle)
 			active.Kill()
 			put(t, client, "k", "after the kill")
-			standby.stop(t)
+			passive.stop(t)
 			ranges := list(t, bucket)
 			require.Len(t, ranges, 1)
 			require.Equal(t, liveState(t, client).Revision, ranges[0].Last)
@@ -177,6 +177,23 @@ func TestRetentionKeepsWhatRestoresNeed(t *testing.T) {
 		require.Equal(t, states[revision], fileState(t, restore(t, store.url, atRevision(revision))))
 	}
 	succeeds(t, "verify", "--from", store.url)
+}
+
+func TestStatus400AtTheStart(t *testing.T) {
+	t.Parallel()
+	c, store := framework.Standalone(t, framework.Options{}), newS3(t)
+	for _, code := range []string{"AuthorizationHeaderMalformed", "ExpiredToken"} {
+		store.badRequest.Store(&code)
+		backup := startBackup(t, c, store.url)
+		backup.Await(t, "the bucket cannot be used")
+		require.Equal(t, 1, backup.ExitCode(t))
+		require.Contains(t, backup.Output(), code)
+	}
+	store.badRequest.Store(new("IncompleteBody"))
+	backup := startBackup(t, c, store.url)
+	backup.Await(t, "retrying")
+	store.badRequest.Store(nil)
+	backup.catchUp(t)
 }
 
 func TestBadInput(t *testing.T) {

@@ -45,7 +45,8 @@ func declareRun(f *pflag.FlagSet) subcommand.Action {
 	f.DurationVar(&r.SnapshotInterval, "snapshot-interval", time.Hour, "Time between full snapshots.")
 	r.Retention = 7 * 24 * time.Hour
 	f.Var((*longDuration)(&r.Retention), "retention", "How far back restores must stay possible, such as 36h or 7d. Older objects are deleted; 0 keeps all.")
-	f.DurationVar(&r.TakeoverTimeout, "takeover-timeout", 30*time.Second, "Time without a write to the bucket after which a standby instance takes over.")
+	f.DurationVar(&r.TakeoverTimeout, "takeover-timeout", 30*time.Second,
+		"Time without a write to the bucket after which a passive instance takes over.")
 	return r.run
 }
 
@@ -117,7 +118,7 @@ func explain(err error) error {
 	return err
 }
 
-// healthy returns an error if the backup lags by more than twice the takeover timeout, which leaves a standby
+// healthy returns an error if the backup lags by more than twice the takeover timeout, which leaves a passive
 // instance time to take over.
 func (r *runFlags) healthy(lag time.Duration) error {
 	if lag > 2*r.TakeoverTimeout {

@@ -9,7 +9,6 @@ import (
 	"iter"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
@@ -56,12 +55,7 @@ func classify(name string, err error) error {
 	return err
 }
 
-// readTimeout limits the reading of one segment.
-const readTimeout = 5 * time.Minute
-
 func (a *Archive) read(ctx context.Context, sequence uint64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
 	data, err := bucket.Read(ctx, a.Bucket, SegmentName(sequence))
 	return data, classify(SegmentName(sequence), err)
 }

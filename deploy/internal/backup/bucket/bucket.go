@@ -17,7 +17,7 @@ var ErrRefused = errors.New("the bucket cannot be used")
 
 // Bucket is a set of objects, whose names are slash-separated paths. An object appears whole or not at
 // all, and is durable once the call that stored it has returned. The methods are safe for concurrent
-// use.
+// use. A transfer fails once it is silent, so callers need no deadline that assumes a speed.
 type Bucket interface {
 	// Create stores an object. It returns fs.ErrExist, wrapped, if the name is taken: of concurrent calls
 	// with one name, at most one stores its data. After any other error the object may exist.

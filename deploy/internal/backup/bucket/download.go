@@ -16,8 +16,6 @@ const (
 	// downloadAttempts is how many requests in a row may break without delivering a byte.
 	downloadAttempts = 5
 	downloadBackoff  = 200 * time.Millisecond
-	// downloadSilence is how long a read may wait for the next bytes.
-	downloadSilence = 30 * time.Second
 )
 
 // download reads an object, and resumes where a broken or silent connection left off. Objects are immutable.
@@ -85,9 +83,8 @@ func (d *download) readOnce(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	silence := time.AfterFunc(downloadSilence, d.abort)
 	n, err := d.body.Read(p)
-	if silence.Stop(); err != nil && !errors.Is(err, io.EOF) {
+	if err != nil && !errors.Is(err, io.EOF) {
 		d.abort()
 		d.body = nil
 	}

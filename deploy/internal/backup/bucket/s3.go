@@ -64,7 +64,8 @@ func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
 		return nil, err
 	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
-		Creds: creds, Transport: transport, Secure: endpoint.Scheme == "https", BucketLookup: lookup, MaxRetries: s3Attempts,
+		Creds: creds, Transport: &silenceLimit{inner: transport}, Secure: endpoint.Scheme == "https",
+		BucketLookup: lookup, MaxRetries: s3Attempts,
 		Region: cmp.Or(query.Get("region"), getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION")),
 	})
 	if err != nil {
@@ -76,8 +77,12 @@ func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
 // s3Transport returns the library's transport. If bundle names a PEM file, its CAs replace the system's.
 func s3Transport(bundle string) (*http.Transport, error) {
 	transport, err := minio.DefaultTransport(true)
-	if err != nil || bundle == "" {
-		return transport, err
+	if err != nil {
+		return nil, err
+	}
+	transport.ResponseHeaderTimeout = 0 // silenceLimit replaces it
+	if bundle == "" {
+		return transport, nil
 	}
 	data, err := os.ReadFile(bundle)
 	if err != nil {
@@ -117,8 +122,11 @@ func translate(name string, err error) error {
 		err = fs.ErrNotExist
 	case response.StatusCode == http.StatusPreconditionFailed:
 		err = fs.ErrExist
+	case slices.Contains([]string{"RequestTimeout", "IncompleteBody", "BadDigest"}, response.Code):
+		// A broken transfer has status 400, like a wrong region or an expired token, but a retry can succeed.
 	case response.Code == "NoSuchBucket", slices.Contains([]int{
-		http.StatusMovedPermanently, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotImplemented,
+		http.StatusMovedPermanently, http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden,
+		http.StatusMethodNotAllowed, http.StatusNotImplemented,
 	}, response.StatusCode):
 		return fmt.Errorf("%w: %s: %w", ErrRefused, name, err)
 	}

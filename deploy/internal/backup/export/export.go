@@ -1,7 +1,7 @@
 // Package export copies a cluster's history into an archive for as long as it runs.
 //
 // It keeps no local state: each start continues from the last segment in the bucket. An instance that
-// finds its next segment taken stands by, and takes over once the log has stopped growing.
+// finds its next segment taken becomes passive, and takes over once the log has stopped growing.
 package export
 
 import (
@@ -28,7 +28,7 @@ type Settings struct {
 	SnapshotInterval time.Duration
 	// Retention is how far back restores must stay possible. 0 keeps everything.
 	Retention time.Duration
-	// TakeoverTimeout is how long the log must not have grown before a standby takes over. The active
+	// TakeoverTimeout is how long the log must not have grown before a passive instance takes over. The active
 	// instance writes three segments in that time even if nothing changes.
 	TakeoverTimeout time.Duration
 }
@@ -54,7 +54,7 @@ func (e *Exporter) Run(ctx context.Context) error {
 			e.Logger.InfoContext(ctx, "another instance is writing to the bucket; standing by")
 			fallthrough
 		case errors.Is(err, errMustWait):
-			quiet, err = e.standBy(ctx)
+			quiet, err = e.awaitTakeover(ctx)
 		}
 	}
 	if ctx.Err() != nil {

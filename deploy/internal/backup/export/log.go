@@ -141,8 +141,6 @@ func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes
 		return err
 	}
 	err = l.retry(ctx, "store a segment", false, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, transferTimeout(int64(len(data))))
-		defer cancel()
 		if err := l.checkNotOvertaken(ctx, s.Sequence); err != nil {
 			return err
 		}
@@ -172,10 +170,4 @@ func (l *segmentLog) checkNotOvertaken(ctx context.Context, sequence uint64) err
 		return archive.ErrTaken
 	}
 	return err
-}
-
-// transferTimeout is the time after which an upload counts as hung.
-func transferTimeout(bytes int64) time.Duration {
-	const base, bytesPerSecondMin = 15 * time.Second, 256 << 10
-	return base + time.Duration(bytes/bytesPerSecondMin)*time.Second
 }

@@ -29,8 +29,9 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 		return with.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	m := &Metrics{
-		started:      time.Now(),
-		active:       with.NewGauge(gauge("holdfast_backup_active", "1 while this instance writes to the bucket, and 0 while it starts or stands by.")),
+		started: time.Now(),
+		active: with.NewGauge(gauge("holdfast_backup_active",
+			"1 while this instance writes to the bucket, and 0 while it starts or is passive.")),
 		lastSnapshot: with.NewGauge(gauge("holdfast_backup_last_snapshot_timestamp_seconds", "Unix time of the newest snapshot in the bucket, or 0.")),
 		lastGap:      with.NewGauge(gauge("holdfast_backup_last_gap_timestamp_seconds", "Unix time at which this process last had to start a new timeline or replace lost objects, or 0.")),
 		errors:       counter("holdfast_backup_errors_total", "Failed operations on the bucket, and failed snapshots."),

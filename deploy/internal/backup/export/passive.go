@@ -10,8 +10,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
-// standby observes a log that another instance may be extending.
-type standby struct {
+// passive observes a log that another instance may be extending.
+type passive struct {
 	*Exporter
 	// end has the cluster ID, generation, revision and digest that were last read from the log, in timeline.
 	end      follow.State
@@ -22,11 +22,11 @@ type standby struct {
 	warned bool
 }
 
-// standBy returns the last segment once the log has not grown for the takeover timeout.
-func (e *Exporter) standBy(ctx context.Context) (last uint64, _ error) {
+// awaitTakeover returns the last segment once the log has not grown for the takeover timeout.
+func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 	const checksPerTimeout = 10
 	e.Metrics.active.Set(0)
-	s := &standby{Exporter: e}
+	s := &passive{Exporter: e}
 	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout; {
 		if err := clock.Pause(ctx, e.TakeoverTimeout/checksPerTimeout); err != nil {
 			return 0, err
@@ -48,7 +48,7 @@ func (e *Exporter) standBy(ctx context.Context) (last uint64, _ error) {
 
 // observe returns the number of the last segment, searching from segment number known on. If another instance
 // is backing up this source, its progress counts in the metrics.
-func (s *standby) observe(ctx context.Context, known uint64) (uint64, error) {
+func (s *passive) observe(ctx context.Context, known uint64) (uint64, error) {
 	snapshots, err := s.Archive.Snapshots(ctx)
 	if err != nil {
 		return 0, err
@@ -73,7 +73,7 @@ func (s *standby) observe(ctx context.Context, known uint64) (uint64, error) {
 }
 
 // readEnd advances s.end to the segment. The digest is not in the header, which is never encrypted.
-func (s *standby) readEnd(ctx context.Context, header segment.Header) error {
+func (s *passive) readEnd(ctx context.Context, header segment.Header) error {
 	if s.timeline == header.Timeline && s.end.Revision == header.LastRevision {
 		return nil
 	}
@@ -85,7 +85,7 @@ func (s *standby) readEnd(ctx context.Context, header segment.Header) error {
 }
 
 // matchesSource reports whether the log has the source's history and is keeping up with it.
-func (s *standby) matchesSource(ctx context.Context) bool {
+func (s *passive) matchesSource(ctx context.Context) bool {
 	if s.end.Revision < s.due {
 		return false
 	}

@@ -31,7 +31,7 @@ func (h *fakeHead) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, 
 	return &pb.RangeResponse{Header: &pb.ResponseHeader{ClusterId: 1, Revision: h.revision.Load()}}, nil
 }
 
-func newStandby(t *testing.T, head *fakeHead) *standby {
+func newPassive(t *testing.T, head *fakeHead) *passive {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -46,15 +46,15 @@ func newStandby(t *testing.T, head *fakeHead) *standby {
 	b, err := bucket.Open(t.TempDir(), os.Getenv)
 	require.NoError(t, err)
 	require.NoError(t, b.Create(t.Context(), archive.Snapshot{Sequence: 1, Timeline: 1, Revision: 1, Time: time.Unix(1, 0)}.Name(), nil))
-	return &standby{Exporter: &Exporter{
+	return &passive{Exporter: &Exporter{
 		Archive: &archive.Archive{Bucket: b}, Source: &follow.Source{Client: client, Logger: logger},
 		Logger: logger, Metrics: NewMetrics(prometheus.NewRegistry()),
 	}}
 }
 
-func TestStandbyCountsOnlyTheProgressOfItsSource(t *testing.T) {
+func TestPassiveCountsOnlyTheProgressOfItsSource(t *testing.T) {
 	head := &fakeHead{}
-	s := newStandby(t, head)
+	s := newPassive(t, head)
 	for i, step := range []struct {
 		name        string
 		source, log int64

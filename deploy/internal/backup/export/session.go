@@ -132,7 +132,7 @@ func (s *session) flush(ctx context.Context, last bool) error {
 	const heartbeatsPerTimeout = 3
 	c := s.pending.take()
 	// An empty segment shows that this instance is alive and that nothing changed until its time. It needs
-	// a fresh progress record, so an instance that has lost the source lets a standby take over.
+	// a fresh progress record, so an instance that has lost the source lets a passive instance take over.
 	heartbeat := c.progress.Time.After(time.Unix(0, s.log.at.header.Time)) &&
 		(last || s.log.stateDue.Load() || time.Since(s.log.appended) >= s.TakeoverTimeout/heartbeatsPerTimeout)
 	if len(c.records) > 0 || heartbeat {

@@ -133,8 +133,6 @@ func (s *session) storeSnapshot(ctx context.Context, snapshot *follow.Snapshot, 
 		return err
 	}
 	err = s.retry(ctx, "store a snapshot", false, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, transferTimeout(stored.Size))
-		defer cancel()
 		return s.Archive.Bucket.Upload(ctx, stored.Name(), encoded)
 	})
 	if err != nil {
