@@ -81,3 +81,17 @@ func TestAbortFindsAWriteJustBeforeItFencesTheTarget(t *testing.T) {
 	m.start(t, "abort").fails(t, "have changed since the cutover", "etcdctl alarm disarm")
 	m.requireWritable(t, false, false)
 }
+
+func TestDisarmWarnsAboutAFence(t *testing.T) {
+	t.Parallel()
+	m := prepared(t)
+	disarm := func() string {
+		args := []string{"ctl", "--command-timeout=60s", "alarm", "dis", "--endpoints", m.source.Endpoints()[0]}
+		return startProgram(t, "holdfast", args...).succeeds(t)
+	}
+	call(t, m.source, m.source.Alarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_CORRUPT})
+	require.NotContains(t, disarm(), "fence")
+	m.start(t, "cutover").succeeds(t)
+	require.Contains(t, disarm(), "both will accept writes")
+	m.requireWritable(t, true, true)
+}

@@ -1,5 +1,5 @@
 // Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
-// without a --command-timeout has an implementation of its own.
+// without a --command-timeout has an implementation of its own, and `alarm disarm` first looks for a fence.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
 // streams, and exits. Only package command may import this one.
@@ -38,6 +38,11 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	if d := parseDefrag(src); d != nil {
 		return d.run(ctx, stdout, stderr)
 	}
+	args, err := checkDisarm(ctx, src, stderr)
+	if err != nil {
+		return err
+	}
+	os.Args = append(os.Args, args...)
 	ctlv3.MustStart()
 	return nil
 }
