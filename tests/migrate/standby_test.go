@@ -45,11 +45,14 @@ func (m *migration) runStandby(t *testing.T) *process {
 }
 
 // overLink returns the migration with a round trip of 100 ms to the source, and a function that silences that link.
-func (m *migration) overLink(t *testing.T) (_ *migration, silence func() (end func())) {
+func (m *migration) overLink(t *testing.T, more ...links.Fault) (_ *migration, silence func() (end func())) {
 	t.Helper()
 	network := links.New()
 	t.Cleanup(network.Close)
 	network.Inject(links.Fault{To: "primary", Distance: 50 * time.Millisecond})
+	for _, fault := range more {
+		network.Inject(fault)
+	}
 	var from []string
 	for _, endpoint := range m.source.Endpoints() {
 		scheme, address, _ := strings.Cut(endpoint, "://")
@@ -122,6 +125,20 @@ func TestStandbyReportsItsLag(t *testing.T) {
 		require.GreaterOrEqual(t, standby.lag(t), time.Since(killed).Seconds())
 		require.False(t, math.IsInf(standby.lag(t), 0))
 		standby.verdict(t).Await(t, "has sent nothing")
+	})
+}
+
+func TestStandbyOverAThinLink(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m, _ := between(member(t), member(t)).overLink(t, links.Fault{To: "primary", BytesPerSecond: 64 << 10})
+		m.source.fill(t, "first/", 100, 14_000)
+		run := m.runStandby(t)
+		m.source.fill(t, "followed/", 100, 14_000)
+		m.awaitRevision(t)
+		run.stop(t)
+		m.source.fill(t, "missed/", 100, 14_000)
+		m.runStandby(t)
+		m.requireEqual(t)
 	})
 }
 
@@ -283,6 +300,9 @@ func TestStandbyRefusals(t *testing.T) {
 			between(standby, standby).standby(t, args[0], args[1:]...).fails(t, "the same cluster")
 			between(small, standby).standby(t, args[0], args[1:]...).fails(t, "but --from is cluster")
 		}
+		unreachable, silence := m.overLink(t)
+		silence()
+		unreachable.standby(t, "promote", "--force", "--yes").fails(t, "still reaches it")
 		m.standby(t, "promote", "--bump-revision=0").fails(t, "must be positive")
 		m.standby(t, "run", "--atomic-catch-up-bytes=-1").fails(t, "must be from 0")
 		m.standby(t, "lost").fails(t, "has not been promoted")

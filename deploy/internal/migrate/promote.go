@@ -58,6 +58,10 @@ func (m *migrator) promote(ctx context.Context) error {
 		if !errors.Is(err, follow.ErrDiverged) {
 			return fmt.Errorf("%w; if the primary is lost, run the command again with --force", err)
 		}
+	case m.source != nil:
+		if followed := m.checkNotFollowing(ctx, target.GetNowUnixMs()); followed != nil {
+			return fmt.Errorf("%w, %w", err, followed)
+		}
 	}
 	if !m.force {
 		fmt.Fprint(m.stderr, describeCopy(target))
@@ -65,6 +69,19 @@ func (m *migrator) promote(ctx context.Context) error {
 	}
 	m.log.Warn("promoting by force", "reason", err)
 	return m.promoteByForce(ctx, source)
+}
+
+// checkNotFollowing returns an error if "standby run" has reached the primary in the second half of the time since a
+// probe began, by the standby's clock. The probe then failed for a reason of its own, such as a mistyped address.
+func (m *migrator) checkNotFollowing(ctx context.Context, beganUnixMs int64) error {
+	target, err := within(ctx, m, "target", m.target.status)
+	if err != nil {
+		return fmt.Errorf("and %w", err)
+	}
+	if target.GetState().GetProgress().GetCurrentUnixMs() > (beganUnixMs+target.GetNowUnixMs())/2 {
+		return errors.New(`but "holdfast standby run" still reaches it: check --from and its TLS flags; nothing was changed`)
+	}
+	return nil
 }
 
 // loadedStandby returns the target's state once no command is loading a snapshot into it. That snapshot is newer than
