@@ -52,6 +52,32 @@ func TestChartResizesProcesses(t *testing.T) {
 	h.run(hook(three, "test"))
 }
 
+func TestChartRunsAStandby(t *testing.T) {
+	t.Parallel()
+	const values = "shape: standalone\nmembers: {replicas: 1}\nauth: {rootSecret: root}\n"
+	first, primary := newHost(t), install(t, values)
+	first.startVoters(primary)
+	first.run(hook(primary, "post-install"))
+	first.ctl(primary, "OK", "put", "key", "copied")
+
+	second := newHost(t)
+	second.secrets = map[string]string{"primary": filepath.Join(first.certs, "root")}
+	from := "https://" + first.address(podNames[0]) + ":2379"
+	standby := install(t, values+"standby: {replicas: 1, tlsSecret: primary, from: ['"+from+"']}")
+	second.startVoters(standby)
+	w := workloads(standby)["db-standby"]
+	second.start(w)
+	second.ctl(standby, "copied", "get", "key")
+	second.run(hook(standby, "test"))
+	second.await("The cutover finished", func() *exec.Cmd {
+		cmd := second.command("db-standby-0", w.template.Spec, w.template.Spec.Containers[0])
+		cmd.Args = slices.Replace(cmd.Args, 2, 3, "promote", "--yes")
+		return cmd
+	})
+	second.ctl(standby, "true", "auth", "status")
+	second.ctl(standby, "OK", "put", "key", "promoted")
+}
+
 func TestChartRestoresProcesses(t *testing.T) {
 	t.Parallel()
 	const values = "shape: standalone\ntls: {mode: none}\nauth: {rootSecret: root}\nbackup: {enabled: true}\n"

@@ -64,6 +64,7 @@ const optional = `readReplicas: {replicas: 2}, auth: {rootSecret: root}, console
 func variants() map[string]string {
 	all := map[string]string{
 		"default": "", "customized": customized, "plain names": "prefixNames: false",
+		"standby":             "standby: {from: [a, b], tlsSecret: tls, passwordSecret: root}",
 		"balancer":            "{balancer: {enabled: true}, backup: {enabled: true}, serviceMonitor: {enabled: true}, " + optional + "}",
 		"balancer on standby": "{balancer: {enabled: true, standby: true}, prefixNames: false, tls: {mode: none}}",
 		"minimal":             "{nats: {enabled: false}, networkPolicy: {enabled: false}, members: {replicas: 1}, tls: {mode: cert-manager}}",
@@ -340,6 +341,7 @@ func TestChartNetworkPolicies(t *testing.T) {
 		{"", pod("db", "proxy"), "db-consensus/peer db-lease-service/peer db-watch-hub/peer"},
 		{"", pod("other", "proxy"), ""},
 		{"", client, "db-proxy/clients"},
+		{"standby: {from: [a]}", pod("db", "standby"), "db-proxy/clients"},
 		{"backup: {enabled: true}", pod("db", "backup"), "db-proxy/clients"},
 		{"{backup: {enabled: true}, shape: standalone}", pod("db", "backup"), "db-member/clients"},
 		{"{backup: {enabled: true}, shape: standalone}", prometheus, "db-backup/metrics db-member/metrics"},
@@ -376,8 +378,8 @@ func TestNullRemovesAWorkloadsResources(t *testing.T) {
 		if r := w.template.Spec.Containers[0].Resources; len(r.Requests)+len(r.Limits) > 0 {
 			t.Errorf("%s has the resources %v, want none", name, r)
 		}
-		if limit := environment(w)["GOMEMLIMIT"]; limit != "off" {
-			t.Errorf("%s has GOMEMLIMIT %q, want off", name, limit)
+		if limit, set := environment(w)["GOMEMLIMIT"]; set {
+			t.Errorf("%s has GOMEMLIMIT %q, which hides the limit of its cgroup", name, limit)
 		}
 	}
 }

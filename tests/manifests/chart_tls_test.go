@@ -114,7 +114,7 @@ func TestChartWithSecrets(t *testing.T) {
 
 func TestChartWithCertManager(t *testing.T) {
 	for _, values := range []string{
-		"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}",
+		"shape: split", "shape: standalone", "nats: {enabled: false}", "backup: {enabled: true}", "standby: {from: [a]}",
 		allServices + "shape: split", allServices + "shape: standalone",
 	} {
 		list := install(t, values+"\ntls: {mode: cert-manager}")

@@ -25,12 +25,14 @@ type host struct {
 	dir, certs, subnet string
 	programs           string
 	pods               map[string]*exec.Cmd
+	// secrets maps the names of further Secrets to their directories.
+	secrets map[string]string
 }
 
 var (
 	podHost     = regexp.MustCompile(`(db-[a-z]+-\d)\.db-[a-z]+(\.prod\.svc)?`)
-	mountedPath = regexp.MustCompile(`(^|=)/(data|tls|tmp|source)\b`)
-	podNames    = []string{"db-member-0", "db-member-1", "db-member-2", "db-replica-0", "db-backup-0"}
+	mountedPath = regexp.MustCompile(`(^|=)/(data|tls|tmp|source|primary-tls)\b`)
+	podNames    = []string{"db-member-0", "db-member-1", "db-member-2", "db-replica-0", "db-backup-0", "db-standby-0"}
 )
 
 func newHost(t *testing.T) *host {
@@ -60,6 +62,8 @@ func (h *host) volume(pod string, spec corev1.PodSpec, name string) string {
 			dir = filepath.Join(h.dir, v.PersistentVolumeClaim.ClaimName)
 		case v.Secret != nil && v.Secret.SecretName == "db-consensus-node-tls":
 			dir = filepath.Join(h.certs, "consensus-node")
+		case v.Secret != nil && h.secrets[v.Secret.SecretName] != "":
+			dir = h.secrets[v.Secret.SecretName]
 		case v.Secret != nil:
 			dir = filepath.Join(h.certs, "root")
 		}

@@ -189,6 +189,24 @@ backup:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 1Gi}
 
+# Makes a new release the standby of another cluster, with `holdfast standby run`; see docs/standby.md.
+# With tls.mode secrets it needs the Secret RELEASE-standby-tls, like that of the backup. The standby gets
+# its users from the primary, so auth.rootSecret does not enable authentication while `from` is set.
+standby:
+  # The primary's client URLs. After a promotion, keep them until the old primary is fenced or emptied.
+  from: []
+  # A Secret with client.crt, client.key and client-ca.crt of a user that has the role root on the primary.
+  tlsSecret: ""
+  # A Secret whose entry "password" is that of the primary's user root.
+  passwordSecret: ""
+  # One pod copies, and another takes over if it fails.
+  replicas: 2
+  # Further flags, such as --atomic-catch-up-bytes=134217728.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {memory: 512Mi}
+
 # The data with which `helm install` starts the cluster.
 restore:
   # A new name for each restore. It is part of the data directory and the token, so keep it set.

@@ -117,13 +117,16 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/* (list WORKLOAD PERCENT): a share of the memory limit, so that Go collects garbage before reaching it. */}}
+{{/*
+(list WORKLOAD PERCENT): GOMEMLIMIT as YAML, so that Go collects garbage before reaching the memory limit.
+It is empty without a limit, and a server then reads that of its cgroup, which a LimitRange may set.
+*/}}
 {{- define "holdfast.goMemoryLimit" -}}
 {{- $percent := last . -}}
 {{- with dig "limits" "memory" "" ((first .).values.resources | default dict) }}
 {{- $mebibytes := mul (regexFind "^[0-9]+" .) (ternary 1024 1 (hasSuffix "Gi" .)) }}
-{{- div (mul $mebibytes $percent) 100 }}MiB
-{{- else }}off{{ end }}
+GOMEMLIMIT: {{ div (mul $mebibytes $percent) 100 }}MiB
+{{- end }}
 {{- end }}
 
 {{/*
@@ -135,7 +138,7 @@ VARIABLES, but add to the console's hosts. PERCENT is for holdfast.goMemoryLimit
 {{- $ := $w.root -}}
 {{- $env := index . 1 -}}
 {{- $_ := set $env "ETCD_LISTEN_METRICS_URLS" "http://0.0.0.0:9100" }}
-{{- $_ := set $env "GOMEMLIMIT" (include "holdfast.goMemoryLimit" (list $w (last .))) }}
+{{- $_ := merge $env (include "holdfast.goMemoryLimit" (list $w (last .)) | fromYaml) }}
 {{- if has "nats" $w.certs }}
 {{- $scheme := ternary "nats" "tls" (eq $.Values.tls.mode "none") }}
 {{- $_ := set $env "HOLDFAST_NATS_URL" (printf "%s://%s:4222" $scheme (include "holdfast.name" (list $ "nats"))) }}

@@ -31,7 +31,7 @@ spec:
             - {{ toJson . }}
             {{- end }}
           env:
-            {{- $env := dict "GOMEMLIMIT" (include "holdfast.goMemoryLimit" (list $w 88)) }}
+            {{- $env := include "holdfast.goMemoryLimit" (list $w 88) | fromYaml }}
             {{- include "holdfast.variables" (mergeOverwrite $env ($values.env | default dict)) | trim | nindent 12 }}
             {{- include "holdfast.login" . }}
           ports:

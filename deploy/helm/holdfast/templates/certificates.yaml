@@ -53,6 +53,9 @@ spec: {ca: {secretName: {{ $name }}}}
 {{- include "holdfast.tls.certificate" (list $ (print . "-nats") "nats" . "client" "") }}
 {{- end }}
 {{- end }}
+{{- if (.Values.standby).from }}
+{{- include "holdfast.tls.certificate" (list $ "standby-client" "client" "root" "client" "") }}
+{{- end }}
 {{- if .Values.backup.enabled }}
 {{- include "holdfast.tls.certificate" (list $ "backup-client" "client" "root" "client" "") }}
 {{- end }}

@@ -25,7 +25,8 @@ there are no members to resize.
       {{- include "holdfast.volumes" $w }}
 {{- end }}
 
-{{- if (.Values.auth).rootSecret }}
+{{- /* A standby gets its users and its auth setting from the primary. */}}
+{{- if and (.Values.auth).rootSecret (not (.Values.standby).from) }}
 {{- $w := dict "root" $ "app" "enable-auth" "values" $values "identity" "hooks" "certs" (list "client") }}
 {{- include "holdfast.hook" (list $w "post-install,post-upgrade" 6) }}
       containers:

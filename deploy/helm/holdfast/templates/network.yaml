@@ -1,6 +1,9 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $admins := .Values.networkPolicy.admins | default list }}
 {{- $clients := include "holdfast.network.peers" (list 2379 (concat (.Values.networkPolicy.clients | default list) $admins)) }}
+{{- if (.Values.standby).from }}
+{{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "standby")) }}
+{{- end }}
 {{- if .Values.backup.enabled }}
 {{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "backup")) }}
 {{- end }}
