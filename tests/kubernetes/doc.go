@@ -9,8 +9,8 @@
 //   - its cache, and a consistent list from the API server, end up equal to the keys in the store;
 //   - no informer and no watch cache of the API server lists again.
 //
-// After a restore with a revision bump, the informers must instead list again and drop the lost
-// writes.
+// After a restore with a revision bump, or the forced promotion of a standby, the informers must
+// instead list again and drop the lost writes.
 //
 // The informers run in the program tests/clientgo/informer, which keeps Kubernetes out of this
 // module's dependencies. The API server takes minutes to build, so the tests run only with
