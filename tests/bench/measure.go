@@ -45,6 +45,7 @@ type stage struct {
 	bytesEach float64                            // memory growth per item that the load created
 	restarted restarted
 	backup    backupFigures
+	standby   standbyFigures
 	command   commandFigures
 	large     largeFigures
 	stored    storedFigures

@@ -55,6 +55,7 @@ type result struct {
 	StartMs   float64 `json:"start_ms,omitempty"`
 	StartedMB float64 `json:"started_mb,omitempty"`
 	backupFigures
+	standbyFigures
 	commandFigures
 	largeFigures
 	storedFigures
@@ -98,6 +99,7 @@ func (r *result) maintenanceFigures(st *stage) {
 		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
 	r.commandFigures = st.command
+	r.standbyFigures = st.standby
 	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
 	r.faultFigures, r.linkFigures, r.lightFigures, r.storedFigures = st.fault, st.links, st.light, st.stored
 	if st.restarted.start > 0 {

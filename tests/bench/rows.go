@@ -102,6 +102,7 @@ func rows() []row {
 				"gap_ms is the longest time between two acknowledged writes",
 		})
 	three = append(three, cutoverRow(), largeRow(), heldRow())
+	three = append(three, standbyRows()...)
 	three = append(three, faultRows()...)
 	three = append(append(three, farRows()...), thinRows()...)
 	three = append(three, lightRows()...)
