@@ -69,9 +69,13 @@ func TestChartRunsAStandby(t *testing.T) {
 	second.start(w)
 	second.ctl(standby, "copied", "get", "key")
 	second.run(hook(standby, "test"))
+	second.await("go_goroutines", func() *exec.Cmd {
+		probe := w.template.Spec.Containers[0].LivenessProbe.HTTPGet.Path
+		return exec.Command("curl", "--fail", "--silent", "--noproxy", "*", second.address("db-standby-0")+":9100"+probe)
+	})
 	second.await("The cutover finished", func() *exec.Cmd {
 		cmd := second.command("db-standby-0", w.template.Spec, w.template.Spec.Containers[0])
-		cmd.Args = slices.Replace(cmd.Args, 2, 3, "promote", "--yes")
+		cmd.Args = slices.Replace(cmd.Args, 2, 4, "promote", "--yes") // for run and its metrics URL
 		return cmd
 	})
 	second.ctl(standby, "true", "auth", "status")

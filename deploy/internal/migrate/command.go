@@ -28,6 +28,7 @@ type options struct {
 	// standby is set for the commands of "holdfast standby".
 	standby           bool
 	atomicBytes, bump int64
+	metricsURLs       *config.URLs
 }
 
 // group returns the word before the command's name.

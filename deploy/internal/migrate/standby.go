@@ -4,11 +4,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 
 	"github.com/spf13/pflag"
 
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 const (
@@ -27,7 +33,13 @@ func Standby() process.Command {
 		name: "run", summary: "Copy the primary into an empty cluster, and keep that standby up to date.",
 		help: "The standby serves reads and watches, and refuses writes. The command can be stopped and run again,\n" +
 			"and a second copy waits until the first stops. After a promotion it keeps the old primary fenced.",
-		flags: declareCopying, run: (*migrator).runStandby,
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareCopying(f, o)
+			o.metricsURLs = config.NewURLs(config.Listen)
+			f.Var(o.metricsURLs, "listen-metrics-urls",
+				"http or unix URLs to serve this process's /metrics on. The standby's members report the lag.")
+		},
+		run: (*migrator).runStandby,
 	}, {
 		name: "promote", summary: "Make the standby the primary.",
 		help: "If the primary answers, it is fenced first, and nothing is lost. Otherwise the command needs --force,\n" +
@@ -54,8 +66,26 @@ func Standby() process.Command {
 	return group
 }
 
-// runStandby is "standby run". Once the copy has begun, it waits for either side without limit.
-func (m *migrator) runStandby(ctx context.Context) error {
+// runStandby is "standby run".
+func (m *migrator) runStandby(ctx context.Context) (err error) {
+	listening := network.New(m.log)
+	defer func() { err = errors.Join(err, listening.Close()) }()
+	listeners, err := listening.ListenMetrics(ctx, m.metricsURLs)
+	if err != nil {
+		return err
+	}
+	if len(listeners) == 0 {
+		return m.followPrimary(ctx)
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", telemetry.MetricsHandler(telemetry.NewRegistry("standby")))
+	metrics := listening.Serve(grpcserver.Config{Logger: m.log, HTTP: mux}, listeners...).Part("metrics")
+	return lifecycle.NewGroup(m.log, 0, metrics, lifecycle.Part{Name: "standby", Run: m.followPrimary}).Run(ctx)
+}
+
+// followPrimary copies the primary until the standby is promoted, and then keeps it fenced. Once the copy has
+// begun, it waits for either side without limit.
+func (m *migrator) followPrimary(ctx context.Context) error {
 	for first := true; ; first = false {
 		target, err := m.target.status(ctx)
 		if err == nil && first && target.GetState() != nil {

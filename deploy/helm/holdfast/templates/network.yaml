@@ -37,6 +37,11 @@ spec:
 {{- $metrics }}
 {{- end }}
 
+{{- if (.Values.standby).from }}
+{{- include "holdfast.network.policy" (list $ "standby") }}
+{{- $metrics }}
+{{- end }}
+
 {{- if eq .Values.shape "standalone" }}
 {{- range $members }}
 {{- include "holdfast.network.policy" (list $ .) }}
