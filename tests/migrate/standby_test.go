@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 	links "github.com/holdfastdb/holdfast/tests/relay"
@@ -314,6 +316,32 @@ func TestStandbyRefusals(t *testing.T) {
 		m.requireEqual(t)
 		m.requireWritable(t, true, false)
 	})
+}
+
+// Each release that can begin a migration leaves a target that is upgraded, and then becomes a standby.
+func TestStandbyFromAnEarlierMigration(t *testing.T) {
+	t.Parallel()
+	for _, release := range framework.Releases()[1:] {
+		t.Run(release.Commit, func(t *testing.T) {
+			t.Parallel()
+			target := newSide(t, framework.Standalone(t, framework.Options{Build: release.Program}))
+			m := between(startEtcd(t, framework.Options{}), target)
+			m.source.grant(t, 1, 600)
+			m.source.put(t, "before", "", 1)
+			old := exec.Command(release.Program(t, "holdfast"), "migrate", "run", "--command-timeout=60s")
+			old.Args = append(append(old.Args, m.flags...), "--temp-dir", t.TempDir())
+			launch.Start(t, old, timeout).Await(t, "following the source")
+			m.source.put(t, "between", "", 0)
+			m.follow(t).Kill()
+			target.Kill(t, "s1", syscall.SIGKILL)
+			target.UseBuild(t, "s1", framework.Program)
+			target.Start(t, "s1")
+			m.source.put(t, "after", "", 0)
+			m.runStandby(t)
+			m.standby(t, "promote", "--yes").succeeds(t)
+			m.requireEqual(t)
+		})
+	}
 }
 
 func TestStandbyOfOtherPrograms(t *testing.T) {

@@ -96,6 +96,9 @@ func (s *fakeSource) Watch(stream pb.Watch_WatchServer) error {
 	if err != nil {
 		return err
 	}
+	if request.GetCreateRequest().GetFragment() {
+		return status.Error(codes.InvalidArgument, "fragments cost etcd quadratic time")
+	}
 	var compacted int64
 	var left int
 	s.change(func() { compacted, left, s.breakAfter = s.compacted, s.breakAfter, 0 })
