@@ -79,6 +79,7 @@ spec:
             - {name: HOLDFAST_DRAIN_TIMEOUT, value: "20s"}
             - {name: HOLDFAST_MAX_CONNECTION_AGE, value: "5m"}
             - {name: HOLDFAST_PEER_SERVER_NAME, value: "peer.holdfast.internal"}
+            - {name: HOLDFAST_SPREAD_STREAMS, value: "true"}
           ports:
             - {name: clients, containerPort: 2379}
             - {name: metrics, containerPort: 9100}

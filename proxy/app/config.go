@@ -72,6 +72,7 @@ type Config struct {
 	// never. ConnectionGrace is how long its streams may then continue; 0 means no limit.
 	ConnectionAgeMax, ConnectionGrace time.Duration
 	keepalive                         keepaliveConfig
+	spreadStreams                     bool
 
 	// The remaining fields are declared by DeclareProcess, for a proxy that runs as a separate
 	// process.
@@ -160,6 +161,9 @@ func (c *Config) DeclareProcess(set *config.Set) {
 			"Time to keep serving after SIGTERM while /health fails, so that load balancers stop sending new connections.")
 		f.DurationVar(&c.DrainTimeout, "drain-timeout", defaultDrain,
 			"Time that calls and streams get to finish after --drain-delay. Remaining streams are then closed, and clients resume them on another proxy.")
+		f.BoolVar(&c.spreadStreams, "spread-streams", false,
+			"End watch and keepalive streams that exceed this proxy's share, so that clients resume them on another. "+
+				"Set it on all proxies behind one load balancer.")
 		f.DurationVar(&c.ConnectionAgeMax, "max-connection-age", 0,
 			"Age at which a client connection is asked to reconnect, which rebalances clients across proxies. 0 means never.")
 		f.DurationVar(&c.ConnectionGrace, "max-connection-age-grace", 0,

@@ -28,6 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/spread"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
@@ -121,6 +122,7 @@ type Proxy struct {
 	// httpServer is nil unless HTTP has its own URLs.
 	httpServer *grpcserver.Server
 	console    *grpcserver.Server // nil if it is off
+	spreader   *spread.Spreader   // nil if it is off
 	// consoleWatches counts the watches of the console, which its statistics omit.
 	consoleWatches atomic.Int64
 }
@@ -207,6 +209,9 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Details: func(report *consensusv1.ServiceHealth) {
 			report.Memory = deps.Memory.Report()
 			report.Watches = new(uint64(max(0, p.observer.OpenWatches()-p.consoleWatches.Load())))
+			if p.spreader != nil {
+				report.MovableStreams = p.spreader.Counts()
+			}
 		},
 	})
 	p.pool = p.topology.Pool()
@@ -235,17 +240,18 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
 	roots, _ := deps.Tracers.(edge.RootSampler)
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
+	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
 	p.edge = edge.New(edge.Config{
 		Writes: writes, Reads: read.New(read.Config{
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
 			ClientOf: func(ctx context.Context) fair.Client { return p.edge.ClientOf(ctx) },
 		}),
-		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders,
+		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders, Stream: movableKeepAlives,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),
 		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: p.config.shownKeys(), Roots: roots,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
-			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log,
+			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log, Opened: movableWatches,
 			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),
@@ -354,6 +360,9 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy readiness", Run: endless(p.readiness)},
 		{Name: "proxy in-process clients", Stop: closing(p.local.Close)},
 	}...)
+	if p.spreader != nil {
+		parts = append(parts, lifecycle.Part{Name: "proxy stream spreading", Run: endless(p.spreader.Run)})
+	}
 	if p.httpServer != nil {
 		parts = append(parts, p.httpServer.Part("proxy HTTP clients"))
 	}
@@ -373,6 +382,7 @@ func (p *Proxy) clients() lifecycle.Part {
 		p.http.Drain()
 		p.server.SetServing(false)
 		_ = clock.Pause(ctx, p.config.DrainDelay) // stop runs even if ctx has ended
+		defer p.drainStreams(ctx)()
 		return stop(ctx)
 	}
 	return part

@@ -58,7 +58,7 @@ func unvaried() map[string]string {
 		"it only paces work inside one process, which tests of that process cover": "backend-batch-* compaction-batch-limit " +
 			"compaction-sleep-interval memory-mlock socket-reuse-port",
 		"it concerns only a client's own connection, which stays intact here": "grpc-keepalive-* max-connection-age* drain-* " +
-			"watch-progress-notify-interval",
+			"watch-progress-notify-interval spread-streams",
 		"it gives up a guarantee that is checked here":                           "unsafe-no-fsync strict-reconfig-check",
 		"the history check must know each compaction, so the workload compacts":  "auto-compaction-*",
 		"a JWT ends with each change of a role; tests/auth covers it":            "auth-token",

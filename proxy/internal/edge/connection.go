@@ -29,6 +29,8 @@ type connection struct {
 	unrecorded bool
 	// gated is set if the connection began before the proxy had joined its cluster.
 	gated *startgate.Conn
+	// movable is nil unless the connection is that of a gRPC client.
+	movable *startgate.Conn
 	// socket is nil if the connection is shared.
 	socket net.Conn
 	closed atomic.Bool
@@ -150,10 +152,9 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	if c.certAuth {
 		state.commonName = access.CommonName(info)
 	}
-	if state.gated = c.gate.Handshake(conn); state.gated != nil {
-		conn = state.gated
-	}
-	return stateful{conn, state}, info, nil
+	state.gated = c.gate.Handshake(conn)
+	state.movable = cmp.Or(state.gated, &startgate.Conn{Conn: conn})
+	return stateful{state.movable, state}, info, nil
 }
 
 // stateful is a network connection whose local address is its state.

@@ -13,6 +13,7 @@
   "ETCD_METRICS" "extensive"
   "HOLDFAST_DRAIN_TIMEOUT" "20s"
   "HOLDFAST_MAX_CONNECTION_AGE" "5m"
+  "HOLDFAST_SPREAD_STREAMS" "true"
   "HOLDFAST_CONSENSUS_ENDPOINTS" (include "holdfast.peerURLs" (list $ false))
 }}
 {{- if include "holdfast.balancer.serves" . }}

@@ -1696,9 +1696,11 @@ type ServiceHealth struct {
 	// The number of watches of a proxy's clients.
 	Watches *uint64 `protobuf:"varint,33,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
 	// Older releases omit it.
-	Memory        *MemoryBudget `protobuf:"bytes,34,opt,name=memory,proto3" json:"memory,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Memory *MemoryBudget `protobuf:"bytes,34,opt,name=memory,proto3" json:"memory,omitempty"`
+	// Set by a proxy with --spread-streams: the number of client streams that it can move, by method.
+	MovableStreams map[string]uint64 `protobuf:"bytes,40,rep,name=movable_streams,json=movableStreams,proto3" json:"movable_streams,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ServiceHealth) Reset() {
@@ -1776,6 +1778,13 @@ func (x *ServiceHealth) GetWatches() uint64 {
 func (x *ServiceHealth) GetMemory() *MemoryBudget {
 	if x != nil {
 		return x.Memory
+	}
+	return nil
+}
+
+func (x *ServiceHealth) GetMovableStreams() map[string]uint64 {
+	if x != nil {
+		return x.MovableStreams
 	}
 	return nil
 }
@@ -3510,7 +3519,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
 	"\x04zone\x18\x11 \x01(\tR\x04zone\x12+\n" +
 	"\x11accepts_unchanged\x18\x12 \x01(\bR\x10acceptsUnchanged\x12'\n" +
-	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddresses\"\x89\x02\n" +
+	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddresses\"\xaf\x03\n" +
 	"\rServiceHealth\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x04R\x03lag\x12\x1a\n" +
@@ -3518,7 +3527,11 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x06commit\x18\x1f \x01(\tR\x06commit\x120\n" +
 	"\x03bus\x18  \x01(\v2\x1e.holdfast.consensus.v1.BusLinkR\x03bus\x12\x1d\n" +
 	"\awatches\x18! \x01(\x04H\x00R\awatches\x88\x01\x01\x12;\n" +
-	"\x06memory\x18\" \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memoryB\n" +
+	"\x06memory\x18\" \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memory\x12a\n" +
+	"\x0fmovable_streams\x18( \x03(\v28.holdfast.consensus.v1.ServiceHealth.MovableStreamsEntryR\x0emovableStreams\x1aA\n" +
+	"\x13MovableStreamsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\n" +
 	"\n" +
 	"\b_watches\"\xbe\x01\n" +
 	"\fMemoryBudget\x12\x1d\n" +
@@ -3755,7 +3768,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -3798,12 +3811,13 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*CheckpointLeasesResponse)(nil), // 38: holdfast.consensus.v1.CheckpointLeasesResponse
 	(*ReadLeasesRequest)(nil),        // 39: holdfast.consensus.v1.ReadLeasesRequest
 	(*ReadLeasesResponse)(nil),       // 40: holdfast.consensus.v1.ReadLeasesResponse
-	nil,                              // 41: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	nil,                              // 42: holdfast.consensus.v1.Topology.DegradedEntry
-	(*v1.View)(nil),                  // 43: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 44: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 45: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 46: holdfast.feed.v1.Message
+	nil,                              // 41: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	nil,                              // 42: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	nil,                              // 43: holdfast.consensus.v1.Topology.DegradedEntry
+	(*v1.View)(nil),                  // 44: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 45: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 46: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 47: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -3823,50 +3837,51 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	18, // 14: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
 	20, // 15: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
 	19, // 16: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	41, // 17: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	22, // 18: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	17, // 19: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	43, // 20: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	42, // 21: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
-	26, // 22: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	28, // 23: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	43, // 24: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	32, // 25: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	44, // 26: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	43, // 27: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
-	2,  // 28: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	45, // 29: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 30: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	13, // 31: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	17, // 32: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	24, // 33: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	25, // 34: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	27, // 35: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	30, // 36: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	33, // 37: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	35, // 38: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	37, // 39: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	22, // 40: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	39, // 41: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 42: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	10, // 43: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	14, // 44: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	21, // 45: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	46, // 46: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	46, // 47: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	29, // 48: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	31, // 49: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	34, // 50: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	36, // 51: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	38, // 52: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	23, // 53: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	40, // 54: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	11, // 55: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	43, // [43:56] is the sub-list for method output_type
-	30, // [30:43] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	41, // 17: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	42, // 18: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	22, // 19: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	17, // 20: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	44, // 21: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	43, // 22: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	26, // 23: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	28, // 24: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	44, // 25: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	32, // 26: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	45, // 27: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	44, // 28: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	2,  // 29: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	46, // 30: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 31: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	13, // 32: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	17, // 33: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	24, // 34: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	25, // 35: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	27, // 36: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	30, // 37: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	33, // 38: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	35, // 39: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	37, // 40: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	22, // 41: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	39, // 42: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 43: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 44: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	14, // 45: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	21, // 46: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	47, // 47: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	47, // 48: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	29, // 49: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	31, // 50: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	34, // 51: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	36, // 52: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	38, // 53: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	23, // 54: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	40, // 55: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 56: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	44, // [44:57] is the sub-list for method output_type
+	31, // [31:44] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -3888,7 +3903,7 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,7 +1,7 @@
 package startgate
 
 import (
-	"bytes"
+	"encoding/binary"
 	"math"
 	"net"
 	"sync"
@@ -18,8 +18,8 @@ const (
 
 const frameHeaderBytes = 9
 
-// Conn is a connection that began while the Gate was closed. It can insert a GOAWAY frame into the
-// server's output, because gRPC's API sends one only to all connections at once.
+// Conn is a client connection that can insert a GOAWAY frame into the server's output,
+// because gRPC's API sends one only to all connections at once.
 type Conn struct {
 	net.Conn
 
@@ -38,7 +38,7 @@ type Conn struct {
 	closing     bool // the server has sent its own GOAWAY
 }
 
-// accept records that a call is served. It returns false if that is no longer allowed. Like drain and
+// accept records that a call is served. It returns false if that is no longer allowed. Like Drain and
 // reject, it may be called on a nil Conn.
 func (c *Conn) accept() bool {
 	if c == nil {
@@ -59,8 +59,8 @@ func (c *Conn) Forget() {
 	c.accepted--
 }
 
-// drain makes the client start no further call on the connection, before it gets the next response.
-func (c *Conn) drain() {
+// Drain makes the client start no further call on the connection, before it gets the next response.
+func (c *Conn) Drain() {
 	if c == nil {
 		return
 	}
@@ -69,7 +69,7 @@ func (c *Conn) drain() {
 	c.goAway = true
 }
 
-// reject is like drain. If no admitted call is counted, it also makes the client repeat its open calls.
+// reject is like Drain. If no admitted call is counted, it also makes the client repeat its open calls.
 func (c *Conn) reject() {
 	if c == nil {
 		return
@@ -125,9 +125,11 @@ func (c *Conn) follow(data []byte) int {
 	}
 	n := min(frameHeaderBytes-len(c.header), len(data))
 	c.header = append(c.header, data[:n]...)
-	frame, err := http2.ReadFrameHeader(bytes.NewReader(c.header))
-	if err != nil { // it is incomplete
+	if len(c.header) < frameHeaderBytes {
 		return n
+	}
+	frame := http2.FrameHeader{ // http2.ReadFrameHeader would allocate
+		Length: binary.BigEndian.Uint32(c.header) >> 8, Type: http2.FrameType(c.header[3]), Flags: http2.Flags(c.header[4]),
 	}
 	c.header = c.header[:0]
 	c.payloadLeft = int(frame.Length)

@@ -47,7 +47,7 @@ func TestGoAwayNeverSplitsAFrameOrHeaderBlock(t *testing.T) {
 			socket := &recorder{}
 			conn := &Conn{Conn: socket}
 			write(t, conn, unit[:cut])
-			conn.drain()
+			conn.Drain()
 			write(t, conn, bytes.Join([][]byte{unit[cut:], next, next}, nil))
 			require.Equal(t, bytes.Join([][]byte{unit, goAway(t, allStreams), next, next}, nil), socket.out.Bytes())
 		}

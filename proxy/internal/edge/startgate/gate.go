@@ -120,7 +120,7 @@ func (g *Gate) Admit(ctx context.Context, call Call) error {
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
 	case retried:
-		call.Conn.drain()
+		call.Conn.Drain()
 		return errNoConnection
 	default:
 		call.Conn.reject()

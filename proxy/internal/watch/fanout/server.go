@@ -61,6 +61,8 @@ type Config struct {
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
 	// not block.
 	Denied func(context.Context, watch.Denial)
+	// Opened, if not nil, is called for each new stream, and its result when that stream ends.
+	Opened func(Stream) (ended func())
 	Log    *slog.Logger
 }
 
@@ -146,6 +148,9 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 	defer cs.close()
 	s.streams.add(cs)
 	defer s.streams.remove(cs)
+	if s.config.Opened != nil {
+		defer s.config.Opened(Stream{cs})()
+	}
 	// RecvMsg returns at the latest when the handler does, so there is no need to wait for this
 	// goroutine.
 	go cs.receive(stream.Context())

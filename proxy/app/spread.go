@@ -1,0 +1,35 @@
+package app
+
+import (
+	"context"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge/spread"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+)
+
+// wireSpreader creates the spreader, and returns the hooks that give it the streams. They are nil
+// without --spread-streams.
+func (p *Proxy) wireSpreader(run uint64) (watches func(fanout.Stream) func(), keepAlives grpc.StreamServerInterceptor) {
+	if !p.config.spreadStreams {
+		return nil, nil
+	}
+	p.spreader = spread.New(spread.Config{Cluster: p.topology.Client, Run: run, ConnOf: edge.MovableConn, Log: p.log})
+	return func(stream fanout.Stream) func() { return p.spreader.Add(spread.Watch, stream) }, p.spreader.KeepAlives
+}
+
+// drainStreams moves the watch and keepalive streams to other proxies until stop is called.
+func (p *Proxy) drainStreams(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var draining sync.WaitGroup
+	if p.spreader != nil {
+		draining.Go(func() { p.spreader.Drain(ctx) })
+	}
+	return func() {
+		cancel()
+		draining.Wait()
+	}
+}
