@@ -7,27 +7,50 @@
 ARG GO_IMAGE=golang:1.26
 ARG BASE_IMAGE=scratch
 
-# `make images` compiles on the host instead and deletes this stage, up to the next empty line.
-FROM ${GO_IMAGE} AS build
-WORKDIR /out/data
-WORKDIR /src
-COPY . .
+# `make images` compiles on the host instead, and deletes the stages before "service".
+FROM ${GO_IMAGE} AS modules
+ENV CGO_ENABLED=0 GOWORK=off GOFLAGS="-buildvcs=false -trimpath -ldflags=-s -gcflags=all=-dwarf=false"
+WORKDIR /src/deploy
+COPY proto/go.mod /src/proto/
+COPY services/go.mod /src/services/
+COPY internal/go.mod /src/internal/
+COPY consensus-node/go.mod /src/consensus-node/
+COPY watch-hub/go.mod /src/watch-hub/
+COPY lease-service/go.mod /src/lease-service/
+COPY proxy/go.mod /src/proxy/
+COPY deploy/go.mod deploy/go.sum /src/deploy/
 ARG GOPROXY
-ENV CGO_ENABLED=0
-RUN ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "/out/", \
-     "./deploy/holdfast", "./deploy/health", \
-     "./consensus-node/cmd/consensus-node", "./proxy/cmd/proxy", \
-     "./watch-hub/cmd/watch-hub", "./lease-service/cmd/lease-service"]
-# This program is not named after its directory.
-RUN ["go", "build", "-buildvcs=false", "-trimpath", "-ldflags=-s -w", "-o", "/out/enable-auth", "./deploy/enableauth"]
+RUN go mod download
+
+# Lists the packages that the programs import from other projects. An edit rarely changes that list.
+FROM modules AS imports
+COPY . /src
+RUN go list -deps ./holdfast ./health ./enableauth >/all && grep -v -e /holdfastdb/ -e ^vendor/ /all | sort >/imports
+
+# Each step leaves its packages in Go's build cache, so an edit repeats only the steps from its module on.
+FROM modules AS build
+COPY --from=imports /imports /
+RUN xargs go build </imports
+COPY proto /src/proto
+RUN go build github.com/holdfastdb/holdfast/proto/...
+COPY services /src/services
+COPY internal /src/internal
+COPY consensus-node /src/consensus-node
+RUN go build -o /out/ ../consensus-node/cmd/consensus-node
+COPY watch-hub /src/watch-hub
+COPY lease-service /src/lease-service
+RUN go build -o /out/ ../watch-hub/cmd/watch-hub ../lease-service/cmd/lease-service
+COPY . /src
+RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health ./enableauth && \
+    mv /out/enableauth /out/enable-auth && mkdir -p -m 700 /out/root/data
 
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
 FROM scratch AS service
 COPY --from=build /out/health /health
 # The public CAs, for a backup to an https bucket.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-# A new named volume mounted here inherits this directory's owner.
-COPY --from=build --chown=65532:65532 /out/data /data
+# A new named volume mounted here inherits this directory's owner and mode.
+COPY --from=build --chown=65532:65532 /out/root /
 WORKDIR /data
 USER 65532:65532
 ENTRYPOINT ["/service"]
@@ -46,6 +69,6 @@ FROM ${BASE_IMAGE} AS third-party
 COPY --from=build /out/health /health
 
 # HAProxy 2.6 with Debian's security fixes, on a BASE_IMAGE of Debian 12. deploy/haproxy/haproxy.cfg
-# explains why it is not a later version.
+# explains why only this version balances single calls.
 FROM third-party AS haproxy
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy && rm -rf /var/lib/apt/lists/*

@@ -44,9 +44,9 @@ copy_ca_bundle() {
 assemble() {
 	local stage=$1
 	shift
-	mkdir -p "$work/context/out/data"
+	install -d -m 700 "$work/context/out/root/data"
 	cp "$programs/health" "$work/context/out/"
-	sed -e '/^FROM .* AS build$/,/^$/d' -e 's/--from=build //' deploy/images/Dockerfile >"$work/context/Dockerfile"
+	sed -e '/^FROM .* AS modules$/,/^# One static/d' -e 's/--from=build //' deploy/images/Dockerfile >"$work/context/Dockerfile"
 	# The classic builder would also build the stages before the target.
 	if [ "$stage" != service ]; then
 		sed -i.all '/^FROM .* AS service$/,/^$/d' "$work/context/Dockerfile"
