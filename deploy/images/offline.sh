@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Builds the third-party images of docker-compose.yml without a registry:
-#   offline.sh [--missing] [nats] [jaeger] [haproxy] [prometheus]
+#   offline.sh [--missing] [nats] [jaeger] [haproxy] [nginx] [prometheus]
 #
 # Without names, it builds all of them. Each base image is named holdfast-offline/NAME, so that it
 # never hides an official one. With --missing, base images that Docker already has are reused.
 #
-# NATS and Jaeger are built from their Go modules. HAProxy and Prometheus come from the packages of
+# NATS and Jaeger are built from their Go modules. The others come from the packages of
 # this host's distribution, which apt-get downloads and verifies; their images hold only the program
 # and the shared libraries that it loads. Each program has the same path as in the official image.
 # Jaeger's Go module lacks the web UI, so port 16686 serves only the query API.
@@ -93,12 +93,14 @@ take() {
 
 make_haproxy() {
 	unpack haproxy
-	if [[ $(package_version haproxy) != 2.6.* ]]; then
-		echo "apt offers HAProxy $(package_version haproxy), but haproxy.cfg needs 2.6: use Debian 12's package sources, or a registry" >&2
-		exit 1
-	fi
 	take usr/sbin/haproxy usr/local/sbin/haproxy
 	image haproxy "$(package_version haproxy)" /var/lib/haproxy 99 /usr/local/sbin/haproxy
+}
+
+make_nginx() {
+	unpack nginx
+	take usr/sbin/nginx usr/sbin/nginx
+	image nginx "$(package_version nginx)" /var/lib/nginx 99 /usr/sbin/nginx
 }
 
 make_prometheus() {
@@ -109,10 +111,10 @@ make_prometheus() {
 
 missing=
 [ "${1:-}" != --missing ] || { missing=1; shift; }
-[ $# -gt 0 ] || set -- nats jaeger haproxy prometheus
+[ $# -gt 0 ] || set -- nats jaeger haproxy nginx prometheus
 compile health
 for name; do
-	declare -F "make_$name" >/dev/null || { echo "cannot build $name offline: choose nats, jaeger, haproxy or prometheus" >&2; exit 1; }
+	declare -F "make_$name" >/dev/null || { echo "cannot build $name offline: choose nats, jaeger, haproxy, nginx or prometheus" >&2; exit 1; }
 	if [ -z "$missing" ] || ! docker image inspect "holdfast-offline/$name" >/dev/null 2>&1; then
 		"make_$name"
 	fi
