@@ -194,17 +194,22 @@ OURS := holdfast proxy consensus-node watch-hub lease-service
 images:
 	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS) enable-auth
 
-## images-offline: Build images of NATS, Jaeger, HAProxy and Prometheus without a registry
+## images-offline: Build images of NATS, Jaeger, HAProxy, nginx and Prometheus without a registry
 .PHONY: images-offline
 images-offline:
 	@deploy/images/offline.sh
+
+## compose-update: Rebuild and replace the containers of a running Compose system, one at a time
+.PHONY: compose-update
+compose-update:
+	@deploy/compose/update.sh
 
 # The base images of third-party services in the container tests: offline needs Debian 12's
 # HAProxy package, and official needs a registry.
 BASE_IMAGES ?= $(if $(shell LC_ALL=C apt-cache policy haproxy 2>/dev/null | grep 'Candidate: 2\.6\.'),offline,official)
 THIRD_PARTY_IMAGES = deploy/images/$(BASE_IMAGES).sh $(if $(filter offline,$(BASE_IMAGES)),--missing)
 # The tests have their own tag, so that they do not replace the images of a running system.
-test-compose compose-ci test-chart: export HOLDFAST_TAG := test
+test-compose compose-ci test-balancers test-compose-update test-chart: export HOLDFAST_TAG := test
 
 ## manifests: Regenerate deploy/kubernetes from the Helm chart
 .PHONY: manifests
@@ -461,7 +466,21 @@ bench-large: build bin/nats-server $(if $(findstring -recording,$(BENCH_FLAGS)),
 .PHONY: test-compose
 test-compose: images bin/certs
 	@$(THIRD_PARTY_IMAGES) nats jaeger haproxy
-	cd tests && go test -count=1 -v -timeout 20m ./compose -compose $(COMPOSE_TEST_FLAGS)
+	cd tests && go test -count=1 -v -timeout 20m ./compose -compose -skip 'Balancers|Update' $(COMPOSE_TEST_FLAGS)
+
+BALANCERS ?= haproxy passthrough nginx
+
+## test-balancers: Scale, stop, kill and freeze proxies behind each of BALANCERS; needs Docker
+.PHONY: test-balancers
+test-balancers: images
+	@$(THIRD_PARTY_IMAGES) nats haproxy nginx
+	cd tests && go test -count=1 -v -timeout 1h ./compose -compose -jaeger=false -run Balancers -balancers '$(BALANCERS)'
+
+## test-compose-update: Test compose-update under clients, with both Compose files; needs Docker
+.PHONY: test-compose-update
+test-compose-update: images bin/certs
+	@$(THIRD_PARTY_IMAGES) nats haproxy
+	cd tests && go test -count=1 -v -timeout 30m ./compose -compose -jaeger=false -run Update
 
 ## test-dockerfile: Test `docker-compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
 .PHONY: test-dockerfile
@@ -538,4 +557,4 @@ test-packages:
 compose-ci:
 	@if ! docker version >/dev/null 2>&1; then $(call skip,Docker is not available); \
 	else $(MAKE) --no-print-directory images bin/certs && $(THIRD_PARTY_IMAGES) nats haproxy && \
-	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false; fi
+	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false -skip 'Balancers|Update'; fi

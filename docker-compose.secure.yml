@@ -100,7 +100,6 @@ services:
       HOLDFAST_CONSOLE_WRITES: "false"
       HOLDFAST_CONSOLE_JAEGER_URL: ""
       HOLDFAST_TRUSTED_FORWARDERS: "" # HAProxy cannot set a header inside TLS
-      HOLDFAST_NATS_URL: "" # a proxy does not use NATS
       # HAProxy balances connections here, so clients must reconnect to reach a new proxy.
       HOLDFAST_MAX_CONNECTION_AGE: 5m
     volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/proxy:/tls:ro"]

@@ -3,6 +3,8 @@
 #
 #   docker compose up --build -d --scale proxy=3 --scale watch-hub=2 --scale lease-service=2
 #
+# After a change, `make compose-update` replaces the running containers without an outage.
+#
 # Clients connect to the load balancer at http://127.0.0.1:2379. Traces are at
 # http://127.0.0.1:16686, and HAProxy's status page is at http://127.0.0.1:8404. The console is at
 # http://127.0.0.1:2400.
@@ -50,9 +52,8 @@ x-ours: &ours
     retries: 20
 
 x-inner-environment: &inner
-  HOLDFAST_NATS_URL: nats://nats:4222
   HOLDFAST_CONSENSUS_ENDPOINTS: http://consensus-1:2380,http://consensus-2:2380,http://consensus-3:2380
-  HOLDFAST_OTLP_ENDPOINT: jaeger:4317
+  HOLDFAST_OTLP_ENDPOINT: ${HOLDFAST_OTLP_ENDPOINT-jaeger:4317}
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9100
   # Below mem_limit, so that garbage collection intensifies before the process is OOM-killed.
   GOMEMLIMIT: 448MiB
@@ -76,7 +77,7 @@ x-consensus-environment: &consensus-environment
   HOLDFAST_AUTO_DEFRAG: "true"
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9100
   HOLDFAST_NATS_URL: nats://nats:4222
-  HOLDFAST_OTLP_ENDPOINT: jaeger:4317
+  HOLDFAST_OTLP_ENDPOINT: ${HOLDFAST_OTLP_ENDPOINT-jaeger:4317}
   GOMEMLIMIT: 1280MiB
 
 # Dependencies that start with a service; the service itself waits for a quorum. There is no
@@ -148,6 +149,7 @@ services:
       args: {<<: *build-args, SERVICE: watch-hub}
     environment:
       <<: *inner
+      HOLDFAST_NATS_URL: nats://nats:4222
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     depends_on: *with-consensus
 
@@ -159,6 +161,7 @@ services:
       args: {<<: *build-args, SERVICE: lease-service}
     environment:
       <<: *inner
+      HOLDFAST_NATS_URL: nats://nats:4222
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     depends_on: *with-consensus
@@ -180,6 +183,7 @@ services:
       HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
       # HAProxy names the client. Docker takes its address from one of these networks.
       HOLDFAST_TRUSTED_FORWARDERS: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+      HOLDFAST_SPREAD_STREAMS: ${HOLDFAST_SPREAD_STREAMS:-true}
       # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
       HOLDFAST_DRAIN_TIMEOUT: 5s

@@ -46,14 +46,37 @@ func TestBuildFromSource(t *testing.T) {
 	_, err := e.run(t.Context(), "docker", "run", "--rm", "--network", "none", "holdfast/enable-auth:"+e.project)
 	require.ErrorContains(t, err, "--cert is missing")
 
+	// An update builds an edit, and replaces the containers.
+	edit(t, e.root, "proxy/app/proxy.go", "ready to serve client requests", "ready after the edit")
+	requireCachedDependencies(t, e.must(t, "sh", "-c", "make compose-update 2>&1"))
+	require.Contains(t, e.must(t, slices.Concat(e.compose, []string{"logs", "proxy"})...), "ready after the edit")
+
 	// The build stage comes from the cache. It shows what the builder received.
 	stage := "holdfast/build:" + e.project
 	e.must(t, "docker", "build", "--file", "deploy/images/Dockerfile", "--build-arg", "GO_IMAGE=holdfast-offline/golang", "--target", "build", "--tag", stage, ".")
 	container := e.must(t, "docker", "create", stage, "none")
 	defer e.must(t, "docker", "rm", container)
-	e.must(t, "docker", "cp", container+":/src/go.work", t.TempDir())
+	e.must(t, "docker", "cp", container+":/src/proxy/go.mod", t.TempDir())
 	_, err = e.run(t.Context(), "docker", "cp", container+":/src/certs", t.TempDir())
 	require.Error(t, err, "the build context contains certs/")
+}
+
+func edit(t *testing.T, root, file, before, after string) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, file))
+	require.NoError(t, err)
+	require.Contains(t, string(text), before)
+	require.NoError(t, os.WriteFile(filepath.Join(root, file), []byte(strings.ReplaceAll(string(text), before, after)), 0))
+}
+
+// requireCachedDependencies checks the output of the classic builder, or of BuildKit with DOCKER_BUILDKIT=1.
+func requireCachedDependencies(t *testing.T, output string) {
+	t.Helper()
+	for _, step := range []string{"RUN go mod download", "RUN xargs go build </imports"} {
+		_, following, found := strings.Cut(output, step+"\n")
+		require.True(t, found, "%s is missing in:\n%s", step, output)
+		require.Regexp(t, `^( ---> Using cache|(#\d+ sha256.*\n)?#\d+ CACHED)`, following, step)
+	}
 }
 
 // checkout copies the files that a clone would have, with uncommitted changes, to a new directory.
@@ -67,7 +90,9 @@ func (e *engine) checkout(t *testing.T) string {
 		}
 		require.NoError(t, err)
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o755))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o644))
+		info, err := os.Stat(filepath.Join(e.root, name))
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, info.Mode()))
 	}
 	return dir
 }

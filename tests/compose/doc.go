@@ -2,6 +2,7 @@
 // partitions each service in turn, scales the proxies up and down, and checks the history that
 // clients observed through the load balancer. It also checks that Jaeger has a trace that spans all
 // services. A short second test runs docker-compose.secure.yml, with TLS and authentication.
+// Longer tests have the targets test-balancers, test-compose-update and test-dockerfile.
 //
 // The tests need a Docker engine and the images from `make images images-offline`, so they run only
 // with -compose, which `make test-compose` sets. Each run uses its own Compose project and removes

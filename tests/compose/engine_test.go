@@ -53,6 +53,7 @@ func newEngine(t *testing.T) *engine {
 		"HOLDFAST_CLIENT_PORT": plan["proxy1"].Client, "HOLDFAST_BALANCER_PORT": plan["proxy1"].Metrics,
 		"HOLDFAST_CONSOLE_PORT": plan["proxy2"].Client, "HOLDFAST_JAEGER_PORT": plan["proxy2"].Metrics,
 		"HOLDFAST_OTLP_GRPC_PORT": plan["hub1"].Peer, "HOLDFAST_OTLP_HTTP_PORT": plan["hub2"].Peer,
+		"HOLDFAST_HTTP1_PORT": plan["lease1"].Peer,
 	}}
 	e.compose = []string{"docker-compose"}
 	if _, err := exec.LookPath(e.compose[0]); err != nil {

@@ -21,20 +21,8 @@ import (
 func TestSecureSystem(t *testing.T) {
 	e := newEngine(t)
 	dir := filepath.Join(t.TempDir(), "certs")
-	e.must(t, "bin/certs", "--dir", dir, "--user", "alice")
-	e.project += "-secure"
-	e.compose = append(e.compose, "--file", "docker-compose.yml", "--file", "docker-compose.secure.yml")
-	e.env = []string{"HOLDFAST_CERTS_DIR=" + dir}
 	defer e.down(t)
-	e.up(t, scales{"proxy": 2})
-	enableAuth := e.containers(t, "enable-auth")[0]
-	require.Eventually(t, func() bool {
-		state, err := e.run(t.Context(), "docker", "inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", enableAuth)
-		return err == nil && state == "exited 0"
-	}, healthTimeout, pollPause, "enable-auth did not succeed")
-	for _, service := range []string{"consensus-1", "consensus-2", "consensus-3", "watch-hub", "lease-service", "proxy", "haproxy", "nats"} {
-		e.healthy(t, e.containers(t, service)[0])
-	}
+	e.upSecure(t, dir, 2)
 
 	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
 	defer cancel()
@@ -70,7 +58,25 @@ func TestSecureSystem(t *testing.T) {
 	e.backsUp(t, root)
 
 	// A second start finds authentication enabled and succeeds.
-	e.must(t, "docker", "start", "--attach", enableAuth)
+	e.must(t, "docker", "start", "--attach", e.containers(t, "enable-auth")[0])
+}
+
+// upSecure writes certificates to dir, starts the secure system and waits until it is healthy.
+func (e *engine) upSecure(t *testing.T, dir string, proxies int) {
+	t.Helper()
+	e.must(t, "bin/certs", "--dir", dir, "--user", "alice")
+	e.project += "-secure"
+	e.compose = append(e.compose, "--file", "docker-compose.yml", "--file", "docker-compose.secure.yml")
+	e.env = []string{"HOLDFAST_CERTS_DIR=" + dir}
+	e.up(t, scales{"proxy": proxies})
+	enableAuth := e.containers(t, "enable-auth")[0]
+	require.Eventually(t, func() bool {
+		state, err := e.run(t.Context(), "docker", "inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", enableAuth)
+		return err == nil && state == "exited 0"
+	}, healthTimeout, pollPause, "enable-auth did not succeed")
+	for _, service := range append(updatedServices(), "haproxy", "nats") {
+		e.healthy(t, e.containers(t, service)[0])
+	}
 }
 
 func clientFiles(dir, user string) certs.Config {

@@ -1,0 +1,93 @@
+package compose
+
+import (
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+const updateTimeout = 10 * time.Minute
+
+// TestUpdate runs `make compose-update` under clients: with a broken member, with a broken proxy, and then to its end.
+func TestUpdate(t *testing.T) {
+	e := newEngine(t)
+	defer e.down(t)
+	require.ErrorContains(t, e.update(t), "found no running system")
+	if !*jaegerFlag { // the services would warn that it is missing
+		e.env = append(e.env, "HOLDFAST_OTLP_ENDPOINT=")
+	}
+	e.up(t, scales{"watch-hub": 2})
+	e.upAlone(t, "--no-recreate", "backup")
+	for _, service := range append(updatedServices(), "backup") {
+		e.healthy(t, e.containers(t, service)[0])
+	}
+	log := e.must(t, slices.Concat(e.compose, []string{"logs", "--no-color"})...)
+	for _, line := range warning.FindAllString(log, -1) {
+		assert.Regexp(t, "slowlog|slow |process was paused", line, "a clean start may only warn of a busy machine")
+	}
+	h := startHolders(t, e.dialer(t))
+	defer h.stop()
+
+	for _, c := range []struct{ broken, untouched string }{{"consensus-1", "consensus-2"}, {"proxy", "proxy"}} {
+		before := e.containers(t, c.untouched)
+		err := e.update(t, "COMPOSE_FILE=docker-compose.yml:"+overrideFile(t, c.broken, "command: [--no-such-flag]"))
+		require.ErrorContains(t, err, "the new container of "+c.broken+" is not healthy")
+		require.ErrorContains(t, err, "unknown flag: --no-such-flag")
+		require.Equal(t, before, e.containers(t, c.untouched))
+		h.intact(t, "after an update with a broken "+c.broken)
+	}
+	e.replacesAll(t, h, append(updatedServices(), "backup"))
+}
+
+// TestSecureUpdate spreads the streams of docker-compose.secure.yml, and updates it without naming that file.
+func TestSecureUpdate(t *testing.T) {
+	e := newEngine(t)
+	dir := filepath.Join(t.TempDir(), "certs")
+	defer e.down(t)
+	e.upSecure(t, dir, 1)
+	h := startHolders(t, func() *clientv3.Client { return e.dialTLS(t, clientFiles(dir, "root")) })
+	defer h.stop()
+	e.streamsSpread(t, h)
+	e.replacesAll(t, h, updatedServices())
+}
+
+// warning matches the warnings of Holdfast and NATS. HAProxy prints one for each proxy that it finds.
+var warning = regexp.MustCompile(`(?m)^.*("level":"(warn|error)"|\[(WRN|ERR)\]).*$`)
+
+func updatedServices() []string {
+	return []string{"consensus-1", "consensus-2", "consensus-3", "watch-hub", "lease-service", "proxy"}
+}
+
+func (e *engine) update(t *testing.T, variables ...string) error {
+	t.Helper()
+	e.timeout = updateTimeout
+	_, err := e.run(t.Context(), append([]string{"make", "compose-update", "BUILD=none"}, variables...)...)
+	return err
+}
+
+// replacesAll checks that an update replaces each container of the services, and that no client notices.
+func (e *engine) replacesAll(t *testing.T, h *holders, services []string) {
+	t.Helper()
+	before := map[string][]string{}
+	for _, service := range services {
+		before[service] = e.containers(t, service)
+	}
+	begun := time.Now()
+	require.NoError(t, e.update(t))
+	t.Logf("the update took %v", time.Since(begun).Round(time.Second))
+	for service, old := range before {
+		now := e.containers(t, service)
+		require.Len(t, now, len(old), service)
+		for _, container := range now {
+			require.NotContains(t, old, container, service)
+		}
+	}
+	h.intact(t, "after the update")
+	require.Zero(t, h.failedPuts.Load(), "puts failed")
+}
