@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"syscall"
@@ -38,4 +39,21 @@ func TestFarSourceIsCompleteAfterAStop(t *testing.T) {
 			require.Equal(t, liveState(t, client), fileState(t, restore(t, bucket)))
 		})
 	}
+}
+
+// The snapshot takes 25 s to upload.
+func TestSlowLinkToTheBucket(t *testing.T) {
+	t.Parallel()
+	c, bucket, network := framework.Standalone(t, framework.Options{}), newS3(t).url, relay.New()
+	t.Cleanup(network.Close)
+	network.Inject(relay.Fault{To: "s3", BytesPerSecond: 64 << 10})
+	prefix, address, _ := strings.Cut(bucket, "http://")
+	port := ok(network.Listen(t.Context(), "s3", address))(t)
+	client, value := c.Client(t), make([]byte, 800<<10)
+	for _, key := range []string{"a", "b"} {
+		ok(rand.Read(value))(t)
+		put(t, client, key, string(value))
+	}
+	startBackup(t, c, fmt.Sprint(prefix, "http://127.0.0.1:", port)).catchUp(t)
+	require.Equal(t, liveState(t, client), fileState(t, restore(t, bucket)))
 }

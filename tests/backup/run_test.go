@@ -89,7 +89,8 @@ func TestTwoInstancesOnOneBucket(t *testing.T) {
 				put(t, client, "k", time.Now().String())
 				pair[0], pair[1] = pair[1], pair[0]
 				active, passive = pair[0], pair[1]
-				return active.metric("active") == 1 && passive.metric("active") == 0 && strings.Contains(passive.Output(), "standing by")
+				return active.metric("active") == 1 && passive.metric("active") == 0 &&
+					strings.Contains(passive.Output(), "standing by")
 			}
 			pair[0].await(t, "one stood by", settle)
 			passive.catchUp(t)

@@ -105,7 +105,9 @@ func discover(spec *clientv3.ConfigSpec, domain, service string, insecure bool) 
 	}
 	if !insecure {
 		spec.Secure.ServerName = domain
-		records.Endpoints = slices.DeleteFunc(records.Endpoints, func(url string) bool { return strings.HasPrefix(url, "http://") })
+		records.Endpoints = slices.DeleteFunc(records.Endpoints, func(url string) bool {
+			return strings.HasPrefix(url, "http://")
+		})
 	}
 	if len(records.Endpoints) > 0 {
 		spec.Endpoints = records.Endpoints

@@ -35,7 +35,8 @@ func uploader(t *testing.T, serve func(body io.Reader) (response string)) func(s
 	}
 	limited := &silenceLimit{inner: transport}
 	return func(size int) error {
-		request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://s3.test", bytes.NewReader(make([]byte, size)))
+		body := bytes.NewReader(make([]byte, size))
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://s3.test", body)
 		require.NoError(t, err)
 		response, err := limited.RoundTrip(request)
 		if err != nil {
