@@ -73,7 +73,7 @@ func TestChartRunsAStandby(t *testing.T) {
 		probe := w.template.Spec.Containers[0].LivenessProbe.HTTPGet.Path
 		return exec.Command("curl", "--fail", "--silent", "--noproxy", "*", second.address("db-standby-0")+":9100"+probe)
 	})
-	second.await("The cutover finished", func() *exec.Cmd {
+	second.await("Nothing was lost", func() *exec.Cmd {
 		cmd := second.command("db-standby-0", w.template.Spec, w.template.Spec.Containers[0])
 		cmd.Args = slices.Replace(cmd.Args, 2, 4, "promote", "--yes") // for run and its metrics URL
 		return cmd

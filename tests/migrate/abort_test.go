@@ -89,7 +89,8 @@ func TestDisarmWarnsAboutAFence(t *testing.T) {
 		args := []string{"ctl", "--command-timeout=60s", "alarm", "dis", "--endpoints", m.source.Endpoints()[0]}
 		return startProgram(t, "holdfast", args...).succeeds(t)
 	}
-	call(t, m.source, m.source.Alarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_CORRUPT})
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_CORRUPT}
+	call(t, m.source, m.source.Alarm, alarm)
 	require.NotContains(t, disarm(), "fence")
 	m.start(t, "cutover").succeeds(t)
 	require.Contains(t, disarm(), "both will accept writes")

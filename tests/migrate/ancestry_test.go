@@ -61,7 +61,8 @@ func TestAnotherHistoryIsRefused(t *testing.T) {
 			rollback: restoredBy("etcdutl", "--bump-revision=1000", "--mark-compacted"),
 			etcd:     true,
 		},
-		"etcd wiped": {rollback: wiped, etcd: true, compacted: true},
+		"etcd wiped, no trace": {rollback: wiped, etcd: true, compacted: true, erased: true},
+		"etcd wiped":           {rollback: wiped, etcd: true, compacted: true},
 	} {
 		sim.RunIf(t, c.simulated, name, func(t *testing.T) {
 			var source *side
@@ -97,7 +98,9 @@ func TestAnotherHistoryIsRefused(t *testing.T) {
 			}
 			source.put(t, "new/same", "", 0)
 			if c.erased {
-				source.deletePrefix(t, "new/")
+				for range writes / 2 { // the repeats add only Raft entries
+					source.deletePrefix(t, "new/")
+				}
 			}
 			if revision := source.put(t, "next", "", 0); c.compacted {
 				source.compact(t, revision)
@@ -124,6 +127,27 @@ func TestAnotherHistoryIsRefused(t *testing.T) {
 				m.requireWritable(t, false, true)
 			}
 			require.Equal(t, good, m.target.keys(t, 0))
+		})
+	}
+}
+
+func TestAnOldPrimaryReturnsWithAnotherHistory(t *testing.T) {
+	t.Parallel()
+	for name, save := range map[string]rollback{"old disk": oldDisk, "wiped": wiped} {
+		sim.Run(t, name, func(t *testing.T) {
+			m := between(member(t), member(t))
+			m.source.put(t, "base", "", 0)
+			create := save(t, m.source)
+			m.source.put(t, "good", "", 0)
+			m.runStandby(t).stop(t)
+			startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+			m.source.replaceData(t, create)
+			for i := range 3 {
+				m.source.put(t, fmt.Sprint("new", i), "", 0)
+			}
+			m.standby(t, "run").Await(t, "the old primary is fenced")
+			m.requireWritable(t, false, true)
+			m.standby(t, "lost").fails(t, "earlier writes may differ")
 		})
 	}
 }

@@ -230,12 +230,45 @@ func TestStandbyForcedPromotionAndTheWayBack(t *testing.T) {
 		back := between(standby, old)
 		back.standby(t, "run").fails(t, "not empty")
 		old.replaceData(t, nil)
-		run.fails(t, "was emptied")
+		m.standby(t, "promote", "--yes").fails(t, "--from is empty")
 		back.runStandby(t)
+		run.fails(t, "was emptied")
 		back.standby(t, "promote", "--yes").succeeds(t)
 		back.requireEqual(t)
 		m.standby(t, "promote", "--force", "--yes").fails(t, "--to is fenced")
 		back.requireWritable(t, false, true)
+	})
+}
+
+func TestStandbyAfterAPlannedPromotion(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		old := member(t)
+		m, other := between(old, member(t)), between(old, member(t))
+		old.grant(t, 1, 6000)
+		old.put(t, "leased", "", 1)
+		run, otherRun := m.runStandby(t), other.runStandby(t)
+		old.Kill(t, "s1", syscall.SIGKILL)
+		old.Restart(t, "s1", "--quota-backend-bytes=3000000000")
+		run.Await(t, "quota is smaller")
+		require.Contains(t, m.standby(t, "promote", "--yes").succeeds(t), "quota is smaller")
+		promoted := time.Now()
+		otherRun.Await(t, "another cluster has replaced it")
+		otherRun.Kill()
+		other.runStandby(t)
+		time.Sleep(5 * time.Second)
+		require.GreaterOrEqual(t, other.target.lag(t), time.Since(promoted).Seconds()-2)
+
+		fence := call(t, old, old.Alarm, &pb.AlarmRequest{}).GetAlarms()[0]
+		disarm := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: fence.GetMemberID(), Alarm: fence.GetAlarm()}
+		call(t, old, old.Alarm, disarm)
+		await(t, "the fence to return", func() bool { return !old.writable(t) })
+
+		m.start(t, "abort").succeeds(t)
+		await(t, "the fence to end", func() bool { return old.writable(t) })
+		old.put(t, "again", "", 0)
+		m.awaitRevision(t)
+		m.requireWritable(t, true, false)
+		await(t, "a small lag", func() bool { return other.target.lag(t) < 1 })
 	})
 }
 

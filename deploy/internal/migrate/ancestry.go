@@ -126,6 +126,7 @@ func (m *migrator) sameHash(ctx context.Context, revision int64) bool {
 type keyVersion struct {
 	created, modified, version int64
 	valueSum                   uint32
+	leased                     bool
 	// inSnapshot is set on a key of the target once a row of the snapshot has kept, changed or deleted it.
 	inSnapshot bool
 }
@@ -133,22 +134,22 @@ type keyVersion struct {
 func versionOf(kv *mvccpb.KeyValue) keyVersion {
 	return keyVersion{
 		created: kv.GetCreateRevision(), modified: kv.GetModRevision(), version: kv.GetVersion(),
-		valueSum: crc32.ChecksumIEEE(kv.GetValue()),
+		valueSum: crc32.ChecksumIEEE(kv.GetValue()), leased: kv.GetLease() != 0,
 	}
 }
 
 // checkSnapshot checks that the snapshot can follow from the target's keys. It returns the target's keys that the
 // snapshot lacks, in order: their deletions were compacted.
-func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportResponse) (deleted []string, _ error) {
+func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportResponse) ([]string, error) {
 	if err := checkCounters(l.snapshot, target.GetState(), l.head); err != nil || l.head == 1 {
 		return nil, err
 	}
-	keys, err := l.targetKeys(ctx)
+	keys, err := l.targetKeys(ctx, target.GetState().GetFinished().GetRevision())
 	if err != nil {
 		return nil, err
 	}
 	// Only the last row of each key counts, because a compaction removes the earlier ones in the background.
-	differing := map[string]bool{}
+	differing, related := map[string]bool{}, false
 	err = l.snapshot.Scan(0, max(l.head, l.base), func(event *mvccpb.Event, _ int64) error {
 		key, row := string(event.GetKv().GetKey()), versionOf(event.GetKv())
 		if key == "" && row.modified > max(l.head, target.GetState().GetBaseRevision()) {
@@ -159,6 +160,7 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 		copied.inSnapshot = row.inSnapshot
 		if exists {
 			keys[key] = copied
+			related = related || row.created == copied.created
 		}
 		delete(differing, key)
 		if key != "" && event.GetType() == mvccpb.Event_PUT && !canFollow(row, copied, target) {
@@ -169,19 +171,29 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 	if err != nil {
 		return nil, err
 	}
+	for key := range differing {
+		return nil, fmt.Errorf("%w: its key %q does not follow from the copied revision %d", follow.ErrDiverged, key, l.head)
+	}
+	return l.deletedKeys(keys, related || !complete(target))
+}
+
+// deletedKeys returns those of the target's keys that the snapshot lacks, if a compaction can explain that.
+// Without a generation, only a common key (related) shows that the source was not wiped.
+func (l loader) deletedKeys(keys map[string]keyVersion, related bool) (deleted []string, _ error) {
+	lasting := false
 	for key, copied := range keys {
+		lasting = lasting || !copied.leased
 		if !copied.inSnapshot {
 			deleted = append(deleted, key)
 		}
 	}
-	if len(deleted) > 0 && l.base <= l.head {
-		differing[deleted[0]] = true
-	}
-	for key := range differing {
-		return nil, fmt.Errorf("%w: its key %q does not follow from the target's revision %d", follow.ErrDiverged,
-			key, l.head)
-	}
 	slices.Sort(deleted)
+	switch {
+	case len(deleted) > 0 && l.base <= l.head:
+		return nil, fmt.Errorf("%w: it lacks the key %q at revision %d", follow.ErrDiverged, deleted[0], l.head)
+	case l.standby && l.snapshot.Generation == nil && lasting && !related:
+		return nil, fmt.Errorf("%w: it has none of the standby's %d keys, as after a wipe", follow.ErrDiverged, len(keys))
+	}
 	return deleted, nil
 }
 
@@ -200,7 +212,7 @@ func canFollow(row, copied keyVersion, target *migrationv1.ImportResponse) bool 
 func checkCounters(snapshot *follow.Snapshot, state *migrationv1.State, copied int64) error {
 	revision := max(copied, state.GetBaseRevision())
 	if id := state.GetSourceClusterId(); snapshot.ClusterID != id || snapshot.Revision < revision {
-		return fmt.Errorf("%w: the target has revision %d of cluster %x, and the source's snapshot has revision %d of cluster %x",
+		return fmt.Errorf("%w: the target has revision %d of cluster %x, and the snapshot revision %d of cluster %x",
 			follow.ErrDiverged, revision, id, snapshot.Revision, snapshot.ClusterID)
 	}
 	// etcd needs a Raft entry for each revision, and a restore begins a new log.
@@ -213,10 +225,10 @@ func checkCounters(snapshot *follow.Snapshot, state *migrationv1.State, copied i
 	return sameGeneration(state, snapshot.Generation)
 }
 
-// targetKeys returns the keys that exist on the target.
-func (l loader) targetKeys(ctx context.Context) (map[string]keyVersion, error) {
+// targetKeys returns the keys that exist on the target at a revision; 0 is the latest.
+func (l loader) targetKeys(ctx context.Context, revision int64) (map[string]keyVersion, error) {
 	keys := map[string]keyVersion{}
-	err := eachPage(l.log, 0, func(request *pb.RangeRequest) (*pb.RangeResponse, error) {
+	err := eachPage(l.log, revision, func(request *pb.RangeRequest) (*pb.RangeResponse, error) {
 		pages, err := l.read(ctx, "target", pb.NewKVClient(l.target), []*pb.RangeRequest{request})
 		for _, kv := range at(pages, 0).GetKvs() {
 			keys[string(kv.GetKey())] = versionOf(kv)

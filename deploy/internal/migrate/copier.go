@@ -27,6 +27,8 @@ type copier struct {
 	beside func(context.Context, *follow.Follower) error
 	// verified is when the source was last known to have the copied history, or zero.
 	verified time.Time
+	// unreplaced is when the source last had no fence of another target, or zero.
+	unreplaced time.Time
 }
 
 func (m *migrator) newCopier(c *claim) *copier { return &copier{migrator: m, writer: newWriter(c)} }

@@ -79,11 +79,21 @@ func (m *migrator) cutover(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err = fmt.Fprintf(m.stdout, "The cutover finished at revision %d with %d keys and %d leases. Writes were paused for %v.\n"+
-		"The target accepts writes and the source is fenced. Move the clients to the target, then stop the source.\n",
+	return a.report()
+}
+
+// report prints the result of a cutover that has opened the target.
+func (a *attempt) report() error {
+	format := "The cutover finished at revision %d with %d keys and %d leases. Writes were paused for %v.\n" +
+		"The target accepts writes and the source is fenced. Move the clients to the target, then stop the source.\n"
+	if a.standby {
+		format = "The standby is now the primary, at revision %d (keys: %d, leases: %d). Move the clients to it.\n" +
+			"Nothing was lost, and writes were paused for %v. The old primary is fenced.\n"
+	}
+	_, err := fmt.Fprintf(a.stdout, format,
 		a.revision, a.writer.state().GetKeys(), a.writer.state().GetLeases(), a.opened.Sub(a.fenced).Round(time.Millisecond))
 	if err == nil && a.writer.state().GetLeases() > 0 {
-		_, err = fmt.Fprintf(m.stdout, relayNotice, m.group())
+		_, err = fmt.Fprintf(a.stdout, relayNotice, a.group())
 	}
 	return err
 }

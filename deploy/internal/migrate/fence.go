@@ -134,7 +134,8 @@ func foreignAlarm(all []fence, state *migrationv1.State) error {
 		case !f.ofMigration():
 			return fmt.Errorf("the source has a CORRUPT alarm for member %x that no cutover raised: repair the source and disarm it", uint64(f))
 		case !f.sameImport(fenceOf(state, 0)):
-			return errors.New(`the source is fenced by a cutover to another target: run "holdfast migrate abort" with that target`)
+			return errors.New(`the source is fenced by a cutover to another target: unless that one is in use, ` +
+				`run "holdfast migrate abort" with it`)
 		}
 	}
 	return nil

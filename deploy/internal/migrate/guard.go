@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
@@ -19,27 +20,32 @@ import (
 func (m *migrator) guard(ctx context.Context, target *migrationv1.ImportResponse) error {
 	state := target.GetState()
 	m.log.Info("the standby has been promoted; fencing the old primary whenever it answers")
+	group, ctx := errgroup.WithContext(ctx)
 	// After a forced promotion the two sites have different data, so a lease on one means nothing on the other.
-	relayed := state.GetFinished().GetForcedAtRevision() != 0
-	for fenced := false; ; {
-		raised, err := m.fenceOldPrimary(ctx, state)
-		if err != nil && !errors.Is(err, errSilent) {
-			return err
-		}
-		if raised || err == nil && !fenced {
-			m.log.Info(`the old primary is fenced; "holdfast standby lost" lists any writes that only it has`)
-		}
-		fenced = err == nil
-		if fenced && !relayed {
-			relayed = true
-			if _, err := m.relayLeases(ctx); err != nil {
+	relaying := state.GetFinished().GetForcedAtRevision() != 0
+	group.Go(func() error {
+		for fenced := false; ; {
+			raised, err := m.fenceOldPrimary(ctx, state)
+			if err != nil && !errors.Is(err, errSilent) && !errors.Is(err, errEmptied) {
+				return err
+			}
+			if raised || err == nil && !fenced {
+				m.log.Info(`the old primary is fenced; "holdfast standby lost" lists any writes that only it has`)
+			}
+			fenced = err == nil
+			if fenced && !relaying {
+				relaying = true
+				group.Go(func() error {
+					_, err := m.relayLeases(ctx)
+					return err
+				})
+			}
+			if err := clock.Pause(ctx, heartbeatInterval); err != nil {
 				return err
 			}
 		}
-		if fenced && clock.Pause(ctx, heartbeatInterval) != nil || ctx.Err() != nil {
-			return ctx.Err()
-		}
-	}
+	})
+	return group.Wait()
 }
 
 // fenceOldPrimary raises the fence of the promotion in state, unless it is in effect. It reads the target after the
@@ -80,17 +86,26 @@ func (m *migrator) fenceOldPrimary(ctx context.Context, state *migrationv1.State
 	return raised, err
 }
 
-// checkOldPrimary returns an error unless the source is the cluster that the promoted standby followed. A site that was
-// emptied to become the next standby can have the same address and cluster ID.
+var errEmptied = errors.New("the standby is already promoted, and --from is empty, so it was not fenced")
+
+// checkOldPrimary returns an error unless the source is the cluster that the promoted standby followed, which may have
+// been restored. A site that was emptied to become the next standby can have the same address and cluster ID.
 func (m *migrator) checkOldPrimary(ctx context.Context, state *migrationv1.State) error {
 	source, err := within(ctx, m, "source", m.source.Head)
 	if err := cmp.Or(err, checkSource(source, state)); err != nil {
 		return err
 	}
 	err = m.onSource(ctx, func(ctx context.Context) error { return m.checkGeneration(ctx, state) })
-	if errors.Is(err, follow.ErrDiverged) {
-		return errors.New("--to has been promoted, and --from is not the primary that it followed, or was emptied or " +
-			"restored since: nothing was changed. To make --to a standby again, delete its data")
+	if !errors.Is(err, follow.ErrDiverged) {
+		return err
+	}
+	imported, err := within(ctx, m, "source", m.sourceImport)
+	switch {
+	case imported.GetState() != nil:
+		return errors.New("--to has been promoted, and --from was emptied and has become a standby or a primary since: " +
+			"nothing was changed")
+	case source.GetRevision() == 1:
+		return errEmptied
 	}
 	return err
 }

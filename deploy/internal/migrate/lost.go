@@ -10,8 +10,10 @@ import (
 	"io"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
 // lostWrite is a line of "standby lost --write-out json". As in etcdctl's JSON, keys and values are in base64.
@@ -43,14 +45,34 @@ func (m *migrator) lost(ctx context.Context) error {
 		return fmt.Errorf("cannot download a snapshot of the old primary: %w", plain(err))
 	}
 	defer snapshot.File.Close()
-	if state.GetClaim().GetSourceRefused() || checkCounters(snapshot, state, copied) != nil {
-		return errors.New(`the old primary was restored or wiped, so its revisions cannot be compared with the standby's: ` +
-			`run "holdfast history" on it instead`)
+	if err := m.checkShared(ctx, snapshot, target, copied); err != nil {
+		return err
 	}
 	if !fenced {
 		fmt.Fprintln(m.stderr, `The old primary still accepts writes. Run "holdfast standby promote" again to fence it.`)
 	}
 	return m.listWrites(snapshot, copied)
+}
+
+// checkShared returns an error if the old primary's revisions up to copied are not those that the standby copied.
+func (m *migrator) checkShared(ctx context.Context, snapshot *follow.Snapshot, target *migrationv1.ImportResponse,
+	copied int64,
+) error {
+	err := follow.ErrDiverged
+	if state := target.GetState(); !state.GetClaim().GetSourceRefused() {
+		l := loader{copier: &copier{migrator: m}, snapshot: snapshot, head: copied, base: snapshot.CompactRevision}
+		_, err = l.checkSnapshot(ctx, &migrationv1.ImportResponse{State: state, Revision: copied})
+	}
+	switch {
+	case errors.Is(err, follow.ErrDiverged):
+		return fmt.Errorf(`%w; so its earlier writes may differ too: save a snapshot of the old primary, `+
+			`and list them with "holdfast history"`, err)
+	case errors.Is(err, rpctypes.ErrGRPCCompacted):
+		fmt.Fprintln(m.stderr, "The standby was compacted since its promotion, so the two could not be compared. "+
+			"If the old primary was started from older disks, the list is incomplete.")
+		return nil
+	}
+	return err
 }
 
 // listWrites prints the snapshot's writes after a revision, and a summary on stderr.

@@ -77,7 +77,8 @@ func (m *migrator) checkDirection(ctx context.Context) error {
 		}
 	}
 	if state := imported.GetState(); m.standby && state != nil && state.GetFinished() == nil {
-		return errors.New("--from is itself a standby or the target of a migration: check that --from and --to are not swapped")
+		return errors.New("--from is itself a standby or the target of a migration: " +
+			"check that --from and --to are not swapped")
 	}
 	return nil
 }
@@ -126,6 +127,15 @@ func (m *migrator) checkPrimary(ctx context.Context) error {
 	return m.checkV2(ctx, false)
 }
 
+// warnAboutQuota logs if a quota has changed so that checkQuota fails. Stopping the copy would only lose more.
+func (m *migrator) warnAboutQuota(ctx context.Context) {
+	if err := m.checkQuota(ctx); errors.Is(err, errQuota) {
+		m.log.Warn("the standby may run out of space", "reason", err)
+	}
+}
+
+var errQuota = errors.New("the standby's quota is smaller than the primary's")
+
 // checkQuota refuses a target that can hold less than the source. etcd before 3.6 does not report its quota, so there
 // only its current size counts.
 func (m *migrator) checkQuota(ctx context.Context) error {
@@ -141,8 +151,7 @@ func (m *migrator) checkQuota(ctx context.Context) error {
 	target, err := read("target", pb.NewMaintenanceClient(m.target))
 	quota, needed := target.GetDbSizeQuota(), cmp.Or(source.GetDbSizeQuota(), source.GetDbSizeInUse())
 	if quota > 0 && (needed < 0 || quota < needed) { // a negative quota is no limit
-		return fmt.Errorf("the standby's quota of %d bytes is smaller than the primary's: "+
-			"restart the standby with --quota-backend-bytes=%d", quota, needed)
+		return fmt.Errorf("%w: it is %d bytes; restart the standby with --quota-backend-bytes=%d", errQuota, quota, needed)
 	}
 	return err
 }

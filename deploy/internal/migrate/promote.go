@@ -48,15 +48,20 @@ func (m *migrator) promote(ctx context.Context) error {
 	case err != nil && !errors.Is(err, errSilent):
 		return fmt.Errorf("%w; nothing was changed (--force without --from does not ask the primary)", err)
 	case !state.GetClaim().GetStandby():
-		return errors.New(`--to is not a standby: check that --from and --to are not swapped, and start "holdfast standby run"`)
+		return errors.New(`--to is not a standby: check that --from and --to are not swapped, ` +
+			`and start "holdfast standby run"`)
 	case state.GetFinished() != nil:
 		return m.reportPromoted(ctx, target, err == nil)
 	case err == nil:
+		m.warnAboutQuota(ctx)
 		if err = m.cutover(ctx); err == nil {
 			return nil
 		}
 		if !errors.Is(err, follow.ErrDiverged) {
-			return fmt.Errorf("%w; if the primary is lost, run the command again with --force", err)
+			return fmt.Errorf("%w (--force without --from promotes the standby without the primary)", err)
+		}
+		if now, unread := within(ctx, m, "target", m.target.status); unread == nil {
+			err = m.recordRefusal(ctx, now.GetState(), err)
 		}
 	case m.source != nil:
 		if followed := m.checkNotFollowing(ctx, target.GetNowUnixMs()); followed != nil {
@@ -162,7 +167,7 @@ func (m *migrator) reportForced(ctx context.Context, promoted *claim, answers bo
 		notice = "The old primary is fenced."
 	}
 	_, err := fmt.Fprintf(m.stdout,
-		"The standby is now the primary, with %d keys and %d leases. Move the clients to it.\n"+
+		"The standby is now the primary (keys: %d, leases: %d). Move the clients to it.\n"+
 			"Its revision was raised from %d to %d, and each lease has its full TTL.\n%s\n",
 		target.GetKeys(), target.GetLeases(), target.GetState().GetFinished().GetForcedAtRevision(),
 		target.GetRevision(), notice)

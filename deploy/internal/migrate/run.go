@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -110,7 +111,7 @@ func (m *migrator) claimAndCopy(ctx context.Context, target *migrationv1.ImportR
 	}
 	c.beside = func(ctx context.Context, f *follow.Follower) error { return c.maintain(ctx, f, own) }
 	if snapshot == nil { // an abandoned fence must not wait until the source is verified; maintain reports any error
-		_, _ = within(ctx, m, "source", func(ctx context.Context) ([]fence, error) { return m.liftBefore(ctx, own) })
+		_ = m.onSource(ctx, func(ctx context.Context) error { return c.checkFences(ctx, own) })
 	}
 	err = c.run(ctx, snapshot)
 	if m.standby && ctx.Err() != nil {
@@ -195,11 +196,28 @@ func (m *migrator) awaitSilence(ctx context.Context, seen *migrationv1.State, si
 	return nil
 }
 
-// maintain disarms the alarms that earlier cutovers left on the source, copies compactions and logs the
-// progress until ctx ends.
+// checkFences lifts the fences that earlier cutovers left on the source. The fence of another target means that the
+// writes now go there, so a standby must not count as up to date.
+func (c *copier) checkFences(ctx context.Context, own fence) error {
+	began := time.Now()
+	remaining, err := c.liftBefore(ctx, own)
+	if err != nil {
+		return err
+	}
+	replaced := slices.ContainsFunc(remaining, func(f fence) bool { return f.ofMigration() && !f.sameImport(own) })
+	if !replaced {
+		c.unreplaced = began
+	}
+	if c.writer.freeze(replaced, c.unreplaced) && replaced {
+		c.log.Warn("the source is fenced, because another cluster has replaced it; empty the target and copy that one")
+	}
+	return nil
+}
+
+// maintain checks the source's fences, copies compactions and logs the progress until ctx ends.
 func (c *copier) maintain(ctx context.Context, f *follow.Follower, own fence) error {
 	for reported := time.Now(); ; {
-		if _, err := c.liftBefore(ctx, own); err != nil {
+		if err := c.checkFences(ctx, own); err != nil {
 			return err
 		}
 		if err := c.copyCompaction(ctx); err != nil {
@@ -209,6 +227,9 @@ func (c *copier) maintain(ctx context.Context, f *follow.Follower, own fence) er
 			reported = time.Now()
 			c.log.Info("following the source", "revision", target.GetRevision(), "source_revision", f.SourceRevision(),
 				"keys", target.GetKeys(), "leases", target.GetLeases())
+			if c.standby {
+				c.warnAboutQuota(ctx)
+			}
 		}
 		if err := clock.Pause(ctx, maintenanceInterval); err != nil {
 			return err

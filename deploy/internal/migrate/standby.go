@@ -115,5 +115,6 @@ func (m *migrator) checkFlags(ctx context.Context, state *migrationv1.State) err
 	if errors.Is(err, errSilent) {
 		return nil
 	}
+	m.warnAboutQuota(ctx)
 	return cmp.Or(err, checkSource(source, state))
 }

@@ -50,6 +50,8 @@ type writer struct {
 	// progress is that of a standby once the batch is applied. current replaces its CurrentUnixMs, unless it is zero.
 	progress *migrationv1.Progress
 	current  time.Time
+	// frozen keeps current from advancing.
+	frozen bool
 	// taken is when the last batch was taken.
 	taken time.Time
 }
@@ -140,10 +142,26 @@ func (w *writer) notify() {
 func (w *writer) setCurrent(current time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.frozen {
+		return
+	}
 	w.current = current
 	if w.claim.own.GetStandby() && time.Since(w.taken) >= progressInterval {
 		w.notify()
 	}
+}
+
+// freeze sets whether the standby's lag grows although it has the source's revisions. It then counts from since, or
+// from the stored time if that is zero. freeze reports whether the setting has changed.
+func (w *writer) freeze(frozen bool, since time.Time) (changed bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if frozen && since.Before(w.current) {
+		w.current = since
+	}
+	changed = frozen != w.frozen
+	w.frozen = frozen
+	return changed
 }
 
 // setLoading records whether the revisions come from a downloaded snapshot.

@@ -18,7 +18,8 @@ func corruptAlarm(leader Instance) *statusv1.Finding {
 	for _, match := range corruptID.FindAllStringSubmatch(leader.GetReason(), -1) {
 		id, err := strconv.ParseUint(match[1], 16, 64)
 		if err == nil && fenceid.Is(id) {
-			step := "Do not disarm it while the other side can accept writes. Run `holdfast migrate status`, and "
+			step := "Do not disarm it while the other side can accept writes. After a promotion, see docs/standby.md. " +
+				"Otherwise run `holdfast migrate status`, and "
 			return finding(failed, step+manual,
 				WritesRefused+"a CORRUPT alarm is the fence of a live migration or a promoted standby")
 		}
