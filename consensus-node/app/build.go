@@ -131,6 +131,7 @@ func (n *Node) openDisk() error {
 			CommitBytes: n.deps.Memory.Scale(store.DefaultCommitBytes), MaxPendingBytes: n.deps.Memory.Scale(store.DefaultMaxPendingBytes),
 			QuietOps: int(min(n.cfg.SnapshotCount, store.DefaultQuietOps)), // the log is truncated only up to a commit
 			Compress: storage.compress, ExpandedBytesMax: quota.Bytes(n.cfg.Space.QuotaBytes),
+			CheckCopy:     func(size, more int64) error { return n.volume.CheckCopy(size, more) },
 			ObserveCommit: n.metrics.Committed, ObserveDefragment: n.defragmented, ObserveSnapshot: n.metrics.SnapshotClosed,
 			OnDamage:  func() { offer(n.damaged, struct{}{}) },
 			OnDurable: func(uint64) { offer(n.durable, struct{}{}) },

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -61,6 +62,10 @@ func (s *Service) defragmentOnce(ctx context.Context) error {
 func explainDefragmentation(err error) error {
 	if errors.Is(err, store.ErrExpands) {
 		return status.Errorf(codes.FailedPrecondition, "holdfast: %v", err)
+	}
+	if errors.Is(err, space.ErrCopyOutgrown) {
+		return status.Errorf(codes.ResourceExhausted,
+			"holdfast: %v: make room on it and retry the defragmentation", space.ErrCopyOutgrown)
 	}
 	if cause, ok := errors.AsType[syscall.Errno](err); ok && failure.Is(err, failure.Internal) {
 		return status.Errorf(codes.FailedPrecondition,

@@ -44,7 +44,7 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 	return store.Import{
 		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.inherited) },
 		Lost:  func(lost []store.LostValue) { c.lost = lost },
-		Index: c.index(), Term: c.term(), ConfState: c.confState(), MapBytes: mapBytes,
+		Index: c.index(), Term: c.term(), ConfState: c.confState(), MapBytes: mapBytes, Verbatim: c.plan.verbatim,
 	}, nil
 }
 

@@ -43,7 +43,8 @@ type Plan struct {
 	// Log holds the options of the new Raft log.
 	Log wal.Options
 
-	origin *Origin // set by Continue
+	origin   *Origin // set by Continue
+	verbatim bool    // see store.Import
 }
 
 func (p Plan) bump() int64 { return int64(p.BumpRevision) }
@@ -178,6 +179,10 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	}
 	state, tail, needed, err := load(ctx, p, database)
 	if err == nil && p.QuotaBytes > 0 && needed > p.QuotaBytes {
+		if !p.verbatim && os.Remove(database) == nil { // a source just below the quota has no room to grow at all
+			p.verbatim = true
+			return fill(ctx, p, source, half)
+		}
 		err = refuse("the restored database would exceed the quota: it needs %d bytes and the quota is %d; "+
 			"raise --quota-backend-bytes here and on the members", needed, p.QuotaBytes)
 	}

@@ -1,6 +1,7 @@
 package space
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -41,6 +42,33 @@ func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 		m.copies.claimed, m.copies.written = m.copies.claimed-needed, 0
 		m.makeDue()
 	}, nil
+}
+
+// ErrCopyOutgrown means that a copy of the database needs more space than it has claimed, and than is free.
+var ErrCopyOutgrown = errors.New("the copy of the database is larger than expected, and would leave the disk too full")
+
+// CheckCopy returns ErrCopyOutgrown if a copy has used up its claim, and more bytes would take space that
+// ClaimCopy keeps free. A change of permissions can make a copy many times larger than its estimate.
+func (m *Monitor) CheckCopy(size, more int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if size < m.copies.claimed {
+		return nil
+	}
+	volume, err := m.cfg.Volume()
+	if err != nil {
+		return nil //nolint:nilerr // let the copy try
+	}
+	kept := Reserve(volume)
+	if shrinks := size+more < m.cfg.Database.Size(); shrinks && m.state.Low {
+		kept = 0
+	} else if shrinks {
+		kept /= 2
+	}
+	if volume.FreeBytes-more < kept {
+		return fmt.Errorf("%w (it has reached %d bytes, and %d are free)", ErrCopyOutgrown, size, volume.FreeBytes)
+	}
+	return nil
 }
 
 // ClaimSnapshot is ClaimCopy for a received snapshot. State reports a refusal until the snapshot would fit.

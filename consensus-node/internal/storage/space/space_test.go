@@ -211,3 +211,15 @@ func TestARefusedSnapshotIsReportedUntilItFits(t *testing.T) {
 	_, err := m.ClaimSnapshot(50 * mib)
 	require.NoError(t, err)
 }
+
+func TestACopyOutgrowsItsClaimOnlyUpToTheReserve(t *testing.T) {
+	const reserve = 64 * mib
+	disk := &fake{volume: usage(2*reserve, tib), path: filepath.Join(t.TempDir(), "db")}
+	m := disk.monitor()
+	release, err := m.ClaimCopy(mib)
+	require.NoError(t, err)
+	defer release()
+	disk.volume.FreeBytes = reserve + mib
+	require.NoError(t, m.CheckCopy(reserve-mib, mib))
+	require.ErrorIs(t, m.CheckCopy(reserve-mib, mib+1), ErrCopyOutgrown)
+}

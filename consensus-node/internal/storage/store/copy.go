@@ -144,6 +144,12 @@ func (w *chunkWriter) flush() error {
 			return err
 		}
 	}
+	if check := w.d.store.opts.CheckCopy; check != nil {
+		const pageFactorMax = 2 // a row of just over half a page takes a whole one
+		if err := check(w.tx.Size(), pageFactorMax*int64(w.bytes)); err != nil {
+			return err
+		}
+	}
 	tx := w.tx
 	w.unsynced += w.bytes
 	w.tx, w.bucket, w.revisions, w.keys, w.bytes = nil, nil, nil, 0, 0

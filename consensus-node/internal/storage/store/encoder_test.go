@@ -1,8 +1,10 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"testing"
 
@@ -109,4 +111,53 @@ func TestOneUserKeepsTheRatio(t *testing.T) {
 		return h.store.Saved()
 	}
 	require.Equal(t, saved(func(*history) {}), saved(func(h *history) { withAuth(h).add("apiserver", "/registry/") }))
+}
+
+// grantedWriteOnly returns a history whose values need their bases, one of which is compacted, and may no
+// longer have any.
+func grantedWriteOnly(t *testing.T, opts Options) *history {
+	t.Helper()
+	h, rng := newHistory(t, opts), newRand(t)
+	u := withAuth(h)
+	for _, prefix := range []string{"/a/", "/b/"} {
+		shared := randomText(rng, 5000)
+		for i := range 300 {
+			h.put(fmt.Sprint(prefix, i), shared)
+		}
+	}
+	h.flush()
+	h.remove("/a/0")
+	h.compact()
+	u.add("writer")
+	u.change(&pb.InternalRaftRequest{AuthRoleGrantPermission: &pb.AuthRoleGrantPermissionRequest{
+		Name: "writer", Perm: &authpb.Permission{PermType: authpb.Permission_WRITE, Key: []byte("/"), RangeEnd: []byte("0")},
+	}})
+	h.flush()
+	return h
+}
+
+func TestAGrantDoesNotEnlargeAnImport(t *testing.T) {
+	h := grantedWriteOnly(t, compressing())
+	source, want := h.store, h.content()
+	h.store = h.imported()
+	require.InDelta(t, source.SizeInUse(), h.store.SizeInUse(), float64(2*os.Getpagesize()), "pages split differently")
+	require.Equal(t, source.Saved(), h.store.Saved())
+	require.Equal(t, want, h.content())
+	require.NoError(t, h.store.verifyCurrent(t.Context()))
+}
+
+func TestADefragmentationStopsWhenItsCopyMayNotGrow(t *testing.T) {
+	opts, full := compressing(), errors.New("full")
+	opts.CheckCopy = func(size, more int64) error {
+		require.Less(t, size, int64(1<<20))
+		if size+more > 1<<20 {
+			return full
+		}
+		return nil
+	}
+	h := grantedWriteOnly(t, opts)
+	want := h.content()
+	require.ErrorIs(t, h.store.Defragment(t.Context()), full)
+	require.NoFileExists(t, h.store.path+copySuffix)
+	require.Equal(t, want, h.content())
 }

@@ -16,7 +16,7 @@ import (
 // Import describes how to convert a Foreign database.
 type Import struct {
 	// Row returns the value to store for a row and whether to keep the row. An error aborts the
-	// import and is returned.
+	// import and is returned. It must not change a revision. If the import starts over, it gets the rows again.
 	Row func(bucket string, key, value []byte) (stored []byte, keep bool, err error)
 	// Lost, if set, gets the values that cannot be expanded. They abort the import unless the operator
 	// has accepted the file; see Foreign.CheckValues. Row then gets a deletion in place of each.
@@ -30,6 +30,8 @@ type Import struct {
 	// Expand stores all values plain. Otherwise they are compressed if the source has compressed ones, which
 	// raises the feature level. Row always gets them plain.
 	Expand bool
+	// Verbatim keeps compressed values as the source stores them, so that they take no more space.
+	Verbatim bool
 	// MapBytes is the minimum mmap size while writing; 0 maps only what the file needs.
 	MapBytes int
 }
@@ -41,6 +43,18 @@ const importBatchBytes = 8 << 20
 // buckets and free pages. It returns ErrUnreadable for a corrupt source, an error from im.Row, or
 // an os error for the new file. The new file is not removed on error.
 func (f *Foreign) Import(path string, im Import) error {
+	err := f.importOnce(path, im)
+	if !errors.Is(err, errOutgrown) {
+		return err
+	}
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	im.Verbatim = true
+	return f.importOnce(path, im)
+}
+
+func (f *Foreign) importOnce(path string, im Import) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
@@ -82,6 +96,9 @@ type importer struct {
 
 	rewriter  *delta.Rewriter // nil to store plain rows
 	revisions *revisionWriter // of tx
+	// verbatim, if not nil, has the rows to store. Otherwise the rewriter may store bytesLeft more.
+	verbatim  *finder
+	bytesLeft int64
 }
 
 func (w *importer) run(source *bbolt.Tx, im Import) error {
@@ -92,6 +109,10 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 		var e encoder
 		e.followPermissions(source)
 		w.rewriter = delta.NewRewriter(&e.Encoder)
+		w.bytesLeft = rewrittenBytesMax(source)
+		if im.Verbatim {
+			w.verbatim = new(newFinder(source))
+		}
 	}
 	revisions := newSourceRows(source)
 	err := forEachRow(source, func(string) error { return nil }, func(bucket string, key, value []byte) (err error) {
@@ -171,10 +192,19 @@ func (w *importer) put(bucket string, key, value []byte, origin delta.Origin) er
 		return err
 	}
 	b.FillPercent = fillPercent // rows come in order
-	if w.seal.advance(bucket, key, value); bucket == BucketKey {
-		err = w.revisions.copy(key, value, origin, w.rewriter)
-	} else {
+	w.seal.advance(bucket, key, value)
+	switch {
+	case bucket != BucketKey:
 		err = w.seal.Sum.write(b.Cursor(), &Row{Bucket: bucket, Key: key, Value: value})
+	case w.verbatim != nil:
+		err = w.revisions.keep(key, value, w.verbatim)
+	default:
+		saved := w.revisions.saved
+		err = w.revisions.copy(key, value, origin, w.rewriter)
+		w.bytesLeft -= int64(len(value)) - (w.revisions.saved - saved)
+		if w.rewriter != nil && w.bytesLeft < 0 {
+			return errOutgrown
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("%w (%w)", ErrUnreadable, err) // invalid key

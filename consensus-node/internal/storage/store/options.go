@@ -52,6 +52,9 @@ type Options struct {
 	Compress bool
 	// ExpandedBytesMax, if positive, is the quota: a defragmentation must not enlarge the database beyond it.
 	ExpandedBytesMax int64
+	// CheckCopy, if set, is called before the copy of a defragmentation, which has the given size, grows by up
+	// to more bytes. An error ends the defragmentation.
+	CheckCopy func(size, more int64) error
 	// NoSync disables fsync. Durable then guarantees nothing.
 	NoSync bool
 	// Mlock locks the file's pages in memory.
