@@ -15,9 +15,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"syscall"
@@ -39,6 +41,9 @@ type Config struct {
 	Flags []string
 	// Log receives the log, one line per Write, from one goroutine at a time. Nil discards it.
 	Log io.Writer
+	// MemoryLimit is the member's part of the program's memory, in bytes. Its memory budget is half of that.
+	// The default is a quarter of the Go runtime's limit, if that has one.
+	MemoryLimit int64
 }
 
 // Server is a running member. Its methods are safe for concurrent use.
@@ -57,6 +62,9 @@ const startAttempts = 5
 func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.DataDir == "" {
 		return nil, errors.New("start holdfast: Config.DataDir is required")
+	}
+	if cfg.MemoryLimit < 0 {
+		return nil, fmt.Errorf("start holdfast: Config.MemoryLimit is %d, but must not be negative", cfg.MemoryLimit)
 	}
 	for attempt := 1; ; attempt++ {
 		server, err := start(ctx, cfg)
@@ -81,7 +89,7 @@ func start(ctx context.Context, cfg Config) (*Server, error) {
 	go func() {
 		defer close(s.done)
 		defer log.detach()
-		s.err = standalone.Embed(running, flags, log, func(urls []string) { ready <- urls })
+		s.err = standalone.Embed(running, flags, cfg.memoryLimit(), log, func(urls []string) { ready <- urls })
 	}()
 	select {
 	case s.endpoints = <-ready:
@@ -96,6 +104,15 @@ func start(ctx context.Context, cfg Config) (*Server, error) {
 	case <-time.After(grace):
 	}
 	return nil, errors.Join(context.Cause(ctx), s.Close())
+}
+
+// memoryLimit returns MemoryLimit or its default, which leaves room for three members and the program.
+func (cfg Config) memoryLimit() int64 {
+	limit := debug.SetMemoryLimit(-1)
+	if limit != math.MaxInt64 {
+		limit /= 4
+	}
+	return cmp.Or(cfg.MemoryLimit, limit)
 }
 
 // cancelGrace returns how long a canceled start may continue. An unfinished bootstrap can only be resumed with

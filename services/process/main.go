@@ -24,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/logging"
 	"github.com/holdfastdb/holdfast/services/version"
@@ -120,7 +121,7 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 		signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
 	}
 	logs.formatGiven = outcome.Has("log-format")
-	p := &Process{program: prog, flags: set, tracing: tracing}
+	p := &Process{program: prog, flags: set, tracing: tracing, Memory: fair.NewBudget(memoryLimit(src.Env))}
 	if err := p.open(logs, stdout, stderr); err != nil {
 		return p.close(ctx, err)
 	}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -83,7 +82,6 @@ func (p *Process) open(settings *logSettings, stdout, stderr io.Writer) error {
 	}
 	p.Metrics, p.Network = telemetry.NewRegistry(p.program.Name), network.New(p.Logger)
 	p.Defer(p.Network.Close)
-	p.Memory = fair.NewBudget(debug.SetMemoryLimit(-1))
 	p.Metrics.MustRegister(
 		p.Network.Collector(), memoryMetrics(p.Memory),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{

@@ -29,15 +29,16 @@ func serve(ready readyFunc, main func(process.Program) error) error {
 
 // Embed runs a member with the given flags until ctx ends or the member fails. It reads no HOLDFAST_
 // or ETCD_ variable and changes no process-wide setting. It calls ready with the advertised client
-// URLs once the member serves.
-func Embed(ctx context.Context, flags []string, log io.Writer, ready func(clientURLs []string)) error {
+// URLs once the member serves. The member takes its memory budget from memoryLimit, in bytes.
+func Embed(ctx context.Context, flags []string, memoryLimit int64, log io.Writer, ready func(urls []string)) error {
 	var once sync.Once
 	first := func(_ context.Context, _ *process.Process, urls *config.URLs) {
 		once.Do(func() { ready(urls.Strings()) })
 	}
 	return serve(first, func(prog process.Program) error {
 		prog.Embedded = true
-		return prog.Main(ctx, config.Source{Args: flags, ReadFile: os.ReadFile}, log, log)
+		env := []string{fmt.Sprint("GOMEMLIMIT=", memoryLimit)}
+		return prog.Main(ctx, config.Source{Args: flags, Env: env, ReadFile: os.ReadFile}, log, log)
 	})
 }
 

@@ -13,7 +13,9 @@ import (
 // MemoryLimit returns the limit in bytes that the process should follow. It is 0 if there is none, or if
 // GOMEMLIMIT replaces it. An error means that a limit may exist but cannot be read. The result of the first
 // call is kept, so that the limit can be applied before the error can be logged.
-var MemoryLimit = sync.OnceValues(func() (uint64, error) { return memoryLimit(memlimit.FromCgroup) })
+var MemoryLimit = sync.OnceValues(func() (uint64, error) {
+	return memoryLimit(withHigh(memlimit.FromCgroup, os.DirFS("/")))
+})
 
 func memoryLimit(read memlimit.Provider) (uint64, error) {
 	if os.Getenv("GOMEMLIMIT") != "" {
