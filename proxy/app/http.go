@@ -56,7 +56,8 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	}
 	if c.Gateway {
 		handler, err = gateway.New(ctx, gateway.Config{
-			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused, Memory: p.json,
+			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused,
+			Admit:      p.intake.Admit,
 			Unreceived: p.edge.Unreceived,
 			CertAuth:   func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
 		}, handler)

@@ -24,7 +24,6 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
-	"github.com/holdfastdb/holdfast/proxy/internal/edge/compress"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
@@ -43,7 +42,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
-	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/httpapi"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -109,8 +107,6 @@ type Proxy struct {
 	edge     *edge.Edge
 	gate     *startgate.Gate
 	intake   *intake.Intake
-	json     *gateway.Memory
-	copies   *fair.Queue // of compressed responses
 	usage    *usage.Server
 	prober   *topology.Prober
 	observer *edge.Observer
@@ -167,8 +163,8 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 			grpc.StaticStreamWindowSize(p.intake.WindowBytes),
 		},
 	}, listeners...)
-	server := compress.Server{ServiceRegistrar: p.server, Codec: codec, Copies: p.copies, Closed: edge.ConnectionClosed}
-	chain := p.edge.Chain(intake.Server{ServiceRegistrar: server, Intake: p.intake, Codec: codec, RequestBytesMax: requestBytesMax}, p.local)
+	server := intake.Server{ServiceRegistrar: p.server, Intake: p.intake, Codec: codec, RequestBytesMax: requestBytesMax}
+	chain := p.edge.Chain(server, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
 	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf, Admit: p.edge.AwaitJoined})
 	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
@@ -225,7 +221,9 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.rights = rights.New(p.calls, p.topology)
 	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
 	p.observer = edge.NewObserver(p.metrics, tracer)
-	p.hubs = fanout.NewHubs(fanout.HubsConfig{Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: p.observer, Log: p.log})
+	p.hubs = fanout.NewHubs(fanout.HubsConfig{
+		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: p.observer, Memory: deps.Memory, Log: p.log,
+	})
 	p.fresh = freshness.New(freshness.Config{Hubs: p.hubs, Topology: p.topology, Calls: p.calls, Log: p.log})
 	p.http = httpapi.New(httpapi.Config{Calls: p.calls, Topology: p.topology, Prober: p.prober, Freshness: p.fresh, Metrics: deps.Metrics})
 	limits := watch.DefaultLimits()
@@ -235,14 +233,13 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
 	writes, responses := deps.Memory.Queue("writes", edge.WriteCapacity), budget.New(deps.Memory, deps.Buffers)
-	events := fanout.NewMemory(deps.Memory, responses.Overdue(),
-		func(ctx context.Context) (fair.Client, fanout.Connection) { return p.edge.WatchOrigin(ctx) })
+	events := fanout.NewMemory(deps.Memory, responses.Tracker)
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
 	roots, _ := deps.Tracers.(edge.RootSampler)
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
 	p.edge = edge.New(edge.Config{
-		Writes: writes, Reads: read.New(read.Config{
+		Writes: writes, Memory: deps.Memory, Reads: read.New(read.Config{
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
 			ClientOf: func(ctx context.Context) fair.Client { return p.edge.ClientOf(ctx) },
 		}),
@@ -257,21 +254,21 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),
 		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
-	p.chargeMessages(deps, responses)
-	p.usage = &usage.Server{Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client, Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot}
+	events.ClientOf = p.edge.ClientOf
+	events.ConnOf = edge.ReaderOf
+	p.intake = intake.New(deps.Memory, p.edge.ClientOf)
+	deps.Metrics.MustRegister(p.intake.Queue)
+	for _, name := range retiredQueues {
+		deps.Metrics.MustRegister(deps.Memory.Queue(name, 0))
+	}
+	p.usage = &usage.Server{
+		Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client,
+		Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot,
+	}
 }
 
-// chargeMessages creates the queues for large requests, and for the JSON and compressed copies of large responses.
-func (p *Proxy) chargeMessages(deps Dependencies, responses *budget.Budget) {
-	const jsonShare, compressedShare = 4, 8
-	p.intake = intake.New(deps.Memory, p.edge.ClientOf)
-	p.json = &gateway.Memory{
-		Admit: p.intake.Admit, Responses: deps.Memory.Queue("json_responses", deps.Memory.Size()/jsonShare),
-		Fits: responses.Fits, ClientOf: p.edge.ClientOf, Excuse: edge.Excuse, Evicted: responses.Overdue().Evicted,
-	}
-	p.copies = deps.Memory.Queue("compressed_responses", deps.Memory.Size()/compressedShare)
-	deps.Metrics.MustRegister(p.intake.Queue, p.json.Responses, p.copies)
-}
+// retiredQueues hold nothing. They remain so that the released series with these labels still exist.
+var retiredQueues = []string{"json_responses", "compressed_responses"}
 
 // status returns the lag and the problem that the proxy announces.
 func (p *Proxy) status() (lag uint64, problem error) {

@@ -44,6 +44,9 @@ type Claim struct {
 	HeldBytes int
 	// Timeout, if not 0, is the longest wait.
 	Timeout time.Duration
+	// Throttled means that the caller accepts no further work from the claim's source while it waits. Such a
+	// claim is not refused because too many wait.
+	Throttled bool
 }
 
 // Queue is a weighted semaphore that serves its waiters fairly. It is safe for concurrent use.
@@ -148,7 +151,7 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	if q.take(claim.Cost) {
 		return nil, nil
 	}
-	if q.heldBytes >= q.budget.Scale(heldBytesMax) && q.connections[claim.Identity] > 0 {
+	if q.heldBytes >= q.budget.Scale(heldBytesMax) && q.connections[claim.Identity] > 0 && !claim.Throttled {
 		q.refused.Inc()
 		return nil, ErrRefused
 	}

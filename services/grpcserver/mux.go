@@ -129,7 +129,7 @@ func (m *mux) route(c net.Conn) (net.Conn, *branch, error) {
 	case err != nil:
 		return nil, nil, err
 	case !http2:
-		return &http1Conn{replayed: conn}, m.http1, nil
+		return conn, m.http1, nil
 	case m.share == nil || tlsOf(c) == nil:
 		return conn, m.http2, nil
 	}

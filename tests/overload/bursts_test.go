@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -167,24 +168,20 @@ func TestJSONListsTakeTurns(t *testing.T) {
 		unread, err := post(t.Context(), url, all)
 		require.NoError(t, err)
 		defer unread.Body.Close()
-		require.Positive(t, metric(t, endpoint, usedRatio("json_responses")))
+		require.Positive(t, held(t, endpoint, "large_responses"))
 
 		body, err := postAndRead(t.Context(), url, all)
 		require.NoError(t, err, "a client that has stopped reading loses its turn")
 		var got pb.RangeResponse
 		require.NoError(t, protojson.Unmarshal(body, &got))
 		require.NoError(t, checkList(&got))
-		require.Positive(t, waits(t, endpoint, "json_responses"))
+		require.Positive(t, waits(t, endpoint, "large_responses"))
 
-		for n := range 10 {
-			_, err := client.Put(t.Context(), fmt.Sprint("list/more", n), string(make([]byte, 1_000_000)))
-			require.NoError(t, err)
-		}
-		_, err = postAndRead(t.Context(), url, all)
-		require.ErrorContains(t, err, "does not fit into the server's memory limit as JSON")
-		_, err = postAndRead(t.Context(), endpoint+"/v3/kv/txn", object{"success": []object{{"request_range": all}}})
-		require.ErrorContains(t, err, "does not fit into the server's memory limit as JSON")
-		require.Zero(t, metric(t, endpoint, usedRatio("json_responses")))
+		sixLists := object{"success": slices.Repeat([]object{{"request_range": all}}, 6)}
+		_, err = postAndRead(t.Context(), endpoint+"/v3/kv/txn", sixLists)
+		require.ErrorContains(t, err, "does not fit into the server's memory limit")
+		require.NoError(t, unread.Body.Close())
+		requireNoResponseIsHeld(t, endpoint)
 	})
 }
 

@@ -35,12 +35,12 @@ func (c *traffic) HandleRPC(_ context.Context, event stats.RPCStats) {
 	}
 }
 
-// requireCompressed checks the messages since its last call.
-func (c *traffic) requireCompressed(t *testing.T, plainBytesMin int64) {
+// requirePlain checks that the messages since its last call were not compressed.
+func (c *traffic) requirePlain(t *testing.T, plainBytesMin int64) {
 	t.Helper()
 	wire, plain := c.wire.Swap(0), c.plain.Swap(0)
 	require.GreaterOrEqual(t, plain, plainBytesMin)
-	require.Less(t, wire, plain/10)
+	require.GreaterOrEqual(t, wire, plain-1000)
 }
 
 func dialCompressing(t *testing.T, endpoint string, options ...grpc.DialOption) (*grpc.ClientConn, *traffic) {
@@ -55,7 +55,8 @@ func dialCompressing(t *testing.T, endpoint string, options ...grpc.DialOption) 
 	return conn, received
 }
 
-func TestLargeResponsesAreCompressed(t *testing.T) {
+// gRPC does not report when it has written a compressed copy, so that could not be charged.
+func TestOnlySmallResponsesAreCompressed(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		const keys = 5
 		c := framework.Standalone(t, framework.Options{})
@@ -76,68 +77,32 @@ func TestLargeResponsesAreCompressed(t *testing.T) {
 			response, err := watch.Recv()
 			require.NoError(t, err)
 			require.Equal(t, value, string(response.GetEvents()[0].GetKv().GetValue()))
-			received.requireCompressed(t, itemBytes)
+			received.requirePlain(t, itemBytes)
 		}
 
 		list, err := kv.Range(ctx, all)
 		require.NoError(t, err)
 		require.Equal(t, value, string(list.GetKvs()[keys-1].GetValue()))
-		received.requireCompressed(t, keys*itemBytes)
+		received.requirePlain(t, keys*itemBytes)
 
 		pages, err := kv.RangeStream(ctx, all)
 		for err == nil {
 			_, err = pages.Recv()
 		}
 		require.ErrorIs(t, err, io.EOF)
-		received.requireCompressed(t, keys*itemBytes)
+		received.requirePlain(t, keys*itemBytes)
 
 		_, err = kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: item(0), PrevKv: true})
 		require.NoError(t, err)
-		received.requireCompressed(t, itemBytes)
+		received.requirePlain(t, itemBytes)
 		requireNoResponseIsHeld(t, endpoint)
-	})
-}
 
-// Equal reads share one response, but each call has its own compressed copy.
-func TestUnreadCompressedCopiesAreBoundedAndReleased(t *testing.T) {
-	const calls, valueBytes, queueBytes = 20, 1_000_000, memoryLimit / 2 / 8
-	for name, end := range map[string]func(*testing.T, *grpc.ClientConn, context.CancelFunc, []grpc.ClientStream){
-		"read": func(t *testing.T, _ *grpc.ClientConn, _ context.CancelFunc, streams []grpc.ClientStream) {
-			for _, stream := range streams {
-				bytes, err := readAll(stream)
-				require.NoError(t, err)
-				require.Greater(t, bytes, valueBytes)
-			}
-		},
-		"cancelled":    func(_ *testing.T, _ *grpc.ClientConn, cancel context.CancelFunc, _ []grpc.ClientStream) { cancel() },
-		"disconnected": func(_ *testing.T, conn *grpc.ClientConn, _ context.CancelFunc, _ []grpc.ClientStream) { conn.Close() },
-	} {
-		t.Run(name, func(t *testing.T) {
-			sim.Parallel(t, func(t *testing.T) {
-				c := framework.Standalone(t, framework.Options{})
-				endpoint := c.Endpoints()[0]
-				putItems(t, c.ClientAt(t, endpoint), 1, valueBytes)
-				conn, _ := dialCompressing(t, endpoint)
-				ctx, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				streams := make([]grpc.ClientStream, calls)
-				for n := range streams {
-					stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName)
-					require.NoError(t, err)
-					require.NoError(t, stream.SendMsg(&pb.RangeRequest{Key: item(0)}))
-					streams[n] = stream
-				}
-				for _, stream := range streams {
-					_, err := stream.Header() // arrives when the proxy has queued the response
-					require.NoError(t, err)
-				}
-				require.Eventually(t, func() bool { return held(t, endpoint, "compressed_responses") > queueBytes/2 }, timeout, 10*time.Millisecond)
-				require.LessOrEqual(t, held(t, endpoint, "compressed_responses"), float64(queueBytes))
-				end(t, conn, cancel, streams)
-				requireNoResponseIsHeld(t, endpoint)
-			})
-		})
-	}
+		_, err = kv.Put(ctx, &pb.PutRequest{Key: []byte("small"), Value: []byte(value[:50_000])})
+		require.NoError(t, err)
+		_, err = kv.Range(ctx, &pb.RangeRequest{Key: []byte("small")})
+		require.NoError(t, err)
+		require.Less(t, received.wire.Load(), received.plain.Load()/10)
+	})
 }
 
 // throttled is a connection that reads about 300 KB/s.
@@ -149,7 +114,7 @@ func (c throttled) Read(buffer []byte) (int, error) {
 }
 
 // The frozen clients overfill the overdue responses, so the proxy closes every connection that seems to have stopped.
-func TestASlowReaderOfACompressedResponseIsNotClosed(t *testing.T) {
+func TestASlowReaderIsNotClosed(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		const frozen, keys, valueBytes = 10, 10, 700_000
 		c := framework.Standalone(t, framework.Options{})
@@ -169,7 +134,7 @@ func TestASlowReaderOfACompressedResponseIsNotClosed(t *testing.T) {
 		slow := list(conn, frozen)
 		_, err := slow.Header()
 		require.NoError(t, err)
-		require.Greater(t, held(t, endpoint, "compressed_responses"), float64(keys*valueBytes/2))
+		require.Greater(t, held(t, endpoint, "page_responses"), float64(keys*valueBytes/2))
 		for n := range frozen {
 			list(dialSmallWindow(t, endpoint), n)
 		}

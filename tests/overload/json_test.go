@@ -87,7 +87,7 @@ func readLarge(next func() ([]byte, error), bytes int) error {
 }
 
 func TestUnreadJSONStaysWithinTheBudget(t *testing.T) {
-	const calls, valueBytes = 14, 1_000_000
+	const calls, valueBytes = 12, 1_000_000
 	get := func(n int) object { return object{"key": item(0), "limit": 1 + n} }
 	watch := func(int) object { return object{"create_request": object{"key": item(0), "start_revision": 1}} }
 	txn := func(n int) object {
@@ -114,12 +114,12 @@ func TestUnreadJSONStaysWithinTheBudget(t *testing.T) {
 				for n := range unread {
 					unread[n] = tc.call(t, endpoint, tc.path, tc.request(n))
 				}
-				requireBounded(t, before, 13<<20) // the queue has room for six responses
+				requireBounded(t, before, 13<<20) // each response is held once, and not as JSON
 				requireSmallCallsArePrompt(t, client)
 				began := time.Now()
 				_, err := client.Get(t.Context(), string(item(0)))
 				require.NoError(t, err)
-				require.Less(t, time.Since(began), 200*time.Millisecond, "calls that wait for JSON's memory hold none that gRPC needs")
+				require.Less(t, time.Since(began), 200*time.Millisecond, "the queue has room for one more")
 
 				var group errgroup.Group
 				for _, next := range unread {
@@ -132,20 +132,27 @@ func TestUnreadJSONStaysWithinTheBudget(t *testing.T) {
 	}
 }
 
-// A list of 6 MB fills the memory for JSON.
-func TestAWebSocketThatDoesNotReadIsClosedOnlyForOthers(t *testing.T) {
-	sim.Parallel(t, func(t *testing.T) {
-		const keys, valueBytes = 6, 1_000_000
-		c := framework.Standalone(t, framework.Options{})
-		endpoint, all := c.Endpoints()[0], object{"key": item(0), "range_end": item(keys)}
-		putItems(t, c.ClientAt(t, endpoint), keys, valueBytes)
-		unread := overWebSocket(t, endpoint, "/v3/kv/range", all)
-		time.Sleep(40 * time.Second)
-		require.Greater(t, held(t, endpoint, "json_responses"), float64(keys*valueBytes))
-		require.Zero(t, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"))
+// One list fills the queue, and the overdue responses have room for only one.
+func TestJSONThatIsNotReadIsClosedOnlyForOthers(t *testing.T) {
+	for name, call := range map[string]jsonCall{"HTTP": overHTTP, "WebSocket": overWebSocket} {
+		t.Run(name, func(t *testing.T) {
+			sim.Parallel(t, func(t *testing.T) {
+				const keys, valueBytes = 10, 1_000_000
+				c := withLimit(t, framework.Standalone(t, framework.Options{}), "64MiB", "s1")
+				endpoint := c.Endpoints()[0]
+				all := func(n int) object { return object{"key": item(0), "range_end": item(keys), "limit": keys + n} }
+				putItems(t, c.ClientAt(t, endpoint), keys, valueBytes)
+				call(t, endpoint, "/v3/kv/range", all(0))
+				time.Sleep(5 * time.Second)
+				unread := call(t, endpoint, "/v3/kv/range", all(1))
+				time.Sleep(40 * time.Second)
+				require.Greater(t, held(t, endpoint, "large_responses"), float64(keys*valueBytes))
+				require.Zero(t, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"))
 
-		require.NoError(t, readLarge(overHTTP(t, endpoint, "/v3/kv/range", all), keys*valueBytes))
-		require.Error(t, readLarge(unread, keys*valueBytes))
-		require.InDelta(t, 1, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"), 0)
-	})
+				require.NoError(t, readLarge(overHTTP(t, endpoint, "/v3/kv/range", all(2)), keys*valueBytes))
+				require.Positive(t, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"))
+				require.Error(t, readLarge(unread, keys*valueBytes))
+			})
+		})
+	}
 }

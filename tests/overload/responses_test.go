@@ -210,7 +210,7 @@ func TestAWatchWithCompressionKeepsItsEventsCharged(t *testing.T) {
 	})
 }
 
-// The unread list fills the queue for 2 s, which is more than half of the first deadline.
+// The unread list fills the queue until it is overdue, which is more than half of the first deadline.
 func TestAWriteThatGetsNoMemoryHasNoEffect(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		const keys = 10

@@ -109,13 +109,16 @@ func (s *Server) checkHello(hello *consensusv1.Hello) error {
 
 // callStream is one proxy's stream.
 type callStream struct {
-	ctx      context.Context //nolint:containedctx // the stream's context
-	server   *Server
-	stream   consensusv1.Consensus_CallsServer
-	queue    *credit.Lane[*consensusv1.Answer]
-	inFlight *inFlight
-	cancels  request.Cancels
-	overflow chan<- error // capacity 1
+	ctx       context.Context //nolint:containedctx // the stream's context
+	server    *Server
+	stream    consensusv1.Consensus_CallsServer
+	queue     *credit.Lane[*consensusv1.Answer]
+	inFlight  *inFlight
+	cancels   request.Cancels
+	postponed postponed
+	// repeatedBytes is the expected size of the answers to the postponed reads that are running again.
+	repeatedBytes atomic.Int64
+	overflow      chan<- error // capacity 1
 	// deliveredBy is when the latest large answers will have arrived even over the slowest link, or nil
 	// if there were none. The proxy cannot acknowledge them earlier.
 	deliveredBy atomic.Pointer[time.Time]
@@ -138,6 +141,7 @@ func (c *callStream) send(ctx context.Context) error {
 		if err := c.stream.Send(&consensusv1.AnswerBatch{Taken: batch.Taken, Answers: batch.Items}); err != nil {
 			return err
 		}
+		c.repeatPostponed()
 	}
 }
 
@@ -172,8 +176,47 @@ func (c *callStream) receive(ctx context.Context, batch *consensusv1.CallBatch) 
 	}
 }
 
-// answer queues an answer for the proxy. It is a request.Reply.
+// answer queues an answer for the proxy. It is a request.Reply. A large answer to a read of keys is
+// dropped while the queue is half full, and the read is postponed.
 func (c *callStream) answer(call *consensusv1.Call, answer *consensusv1.Answer) {
+	response := answer.GetResponse()
+	if len(response) > answerLimits.SmallBytes && (c.room() <= 0 || !c.postponed.empty()) && readsKeys(call) {
+		c.postponed.add(call, len(response))
+		c.server.backend.Buffers.Put(new(response))
+		c.repeatPostponed()
+		return
+	}
+	c.enqueue(call, answer)
+}
+
+// room returns how many more bytes the answers to reads may take in the queue.
+func (c *callStream) room() int {
+	return c.server.backend.Memory.Scale(answerLimits.QueueBytes)/2 - c.queue.QueuedBytes() - int(c.repeatedBytes.Load())
+}
+
+// repeatPostponed runs as many postponed reads again as the queue has room for.
+func (c *callStream) repeatPostponed() {
+	for !c.postponed.empty() && c.room() > 0 {
+		read, ok := c.postponed.take()
+		if !ok {
+			return
+		}
+		c.repeatedBytes.Add(int64(read.responseBytes))
+		reply := func(call *consensusv1.Call, answer *consensusv1.Answer) {
+			c.repeatedBytes.Add(-int64(read.responseBytes))
+			c.enqueue(call, answer)
+		}
+		c.server.Dispatch(c.ctx, []*consensusv1.Call{read.call}, &c.cancels, reply)
+	}
+}
+
+func readsKeys(call *consensusv1.Call) bool {
+	method := call.GetMethod()
+	return method == consensusv1.Method_METHOD_RANGE || method == consensusv1.Method_METHOD_TXN && !wrote(call)
+}
+
+// enqueue queues an answer, or lets it wait for room.
+func (c *callStream) enqueue(call *consensusv1.Call, answer *consensusv1.Answer) {
 	c.inFlight.end(len(call.GetRequest()))
 	if len(answer.GetResponse()) > answerBytesMax { // sending it would break the stream for all calls
 		answer = withheld(call, "the response exceeds the maximum message size")

@@ -208,7 +208,7 @@ func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 		synctest.Wait()
 		require.Empty(t, overflow)
 		got := map[uint64]codes.Code{}
-		for taken := uint64(1); len(got) < len(calls); taken++ {
+		for taken := uint64(1); len(got) < len(calls)-2; taken++ {
 			batch, err := c.queue.Next(t.Context())
 			require.NoError(t, err)
 			for _, answer := range batch.Items {
@@ -220,8 +220,9 @@ func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 			c.queue.Taken(taken)
 		}
 		require.Equal(t, map[uint64]codes.Code{
-			1: codes.ResourceExhausted, 2: codes.ResourceExhausted, 3: codes.Unavailable, 4: codes.Unavailable, 5: codes.Unavailable,
+			3: codes.Unavailable, 4: codes.Unavailable, 5: codes.Unavailable,
 		}, got)
+		require.Len(t, c.postponed.reads, 2, "the reads wait")
 	})
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -36,7 +35,7 @@ type credentialsKey struct{}
 func (e *Edge) OnBehalf(ctx context.Context) context.Context {
 	call := &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx))}
 	credentials, _ := e.config.Rights.Permit(ctx, call) // if they are invalid, the calls fail too
-	ctx = read.WithCopies(ctx, nil)                     // the client gets none of their responses
+	ctx = WithExchange(ctx, nil)                        // the client gets none of their responses
 	return context.WithValue(ctx, credentialsKey{}, credentials)
 }
 

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
@@ -73,8 +72,8 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 // finishWhenEncoded reports whether the JSON gateway has yet to encode the response, and then ends the call's
 // record after that. For a long list it takes most of the time.
 func (e *Edge) finishWhenEncoded(ctx context.Context, r *record, counts *methodCounts, err error) bool {
-	gateway, ok := read.CopiesOf(ctx).(interface{ WhenEncoded(f func()) })
-	if !ok {
+	gateway := exchangeOf(ctx)
+	if gateway == nil {
 		return false
 	}
 	r.x.reply.Data = wire.Varints(r.x.reply.Data) // its buffer will have been reused

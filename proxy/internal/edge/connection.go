@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/services/access"
 )
@@ -31,47 +32,47 @@ type connection struct {
 	gated *startgate.Conn
 	// movable is nil unless the connection is that of a gRPC client.
 	movable *startgate.Conn
-	// socket is nil if the connection is shared.
-	socket net.Conn
-	closed atomic.Bool
-	sent   atomic.Int64
-	// excuses counts the calls of Excuse that have not ended.
-	excuses, excusedChecks atomic.Int64
+	// reader follows the responses of a gRPC connection.
+	reader transit.Conn
+	// throttled, if not nil, is closed when a gRPC connection may receive again.
+	throttled atomic.Pointer[chan struct{}]
 }
 
-// Sent implements budget.Connection.
-func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
-
-// Drained implements budget.Connection.
-func (c *connection) Drained() int64 {
-	if c.excuses.Load() > 0 {
-		return c.excusedChecks.Add(1)
+// throttle stops receiving from a gRPC connection until the last caller has called its resume.
+func (c *connection) throttle() (resume func()) {
+	resumed := make(chan struct{})
+	c.throttled.Store(&resumed)
+	return func() {
+		c.throttled.CompareAndSwap(&resumed, nil)
+		close(resumed)
 	}
-	return drained(c.socket)
 }
 
-// Excuse makes the connection of a call count as reading until end is called. It is for the JSON gateway, which applies
-// its own rule to slow readers, and whose clients cannot read while they wait for its memory.
-func Excuse(ctx context.Context) (end func()) {
-	conn := cmp.Or(connectionOf(ctx), &connection{})
-	conn.excuses.Add(1)
-	return func() { conn.excuses.Add(-1) }
-}
-
-// Closed implements budget.Connection.
-func (c *connection) Closed() bool { return c.closed.Load() }
-
-// ConnectionClosed returns a function that reports whether the connection of a call has ended.
-func ConnectionClosed(ctx context.Context) func() bool {
-	return cmp.Or(connectionOf(ctx), &connection{}).Closed
-}
-
-// Evict implements budget.Connection.
-func (c *connection) Evict() {
-	if c.socket != nil {
-		c.closed.Store(true)
-		_ = c.socket.Close() // gRPC's next read fails either way
+// ReaderOf returns the connection or HTTP request on which the responses of a call are written.
+func ReaderOf(ctx context.Context) *transit.Conn {
+	if x := exchangeOf(ctx); x != nil {
+		return x.Reader()
 	}
+	return &cmp.Or(connectionOf(ctx), &connection{}).reader
+}
+
+// Exchange is the HTTP request of a call through the JSON API.
+type Exchange interface {
+	Reader() *transit.Conn
+	// WhenEncoded calls f when the JSON of the response begins, or the request has ended.
+	WhenEncoded(f func())
+}
+
+type exchangeKey struct{}
+
+// WithExchange returns a context whose calls respond to x, which may be nil.
+func WithExchange(ctx context.Context, x Exchange) context.Context {
+	return context.WithValue(ctx, exchangeKey{}, x)
+}
+
+func exchangeOf(ctx context.Context) Exchange {
+	x, _ := ctx.Value(exchangeKey{}).(Exchange)
+	return x
 }
 
 // seen returns the highest revision sent on this connection.
@@ -148,7 +149,9 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	if err != nil {
 		return nil, nil, err
 	}
-	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String(), socket: conn}
+	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String()}
+	state.reader.Socket = conn
+	state.reader.HangUp = conn.Close
 	if c.certAuth {
 		state.commonName = access.CommonName(info)
 	}
@@ -166,9 +169,17 @@ type stateful struct {
 // LocalAddr returns the connection's state.
 func (s stateful) LocalAddr() net.Addr { return s.state }
 
+// Read waits while the connection is throttled, and then reads from it.
+func (s stateful) Read(data []byte) (int, error) {
+	for resumed := s.state.throttled.Load(); resumed != nil; resumed = s.state.throttled.Load() {
+		<-*resumed
+	}
+	return s.Conn.Read(data)
+}
+
 // Close closes the connection and records that in its state.
 func (s stateful) Close() error {
-	s.state.closed.Store(true)
+	s.state.reader.Ended()
 	return s.Conn.Close()
 }
 

@@ -3,15 +3,18 @@ package edge
 import (
 	"context"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
+	_ "google.golang.org/grpc/encoding/gzip" // registers the compressor that clients use
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
@@ -46,6 +49,8 @@ type Config struct {
 	Freshness *freshness.Checker
 	// Writes admits writes of keys; its capacity should be WriteCapacity.
 	Writes *fair.Queue
+	// Memory is the budget of the process. It may be nil.
+	Memory *fair.Budget
 	// Audit and Usage may be nil.
 	Audit *audit.Log
 	Usage *usage.Recorder
@@ -76,6 +81,8 @@ type Edge struct {
 	kept map[string]*rate.Limiter
 	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
 	acknowledged highestRevision
+	// waitingWriteBytes is the memory of the calls that wait in Config.Writes.
+	waitingWriteBytes atomic.Int64
 }
 
 // New returns an Edge.
@@ -123,7 +130,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 	if r.serve == nil {
 		r.serve = e.answer(e.config.Calls.Do)
 	}
-	r.serve = e.gated(reservingCopies(r.serve))
+	r.serve = e.gated(r.serve)
 	info := &grpc.UnaryServerInfo{Server: e, FullMethod: m.FullName()}
 	handle := func(ctx context.Context, request any) (any, error) {
 		x := request.(*Request)
@@ -203,6 +210,7 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 // watch serves a Watch stream. The revisions that it sends count as seen by this connection.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) (err error) {
 	ctx := stream.Context()
+	transit.Uncompressed(ctx)
 	if e.config.Tracer != nil && recordOf(ctx) == nil { // the watch of a lock is a stage of that call
 		creations := &watchCreations{ServerStream: stream, edge: e}
 		defer func() { creations.end(err) }()

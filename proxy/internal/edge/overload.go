@@ -3,16 +3,18 @@ package edge
 import (
 	"context"
 	"hash/fnv"
+	"sync"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
-	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
-	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
@@ -21,6 +23,10 @@ const (
 	// are already in flight.
 	WriteCapacity = 4 << 20
 	writeCost     = 2 << 10
+	// throttleBytes, scaled to the budget, is the memory of waiting writes from which their connections are
+	// throttled. It is half of that at which a queue refuses calls. A write takes waitingCallBytes beside its request.
+	throttleBytes    = 128 << 20
+	waitingCallBytes = 16 << 10
 )
 
 // clientOf identifies the client of a call in fair queues: by its user or certificate, and by its connection.
@@ -45,57 +51,48 @@ func (e *Edge) ClientOf(ctx context.Context) fair.Client {
 	return e.clientOf(ctx, credentialsOf(ctx, connectionOf(ctx)))
 }
 
-// WatchOrigin returns the client of a watch stream and its connection, which may be nil.
-func (e *Edge) WatchOrigin(ctx context.Context) (fair.Client, fanout.Connection) {
-	if conn := connectionOf(ctx); conn != nil {
-		return e.ClientOf(ctx), conn
-	}
-	return e.ClientOf(ctx), nil
-}
-
-// reservingCopies makes a caller that copies a charged response wait for the memory of its copies; see read.Copies. A
-// read drops its response meanwhile, and is then repeated.
-func reservingCopies(serve serving) serving {
-	return func(ctx context.Context, x *Request, conn *connection) error {
-		if err := serve(ctx, x, conn); err != nil || x.reply.Charged == nil {
-			return err
-		}
-		copies, dropped := read.CopiesOf(ctx), false
-		if copies == nil {
-			return nil
-		}
-		drop := func() {
-			x.Pooled.Free()
-			x.Frame, x.reply, dropped = wire.Frame{}, read.Reply{}, true
-		}
-		beforeWait := drop
-		if x.call.Class == routing.Write {
-			beforeWait = x.reply.Charged.Vacate
-		}
-		switch err := copies.Reserve(ctx, x.Size(), beforeWait); {
-		case err != nil:
-			drop()
-			return err
-		case dropped:
-			return serve(ctx, x, conn)
-		}
-		return nil
-	}
-}
-
-// write sends a write when it is its client's turn. It waits for at most half of its timeout, and leaves the rest to the node.
+// write sends a write when it is its client's turn. One that the leader has no capacity for has had no
+// effect, and is repeated for half of the time that the client has left.
 func (e *Edge) write(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	writes := e.config.Writes
 	cost := min(int64(len(call.Request)+writeCost), writes.Capacity()/2)
 	if !writes.TryAcquire(cost) {
-		call.Began = time.Now()
-		claim := fair.Claim{
-			Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request), Timeout: e.config.Calls.AdmissionTimeout(ctx),
-		}
-		if err := stage.Acquire(ctx, writes, claim); err != nil {
+		if err := e.awaitWrite(ctx, call, cost); err != nil {
 			return nil, err
 		}
 	}
 	defer writes.Release(cost)
-	return e.config.Calls.Do(ctx, call)
+	for retryUntil := time.Now().Add(calls.HalfDeadline(ctx)); ; {
+		answer, err := e.config.Calls.Do(ctx, call)
+		if err == nil || status.Convert(err).Message() != rpctypes.ErrTooManyRequests.Error() ||
+			!time.Now().Before(retryUntil) || clock.Pause(ctx, e.config.Topology.Timing().Of(timing.T/10)) != nil {
+			return answer, err
+		}
+		call.Began = time.Time{}
+	}
+}
+
+// awaitWrite waits in the queue of writes, for at most half of the client's deadline. Once the waiting
+// writes hold much memory, their connections receive nothing, so that the rest of a burst waits at its
+// clients. Without a leader the queue does not advance, so the request timeout applies instead.
+func (e *Edge) awaitWrite(ctx context.Context, call *calls.Call, cost int64) error {
+	claim := fair.Claim{Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request)}
+	timeout := e.config.Calls.AdmissionTimeout(ctx)
+	if !e.config.Topology.Table().HasLeader() {
+		call.Began = time.Now()
+		claim.Timeout = timeout
+		return stage.Acquire(ctx, e.config.Writes, claim)
+	}
+	claim.Timeout = calls.HalfDeadline(ctx)
+	held := int64(claim.HeldBytes + waitingCallBytes)
+	crowded := e.waitingWriteBytes.Add(held) > int64(e.config.Memory.Scale(throttleBytes))
+	defer e.waitingWriteBytes.Add(-held)
+	conn := connectionOf(ctx)
+	claim.Throttled = conn != nil && conn.reader.Socket != nil
+	if crowded && claim.Throttled {
+		resume := sync.OnceFunc(conn.throttle())
+		defer resume()
+		defer time.AfterFunc(timeout, resume).Stop() // the connection's pings and keepalives wait too
+	}
+	return stage.Acquire(ctx, e.config.Writes, claim)
 }

@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -9,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/read"
@@ -43,7 +43,7 @@ func (e *Edge) fetch(ctx context.Context, x *Request, conn *connection) error {
 	}
 	reply, err := e.config.Reads.Alone(ctx, call)
 	if err == nil {
-		x.respond(reply, conn, e.config.Buffers)
+		x.respond(ctx, reply, conn, e.config.Buffers)
 		reply.Release()
 	}
 	return err
@@ -62,17 +62,18 @@ func (e *Edge) readShared(ctx context.Context, x *Request, conn *connection) (er
 	case !hasToken && !e.config.Rights.Enabled():
 		call.Credentials = nil
 	}
-	return e.config.Reads.Shared(ctx, call, func(reply read.Reply) { x.respond(reply, conn, nil) })
+	return e.config.Reads.Shared(ctx, call, func(reply read.Reply) { x.respond(ctx, reply, conn, nil) })
 }
 
 // respond makes the reply the call's response. conn may be nil. pool receives its data once that is sent, so it must
 // be nil if other calls use the reply too.
-func (x *Request) respond(reply read.Reply, conn *connection, pool *buffers.Pool) {
+func (x *Request) respond(ctx context.Context, reply read.Reply, conn *connection, pool *buffers.Pool) {
 	if conn != nil {
 		conn.saw(reply.Revision)
 	}
 	x.reply, x.Frame = reply, wire.Frame{Data: reply.Data, Buffers: pool}
 	if reply.Charged != nil {
-		x.Frame = wire.Frame{Pooled: reply.Charged.Send(cmp.Or(conn, &connection{}))}
+		transit.Uncompressed(ctx)
+		x.Frame = wire.Frame{Pooled: reply.Charged.Send(ReaderOf(ctx))}
 	}
 }

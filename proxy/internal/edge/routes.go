@@ -100,7 +100,7 @@ func (e *Edge) answer(serve answering) serving {
 	return func(ctx context.Context, x *Request, conn *connection) error {
 		reply, err := e.config.Reads.Do(ctx, &x.call, serve)
 		if err == nil {
-			x.respond(reply, conn, e.config.Buffers)
+			x.respond(ctx, reply, conn, e.config.Buffers)
 			reply.Release()
 		}
 		return err

@@ -1,13 +1,13 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -95,8 +95,9 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 
 // sendPages serves a RangeStream.
 func (e *Edge) sendPages(ctx context.Context, stream grpc.ServerStream, conn *connection, call *calls.Call) error {
+	transit.Uncompressed(ctx)
 	return e.readAtLeast(ctx, call, e.catchUpTo(call, conn), func(ctx context.Context, begin func() bool) error {
-		return e.config.Reads.Pages(ctx, call, cmp.Or(conn, &connection{}), func(frame *wire.Frame, revision int64) error {
+		return e.config.Reads.Pages(ctx, call, ReaderOf(ctx), func(frame *wire.Frame, revision int64) error {
 			if begin() {
 				return e.sendFrame(stream, conn, frame, revision)
 			}

@@ -7,10 +7,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/fit"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/fair"
 )
 
 // restartsMax limits how often a large read starts again after its node has failed.
@@ -27,7 +29,7 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 		if err != nil {
 			return Reply{}, err
 		}
-		f := fetch{into: response, fits: r.config.Responses.Fits}
+		f := fetch{into: response, memory: r.config.Responses.Memory()}
 		if err = r.fetch(ctx, call, &f); err == nil {
 			return Reply{Revision: f.revision, Charged: response}, nil
 		}
@@ -48,7 +50,7 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 // fetch is one attempt to read a response in parts.
 type fetch struct {
 	into                      *budget.Response
-	fits                      func(bytes int64) bool
+	memory                    *fair.Budget
 	begun                     bool
 	revision, total, received int64
 	term                      uint64
@@ -78,12 +80,14 @@ func (f *fetch) take(part *consensusv1.StreamPart) error {
 		if f.total > wire.MessageBytesMax {
 			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
 		}
-		if !f.fits(f.total) {
-			return status.Errorf(codes.ResourceExhausted,
-				"holdfast: a response of %d bytes does not fit into the server's memory limit: request less data at a time", f.total)
+		if err := fit.Ever(f.memory, f.total); err != nil {
+			return err
 		}
 		if !f.into.Resize(f.total) {
 			return errUnderestimated
+		}
+		if err := fit.Now(f.memory, f.total); err != nil {
+			return err
 		}
 	}
 	f.received += int64(len(data))

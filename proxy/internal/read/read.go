@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/internal/fit"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -24,6 +25,10 @@ import (
 
 // SmallBytesMax is the largest response that is not charged and never waits. gRPC buffers as much for any stream.
 const SmallBytesMax = 64 << 10
+
+// receivedCopies is how often a response that is not fetched in parts is in memory while it arrives: in
+// gRPC's frames, and in one piece.
+const receivedCopies = 2
 
 // Config holds the dependencies of a Reader.
 type Config struct {
@@ -124,9 +129,10 @@ func (r *Reader) keep(ctx context.Context, call *calls.Call, reply *Reply) bool 
 func (r *Reader) repeat(ctx context.Context, call *calls.Call, do Answering, bytes int64) (Reply, error) {
 	claim := r.claim(ctx, call, bytes)
 	if call.Class == routing.Write {
-		if err := r.prepareWrite(ctx, call, &claim); err != nil {
-			return Reply{}, err
-		}
+		claim.Timeout = r.writeTimeout(ctx, call)
+	}
+	if err := fit.Ever(r.config.Responses.Memory(), receivedCopies*bytes); err != nil {
+		return Reply{}, err
 	}
 	response, err := r.config.Responses.Reserve(ctx, claim)
 	if err != nil {
@@ -144,23 +150,14 @@ func (r *Reader) repeat(ctx context.Context, call *calls.Call, do Answering, byt
 	return reply, nil
 }
 
-// prepareWrite limits the wait of a write, and reserves the caller's copies, because they cannot wait later without the
-// response. A write leaves half of its client's deadline to the node. A large request holds memory that other
-// writes wait for, so it waits no longer than for its admission, and not for copies.
-func (r *Reader) prepareWrite(ctx context.Context, call *calls.Call, claim *fair.Claim) error {
+// writeTimeout returns how long a write may wait for the memory of its response, or 0 for no limit. It
+// leaves half of its client's deadline to the node. A large request holds memory that other writes wait
+// for, so it waits no longer than for capacity at a node.
+func (r *Reader) writeTimeout(ctx context.Context, call *calls.Call) time.Duration {
 	if len(call.Request) > SmallBytesMax {
-		claim.Timeout = r.config.Calls.AdmissionTimeout(ctx)
-		return nil
+		return r.config.Calls.AdmissionTimeout(ctx)
 	}
-	if copies := CopiesOf(ctx); copies != nil {
-		if err := copies.Reserve(ctx, int(claim.Cost), nil); err != nil {
-			return err
-		}
-	}
-	if deadline, ok := ctx.Deadline(); ok {
-		claim.Timeout = time.Until(deadline) / 2
-	}
-	return nil
+	return calls.HalfDeadline(ctx)
 }
 
 // claim returns the claim for a call's response. It sets the call's client if that is not known yet.

@@ -1,10 +1,12 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,6 +37,10 @@ type stream struct {
 // heartbeatInterval is the longest time that an idle stream goes without a heartbeat. Packet loss does not
 // close a stream, so a proxy relies on heartbeats and moves its watches off a silent hub.
 const heartbeatInterval = time.Second
+
+// One revision may take 1/revisionShare of the memory limit of the hub and of the proxy. Each holds it twice
+// while it passes between them.
+const revisionShare = 3
 
 // sendToken permits sending one response.
 type sendToken struct {
@@ -70,7 +76,12 @@ func (e *Engine) Watch(server watchv1.Hub_WatchServer) error {
 		return ended(err)
 	}
 	s := newStream(e.lastID.Add(1), e.config.Egress)
-	if !e.post(ctx, func() { e.open(s, first.GetName()) }) {
+	memoryLimit := min(e.config.Memory.Limit(), cmp.Or(first.GetMemoryLimitBytes(), math.MaxInt64))
+	open := func() {
+		e.open(s, first.GetName())
+		e.core.LimitRevisions(s.id, int(memoryLimit/revisionShare))
+	}
+	if !e.post(ctx, open) {
 		return status.Error(codes.Unavailable, "watch-hub: stopping")
 	}
 	defer e.post(context.WithoutCancel(ctx), func() { e.close(s, first.GetName()) })

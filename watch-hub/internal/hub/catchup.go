@@ -160,7 +160,7 @@ func (s *step) deliver(d *delivery, maxBytes int) {
 	case len(d.ids) == 0:
 	case d.dropped:
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
-	case d.payload.size() > maxBytes:
+	case d.payload.size() > d.bytesMax(maxBytes):
 		s.refused = append(s.refused, refusal{d.stream, d.ids, d.payload.end()})
 	case !d.stream.queue.Deliver(d.message(), false, d.size()):
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})

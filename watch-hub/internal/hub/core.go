@@ -64,6 +64,8 @@ type refusal struct {
 type stream struct {
 	id    uint64
 	queue *egress.Queue
+	// revisionBytesMax is the argument of LimitRevisions, or 0.
+	revisionBytesMax int
 	// live holds the registrations that have caught up, for which only the match group is stored. regs holds
 	// all others.
 	live   map[uint64]*match.Group

@@ -147,3 +147,15 @@ func (d *delivery) learn(heldBytes int) {
 		st.largeBytes = seen
 	}
 }
+
+// LimitRevisions lowers Limits.DeliveryBytes for an open stream's deliveries of one revision. Those cannot be
+// split, so nothing else limits their memory.
+func (c *Core) LimitRevisions(stream uint64, bytes int) { c.streams[stream].revisionBytesMax = bytes }
+
+// bytesMax returns the largest size that the delivery may have, given the limit for all deliveries.
+func (d *delivery) bytesMax(limit int) int {
+	if own := d.stream.revisionBytesMax; own > 0 && len(d.payload.revisions) == 1 {
+		return min(own, limit)
+	}
+	return limit
+}

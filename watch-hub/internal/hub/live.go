@@ -102,7 +102,7 @@ func (c *Core) deliverLive(d *delivery) {
 	switch {
 	case d.payload.fromWindow > c.limits.excessMax() && len(d.payload.revisions) > 1: // catch-up will resend it in smaller steps
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, 0})
-	case d.payload.size() > c.limits.DeliveryBytes:
+	case d.payload.size() > d.bytesMax(c.limits.DeliveryBytes):
 		c.overflowed = append(c.overflowed, refusal{st, d.ids, d.payload.end()})
 	case d.payload.missing == 0 && st.heldGroups[d.spec] == 0:
 		if !st.queue.Deliver(d.message(), true, d.size()) {

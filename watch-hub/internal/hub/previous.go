@@ -75,7 +75,7 @@ func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, h
 	}
 	copied := false
 	for i, r := range revisions {
-		if !slices.ContainsFunc(r.GetEvents(), lacksPrevious) {
+		if !slices.ContainsFunc(r.GetEvents(), lacksPrevious) || v.tooMany(g, r) {
 			continue
 		}
 		if !copied {
@@ -91,6 +91,21 @@ func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, h
 		v.flushLookUps() // keep small lookups of other groups out of this large one
 	}
 	return p
+}
+
+// tooMany reports whether the lookups for a revision would alone exceed the limit of one of g's streams. The
+// revision is then sent without its previous values, and the proxy ends the watches.
+func (v *previousValues) tooMany(g *match.Group, r *feedv1.Revision) (exceeds bool) {
+	const lookUpBytes = 512 // the copy of an event, its waiter and its request
+	if len(r.GetEvents()) <= v.limits.LookUpKeys {
+		return false
+	}
+	g.Streams(func(id uint64, _ []uint64) {
+		if st := v.streams[id]; st != nil && st.revisionBytesMax > 0 {
+			exceeds = exceeds || lookUpBytes*len(r.GetEvents()) > st.revisionBytesMax
+		}
+	})
+	return exceeds
 }
 
 func lacksPrevious(e *feedv1.Event) bool {
@@ -198,7 +213,11 @@ func (c *Core) give(w waiter, kv []byte) {
 	if len(p.waiting) == 0 {
 		return
 	}
-	if p.size()+len(kv) <= c.limits.DeliveryBytes {
+	bytesMax := c.limits.DeliveryBytes
+	for _, d := range p.waiting {
+		bytesMax = d.bytesMax(bytesMax)
+	}
+	if p.size()+len(kv) <= bytesMax {
 		w.event.PreviousKv = kv
 		p.bytes += len(kv)
 	}
@@ -218,7 +237,7 @@ func (c *Core) give(w waiter, kv []byte) {
 }
 
 // Values processes results for keys of a LookUp: one encoded key-value per key, empty if it was
-// compacted. A value that would make a delivery too large for any message is omitted as if
+// compacted. A value that would make a delivery too large for a message or for memory is omitted as if
 // compacted, because sending it would repeatedly break the stream for all of its watchers.
 func (c *Core) Values(keys []*consensusv1.KeyAt, kvs [][]byte) {
 	for i, k := range keys {

@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -84,7 +83,8 @@ func (r rpc) unary(ctx context.Context, in any) (any, error) {
 		return nil, err
 	}
 	audit := r.dispatcher.Audit(ctx, call, false)
-	answer, release, err := r.serve(ctx, call)
+	answer, reserved, err := r.serve(ctx, call)
+	defer reserved.release()
 	switch {
 	case ctx.Err() != nil:
 		err = status.FromContextError(ctx.Err()).Err()
@@ -92,36 +92,40 @@ func (r rpc) unary(ctx context.Context, in any) (any, error) {
 		err = status.Error(codes.Code(answer.GetCode()), answer.GetMessage()) // nil for code OK
 	}
 	audit(answer, err)
-	switch {
-	case err != nil && release != nil:
-		release()
+	if err != nil {
 		return nil, err
-	case err != nil:
-		return nil, err
-	case release != nil:
-		// gRPC would free the response as soon as it had compressed it, and not report when it has written the copy.
-		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // fails only if the call has ended
-		return releasedWhenWritten(answer.GetResponse(), release), nil
+	}
+	return r.respond(answer.GetResponse(), reserved)
+}
+
+// respond returns the message for an encoded response. reserved may be nil.
+func (r rpc) respond(response []byte, reserved *reservation) (any, error) {
+	if reserved != nil {
+		return reserved.send(response), nil
 	}
 	out := r.output.New().Interface()
-	if err := proto.Unmarshal(answer.GetResponse(), out); err != nil {
+	if err := proto.Unmarshal(response, out); err != nil {
 		return nil, status.Errorf(codes.Internal, "response cannot be decoded: %v", err)
 	}
 	return out, nil
 }
 
-// serve runs a call. If its response is large, serve waits for the memory and runs the call again, and release is not nil.
-func (r rpc) serve(ctx context.Context, call *consensusv1.Call) (_ *consensusv1.Answer, release func(), _ error) {
-	answer, err := r.dispatcher.ServeAdmin(ctx, call)
-	if err != nil || answer.GetWithheldBytes() == 0 {
-		return answer, nil, err
+// serve runs a call. If its response is large, serve waits for the memory and runs the call again. The
+// caller must release the reservation.
+func (r rpc) serve(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, *reservation, error) {
+	var reserved *reservation
+	for {
+		answer, err := r.dispatcher.ServeAdmin(ctx, call)
+		bytes := answer.GetWithheldBytes()
+		if err != nil || bytes == 0 {
+			return answer, reserved, err
+		}
+		reserved.release()
+		if reserved, err = r.memory.reserve(ctx, bytes); err != nil {
+			return nil, nil, err
+		}
+		call.ResponseBytesMax = bytes + bytes/8 // it is an estimate
 	}
-	if release, err = r.memory.reserve(ctx, answer.GetWithheldBytes()); err != nil {
-		return nil, nil, err
-	}
-	call.ResponseBytesMax = 0
-	answer, err = r.dispatcher.ServeAdmin(ctx, call)
-	return answer, release, err
 }
 
 func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
@@ -139,24 +143,33 @@ func (r rpc) handleStream(_ any, stream grpc.ServerStream) error {
 	return err
 }
 
-// serveStream is serve for a streamed response, whose memory is reserved until its last message is queued.
+// serveStream is serve for a streamed response, whose memory is reserved until its last message is written.
 func (r rpc) serveStream(stream grpc.ServerStream, call *consensusv1.Call) error {
 	var withheldBytes int64
+	var reserved *reservation
 	send := func(out proto.Message, _ int64) error {
-		if estimate, ok := out.(*consensusv1.StreamPart); ok {
-			withheldBytes = estimate.GetTotalBytes()
+		part, encoded := out.(*consensusv1.StreamPart)
+		if !encoded {
+			return stream.SendMsg(out)
+		}
+		withheldBytes = part.GetTotalBytes()
+		if withheldBytes > 0 {
 			return nil
 		}
-		return stream.SendMsg(out)
+		page, err := r.respond(part.GetResponse(), reserved)
+		if err != nil {
+			return err
+		}
+		return stream.SendMsg(page)
 	}
 	if err := r.dispatcher.ServeStream(stream.Context(), call, send); err != nil || withheldBytes == 0 {
 		return err
 	}
-	release, err := r.memory.reserve(stream.Context(), 2*withheldBytes) // gRPC holds encoded copies of the pages
+	reserved, err := r.memory.reserve(stream.Context(), withheldBytes)
 	if err != nil {
 		return err
 	}
-	defer release()
+	defer reserved.release()
 	call.ResponseBytesMax = 0
 	return r.dispatcher.ServeStream(stream.Context(), call, send)
 }

@@ -2,34 +2,33 @@ package admin
 
 import (
 	"context"
-	"runtime"
-	"sync"
+	"net"
 	"sync/atomic"
-	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/stats"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/peer"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/services/codec"
 	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
 )
 
 const (
-	// unchargedBytesMax is the size of responses that never wait, so that an operator can always see and repair the member.
+	// unchargedBytesMax is the size of responses that never wait, so that an operator can always see and repair
+	// the member.
 	unchargedBytesMax = 64 << 10
 	// Larger responses may hold 1/budgetShare of the memory budget.
 	budgetShare = 4
-	// dropCheckInterval is the interval between checks whether gRPC has dropped a response.
-	dropCheckInterval = 250 * time.Millisecond
 )
 
-// Memory charges the large responses of the admin port to the memory budget until gRPC has written them. The server
-// must have its ServerOptions.
+// Memory charges the large responses of the admin port to the memory budget until gRPC has written them.
+// The server must have its ServerOptions.
 type Memory struct {
 	Queue       *fair.Queue
+	tracker     transit.Tracker
 	connections atomic.Uint64
 }
 
@@ -38,83 +37,87 @@ func NewMemory(budget *fair.Budget) *Memory {
 	return &Memory{Queue: budget.Queue("admin_responses", budget.Size()/budgetShare)}
 }
 
-// ServerOptions makes a server accept encoded responses, and report the end of its connections.
+// ServerOptions makes a server accept encoded responses, and pass its connections to their calls.
 func (m *Memory) ServerOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{grpc.ForceServerCodecV2(codec.New(nil)), grpc.StatsHandler(connectionTracker{m})}
+	return []grpc.ServerOption{
+		grpc.ForceServerCodecV2(codec.New(nil)), grpc.Creds(handshaker{grpcserver.Credentials(), m}),
+	}
 }
 
-// reserve waits for the memory of a response. The memory is returned by release, which may be called more than once, or
-// at the end of the connection.
-func (m *Memory) reserve(ctx context.Context, bytes int64) (release func(), _ error) {
-	conn := ctx.Value(connectionKey{}).(*connection)
-	if err := m.Queue.Acquire(ctx, fair.Claim{Client: fair.Client{Connection: conn.id}, Cost: bytes}); err != nil {
-		if _, ok := status.FromError(err); !ok {
-			err = rpctypes.ErrGRPCRequestTooManyRequests
-		}
+// reservation is the memory of one call's responses. It implements transit.Owner. A nil reservation is
+// that of a call with small responses.
+type reservation struct {
+	memory *Memory
+	conn   *connection
+	bytes  int64
+	// users counts the messages in transit, and the call until its release.
+	users atomic.Int64
+}
+
+// reserve waits for the memory of a call's responses. The caller must release it.
+func (m *Memory) reserve(ctx context.Context, bytes int64) (*reservation, error) {
+	client, _ := peer.FromContext(ctx)
+	r := &reservation{memory: m, conn: client.LocalAddr.(*connection), bytes: bytes}
+	if err := m.Queue.Acquire(ctx, fair.Claim{Client: r.conn.client, Cost: bytes}); err != nil {
 		return nil, err
 	}
-	giveBack := sync.OnceFunc(func() { m.Queue.Release(bytes) })
-	stop := context.AfterFunc(conn.open, giveBack) //nolint:contextcheck // a response outlives its call
-	return func() { stop(); giveBack() }, nil
+	r.users.Store(1)
+	transit.Uncompressed(ctx)
+	return r, nil
 }
 
-// releasedWhenWritten returns an encoded response that calls release once gRPC no longer holds it.
-func releasedWhenWritten(response []byte, release func()) mem.BufferSlice {
-	if mem.IsBelowBufferPoolingThreshold(cap(response)) { // gRPC would not report it
-		release()
-		return mem.BufferSlice{mem.SliceBuffer(response)}
-	}
-	// gRPC may drop the response of a cancelled call without freeing it. The cleanup only sets a flag, because it
-	// runs outside simulated time.
-	pool, collected := &releaser{release: release}, new(atomic.Bool)
-	runtime.AddCleanup(pool, func(collected *atomic.Bool) { collected.Store(true) }, collected)
-	releaseOnceSet(collected, release)
-	return mem.BufferSlice{mem.NewBuffer(&response, pool)}
+// send returns an encoded response that keeps the reservation until it has been written.
+func (r *reservation) send(response []byte) mem.BufferSlice {
+	r.users.Add(1)
+	out, _ := r.memory.tracker.Send(&r.conn.reader, [][]byte{response}, r)
+	return out
 }
 
-// releaseOnceSet calls release soon after the flag is set.
-func releaseOnceSet(flag *atomic.Bool, release func()) {
-	if flag.Load() {
-		release()
-	} else {
-		time.AfterFunc(dropCheckInterval, func() { releaseOnceSet(flag, release) })
+func (r *reservation) release() {
+	if r != nil && r.users.Add(-1) == 0 {
+		r.memory.Queue.Release(r.bytes)
 	}
 }
 
-// releaser is the mem.BufferPool of one response.
-type releaser struct {
-	mem.NopBufferPool
+// Written implements transit.Owner.
+func (r *reservation) Written(int, int, bool) { r.release() }
 
-	release func()
+// Yield implements transit.Owner. A node has no queue for overdue responses.
+func (r *reservation) Yield() (stuckBytes int64, awaited bool) {
+	return r.bytes, r.memory.Queue.OthersWait(r.conn.client)
 }
 
-// Put records that gRPC has written or dropped the response.
-func (r *releaser) Put(*[]byte) { r.release() }
-
-type connectionKey struct{}
-
-// connection is a client's connection, in the context of its calls.
+// connection is a client's connection. It poses as its own local address, which gRPC passes to each call.
 type connection struct {
-	id    uint64
-	open  context.Context //nolint:containedctx // it ends with the connection
-	close context.CancelFunc
+	net.Conn
+	net.Addr
+	client fair.Client
+	reader transit.Conn
 }
 
-// connectionTracker is the stats.Handler that puts a connection into the context of its calls.
-type connectionTracker struct{ memory *Memory }
+// LocalAddr returns c.
+func (c *connection) LocalAddr() net.Addr { return c }
 
-func (t connectionTracker) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context {
-	conn := &connection{id: t.memory.connections.Add(1)}
-	conn.open, conn.close = context.WithCancel(context.WithoutCancel(ctx))
-	return context.WithValue(ctx, connectionKey{}, conn)
+// Close closes the connection, and gives up its responses.
+func (c *connection) Close() error {
+	c.reader.Ended()
+	return c.Conn.Close()
 }
 
-func (connectionTracker) HandleConn(ctx context.Context, event stats.ConnStats) {
-	if _, ended := event.(*stats.ConnEnd); ended {
-		ctx.Value(connectionKey{}).(*connection).close()
+// handshaker is the credentials of a server whose connections are of type connection.
+type handshaker struct {
+	credentials.TransportCredentials
+	memory *Memory
+}
+
+// ServerHandshake implements credentials.TransportCredentials.
+func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := h.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
 	}
+	return &connection{
+		Conn: conn, Addr: conn.LocalAddr(), client: fair.Client{Connection: h.memory.connections.Add(1)},
+		reader: transit.Conn{Socket: conn, HangUp: conn.Close},
+	}, info, nil
 }
-
-func (connectionTracker) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context { return ctx }
-
-func (connectionTracker) HandleRPC(context.Context, stats.RPCStats) {}

@@ -9,8 +9,10 @@ package longread
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/fit"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -28,6 +30,8 @@ const (
 	unreservedBytes = 256 << 10
 	// Long reads may use 1/memoryShare of the process's budget.
 	memoryShare = 4
+	// Writes together may load 1/unqueuedShare of the budget without waiting, so that they do not wait for huge reads.
+	unqueuedShare = 16
 )
 
 // Scheduler admits and paces the long reads of one node. It is safe for concurrent use.
@@ -35,6 +39,8 @@ type Scheduler struct {
 	// Memory and CPU are exported for their metrics.
 	Memory, CPU *fair.Queue
 	otherWork   func() uint64 // nil if no pauses are needed
+	budget      *fair.Budget
+	unqueued    atomic.Int64 // see TryHold
 
 	mu        sync.Mutex
 	worked    time.Duration // since the last pause
@@ -45,10 +51,47 @@ type Scheduler struct {
 // New returns a Scheduler. otherWork returns a number that changes whenever the node has done other work.
 func New(memory *fair.Budget, processors int, otherWork func() uint64) *Scheduler {
 	s := &Scheduler{Memory: memory.Queue("scan_memory", memory.Size()/memoryShare), CPU: fair.New("scan_cpu", int64(max(1, processors/2)))}
+	s.budget = memory
 	if processors == 1 {
 		s.otherWork = otherWork
 	}
 	return s
+}
+
+// TryHold takes the memory for the key-values that a write loads, and returns the function that releases it.
+// It returns nil if the write must use Hold.
+func (s *Scheduler) TryHold(bytes int64) (release func()) {
+	release = func() { s.unqueued.Add(-bytes) }
+	if s.unqueued.Add(bytes) > s.budget.Size()/unqueuedShare {
+		release()
+		return nil
+	}
+	return release
+}
+
+// Hold is like TryHold, but waits. It returns the errors of Begin.
+func (s *Scheduler) Hold(ctx context.Context, claim fair.Claim) (release func(), _ error) {
+	if release := s.TryHold(claim.Cost); release != nil {
+		return release, nil
+	}
+	if err := s.acquire(ctx, claim); err != nil {
+		return nil, err
+	}
+	return func() { s.Memory.Release(claim.Cost) }, nil
+}
+
+func (s *Scheduler) acquire(ctx context.Context, claim fair.Claim) error {
+	if err := fit.Ever(s.budget, claim.Cost); err != nil {
+		return err
+	}
+	if err := stage.Acquire(ctx, s.Memory, claim); err != nil {
+		return err
+	}
+	err := fit.Now(s.budget, claim.Cost)
+	if err != nil {
+		s.Memory.Release(claim.Cost)
+	}
+	return err
 }
 
 // pauseAfter records a slice of work and returns the pause that must follow it.
@@ -84,11 +127,11 @@ type Read struct {
 }
 
 // Begin waits for the memory that claim.Cost states and for a first slice. It returns the errors of
-// fair.Queue.Acquire. Otherwise the caller must call End.
+// fair.Queue.Acquire and fit.Now. Otherwise the caller must call End.
 func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) {
 	r := &Read{scheduler: s, ctx: ctx, client: claim.Client}
 	if claim.Cost > unreservedBytes {
-		if err := stage.Acquire(ctx, s.Memory, claim); err != nil {
+		if err := s.acquire(ctx, claim); err != nil {
 			return nil, err
 		}
 		r.reserved = claim.Cost

@@ -27,6 +27,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/fit"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -72,10 +73,11 @@ type Dispatcher struct {
 
 // New returns a Dispatcher.
 func New(cfg Config) *Dispatcher {
+	fits := func(bytes int64) error { return fit.Now(cfg.Backend.Memory, bytes) }
 	d := &Dispatcher{
 		backend: cfg.Backend, guard: cfg.Guard, maintenance: cfg.Maintenance, membership: cfg.Membership, forward: cfg.Forward,
 		checker:  authorize.Checker{Tokens: cfg.Auth.Tokens},
-		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{} }},
+		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{Fits: fits} }},
 		lag:      lag{backend: cfg.Backend},
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
 	}
@@ -99,8 +101,8 @@ type Reply func(*consensusv1.Call, *consensusv1.Answer)
 // transaction can have a million operations.
 const largeRequest = 16 << 10
 
-// Dispatch starts the calls of one batch. Writes are queued in order, except large ones, and
-// linearizable reads share one read index. Expensive calls can be cancelled through long.
+// Dispatch starts the calls of one batch. Writes are queued in order, except those that are large or
+// load much, and linearizable reads share one read index. Expensive calls can be cancelled through long.
 func (d *Dispatcher) Dispatch(ctx context.Context, calls []*consensusv1.Call, long *Cancels, answer Reply) {
 	batch := d.arrive(ctx, fromProxy, long, answer)
 	batch.startAll(calls) //nolint:contextcheck // the arrival carries ctx
@@ -239,11 +241,12 @@ func (a *arrival) execute(call *consensusv1.Call, w work, id authorize.Identity)
 		a.overQuota(call, w.full)
 	case w.read != nil:
 		go d.runAlone(a.long.begin(call.GetId(), read{arrival: a, call: call, run: w.read, allowed: true}), waitRevision, nil)
+	case w.write != nil && w.returns != nil:
+		id.Sign(w.write)
+		a.submitLoading(call, w)
 	case w.write != nil:
-		if !a.withholdWrite(call, w) {
-			id.Sign(w.write)
-			d.submit(a, call, w)
-		}
+		id.Sign(w.write)
+		d.submit(a, call, w)
 	case change != nil:
 		go func() { a.answer(call, d.membership.ChangeMembers(a.ctx, call, change)) }()
 	case serve != nil:

@@ -150,7 +150,7 @@ type work struct {
 	exclusive bool
 	cost      int64 // of the write, in bytes as the quota counts them
 	full      error // why the write exceeds the quota; see overQuota
-	// returns, if set, has the same key-values in its response as the write; see withholdWrite.
+	// returns, if set, loads the same keys and values as the write; see submitLoading.
 	returns *pb.TxnRequest
 	// after, if set, runs after apply with the write's error, and returns the error for the client.
 	after func(ctx context.Context, outcome error) error

@@ -21,42 +21,54 @@ import (
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// The memory of a long read, in bytes. For each key it holds a reference to the stored value, or a key-value built from the
-// index if it is keys-only, sorted or filtered. Sorting by value loads the values, whose size is not known in advance.
+// The memory of a long read for each key, in bytes. It holds a reference to the stored value, and also the
+// key's entry in the index if it is keys-only, sorted or filtered.
 const (
 	plainKeyBytes = 80
-	builtKeyBytes = 400
-	valueKeyBytes = 4 << 10
+	builtKeyBytes = 128
 )
 
 // partTimeout limits how long a read snapshot stays open for a proxy that does not take the next part.
 const partTimeout = 10 * timing.T
 
-// memoryBytes estimates the memory that the read needs besides its response.
-func (k keyRead) memoryBytes(keys *mvcc.View) (bytes int64) {
+// memoryBytes returns the memory that a read needs besides its response. Sorting by value loads the values,
+// so it takes a long read of its own to measure them.
+func (d *Dispatcher) memoryBytes(ctx context.Context, call *consensusv1.Call, k keyRead) (bytes int64, err error) {
+	keys := d.backend.Node.Keys()
+	if keys == nil {
+		return 0, rpctypes.ErrGRPCStopped
+	}
 	k.eachRange(func(r *pb.RangeRequest) {
-		each := int64(builtKeyBytes)
-		if mvcc.IsPlain(r) {
-			each = plainKeyBytes
-		} else if r.GetSortTarget() == pb.RangeRequest_VALUE {
-			each = valueKeyBytes
+		switch {
+		case mvcc.IsPlain(r):
+			bytes += plainKeyBytes * keys.Collects(r)
+		case r.GetSortTarget() != pb.RangeRequest_VALUE:
+			bytes += builtKeyBytes * keys.Collects(r)
+		case err == nil:
+			err = d.whenAdmitted(ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) error {
+				size := view.KV.Paced(turn.Step).MeasureRange(r, view.Values)
+				bytes += builtKeyBytes*size.Collected + size.SortedBytes
+				return turn.Err()
+			})
 		}
-		bytes += each * keys.Collects(r)
 	})
-	return bytes
+	return bytes, err
+}
+
+// claimOf returns the claim of a call for the given memory.
+func claimOf(call *consensusv1.Call, bytes int64) fair.Claim {
+	client := fair.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()}
+	return fair.Claim{Client: client, Cost: bytes, HeldBytes: len(call.GetRequest())}
 }
 
 // whenAdmitted waits until a long read may run, and calls read with the current read snapshot. The caller must hold no
 // snapshot, because the wait can be long.
 func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
-	keys := d.backend.Node.Keys()
-	if keys == nil {
-		return rpctypes.ErrGRPCStopped
+	bytes, err := d.memoryBytes(ctx, call, k)
+	if err != nil {
+		return err
 	}
-	turn, err := d.LongReads.Begin(ctx, fair.Claim{
-		Client: fair.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()},
-		Cost:   k.memoryBytes(keys), HeldBytes: len(call.GetRequest()),
-	})
+	turn, err := d.LongReads.Begin(ctx, claimOf(call, bytes))
 	if err != nil {
 		return err
 	}

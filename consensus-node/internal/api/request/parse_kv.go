@@ -61,8 +61,10 @@ func (p *parser) put(call *consensusv1.Call) (work, error) {
 		return work{}, err
 	}
 	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}, false, cost)
-	if request.GetPrevKv() {
-		w.returns = returning(request.GetKey(), nil)
+	if request.GetPrevKv() || request.GetIgnoreValue() {
+		w.returns = alone(&pb.RequestOp{Request: &pb.RequestOp_RequestRange{
+			RequestRange: &pb.RangeRequest{Key: request.GetKey()},
+		}})
 	}
 	return w, err
 }
@@ -74,8 +76,8 @@ func (p *parser) deleteRange(call *consensusv1.Call, request *pb.DeleteRangeRequ
 	// A range can cover any number of keys, so it gets its own entry.
 	exclusive := len(request.GetRangeEnd()) > 0
 	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_DeleteRange{DeleteRange: call.GetRequest()}}, exclusive, 0)
-	if request.GetPrevKv() {
-		w.returns = returning(request.GetKey(), request.GetRangeEnd())
+	if request.GetPrevKv() || exclusive {
+		w.returns = alone(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: request}})
 	}
 	return w, err
 }
@@ -107,7 +109,7 @@ func (p *parser) txn(call *consensusv1.Call) (work, error) {
 	}
 	exclusive := countOps(request) > opsPackedMax
 	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
-	if mvcc.ReturnsKeys(request) {
+	if mvcc.LoadsKeys(request) {
 		w.returns = request
 	}
 	return w, err

@@ -1,31 +1,34 @@
 package request
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
-	"math"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// rangeChunkKeys is how many keys the first message of a RangeStream holds, as in etcd.
-const rangeChunkKeys = 10
+const (
+	// firstPageKeys is how many keys the first message of a RangeStream holds. As in etcd, the next ones double.
+	firstPageKeys = 10
+	// pageBytesMax limits the key-values of a page that has more than one. With the other fields it is below 1 MiB.
+	pageBytesMax = 1<<20 - 1<<10
+	// pagesInFlight is the most pages of one call that are in memory while its client does not read: two in the
+	// node, eight between the node and the proxy, and two in the proxy.
+	pagesInFlight = 12
+)
 
-// sendRange streams a range in pages at one revision. It holds no read snapshot while it sends a page, so
-// that revision can be compacted meanwhile. The stream then fails with ErrGRPCCompacted, as in etcd.
+// sendRange streams a range in pages at one revision, or only its first page if the caller asks for that. It
+// holds no read snapshot while it sends a page, so that revision can be compacted meanwhile. The stream then
+// fails with ErrGRPCCompacted, as in etcd.
 func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
 	request, err := parseRangeStream(call)
 	if err != nil {
@@ -34,72 +37,33 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 	if err := d.catchUp(ctx, call, work{keys: keyRead{one: request}, linear: !request.GetSerializable()}); err != nil {
 		return err
 	}
-	if bytesMax := call.GetResponseBytesMax(); bytesMax > 0 {
-		if bytes, err := d.streamBytes(request); err != nil {
-			return err
-		} else if bytes > bytesMax { // the caller repeats the call once it has the memory
-			return send(&consensusv1.StreamPart{TotalBytes: bytes}, 0)
+	r := &rangePages{
+		backend: d.backend, call: call, rest: request, keys: cmp.Or(call.GetPageKeys(), firstPageKeys),
+		sorted: request.GetSortTarget() != pb.RangeRequest_KEY,
+	}
+	for !r.done {
+		var reserved keyRead
+		if r.sorted && r.listing == nil {
+			reserved.one = request
 		}
-	}
-	if request.GetSortTarget() != pb.RangeRequest_KEY {
-		return d.sendSorted(ctx, call, request, send)
-	}
-	var r *rangePages
-	for {
-		var page *pb.RangeResponse
-		err := d.runStreamed(ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) (err error) {
-			if r == nil {
-				r = newRangePages(request, view.KV.Revision(), d.backend.Limits.RequestBytesMax)
+		var part *consensusv1.StreamPart
+		err := d.whenAdmitted(ctx, call, reserved, func(view *node.View, turn *longread.Read) (err error) {
+			began := time.Now()
+			part, err = r.next(view.KV.Paced(turn.Step), &keyValues{values: view.Values, turn: turn})
+			err = cmp.Or(turn.Err(), err)
+			if part.GetTotalBytes() == 0 {
+				d.backend.Observer.Ranged(err != nil, time.Since(began))
 			}
-			page, err = r.next(pageSource{KV: view.KV.Paced(turn.Step), Values: view.Values})
-			return cmp.Or(turn.Err(), err)
+			return err
 		})
 		if err != nil {
 			return err
 		}
-		if r.done {
-			page.Header = d.backend.Header(r.revision)
-		}
-		if err := send(&pb.RangeStreamResponse{RangeResponse: page}, r.revision); err != nil || r.done {
+		if err := send(part, r.revision); err != nil {
 			return err
 		}
 	}
-}
-
-// runStreamed calls read as a long read with the memory of k, on the current read snapshot.
-func (d *Dispatcher) runStreamed(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
-	return d.whenAdmitted(ctx, call, k, func(view *node.View, turn *longread.Read) error {
-		began := time.Now()
-		err := read(view, turn)
-		d.backend.Observer.Ranged(err != nil, time.Since(began))
-		return err
-	})
-}
-
-// sendSorted streams a range that is not in key order. Pages of such a range cannot resume
-// from a key, so the whole range is read first, as Range does.
-func (d *Dispatcher) sendSorted(ctx context.Context, call *consensusv1.Call, request *pb.RangeRequest, send backend.SendFunc) error {
-	var response *pb.RangeResponse
-	err := d.runStreamed(ctx, call, keyRead{one: request}, func(view *node.View, turn *longread.Read) (err error) {
-		response, err = view.KV.Paced(turn.Step).Range(request, &keyValues{values: view.Values, turn: turn})
-		return cmp.Or(turn.Err(), err)
-	})
-	if err != nil {
-		return err
-	}
-	revision := response.GetHeader().GetRevision()
-	first, size := 0, 0
-	for i, kv := range response.GetKvs() {
-		if size += dbformat.EncodedSize(kv); size > d.backend.Limits.RequestBytesMax && i > first {
-			page := &pb.RangeResponse{Kvs: response.GetKvs()[first:i]}
-			if err := send(&pb.RangeStreamResponse{RangeResponse: page}, revision); err != nil {
-				return err
-			}
-			first, size = i, dbformat.EncodedSize(kv)
-		}
-	}
-	response.Header, response.Kvs = d.backend.Header(revision), response.GetKvs()[first:]
-	return send(&pb.RangeStreamResponse{RangeResponse: response}, revision)
+	return nil
 }
 
 func parseRangeStream(call *consensusv1.Call) (*pb.RangeRequest, error) {
@@ -110,174 +74,122 @@ func parseRangeStream(call *consensusv1.Call) (*pb.RangeRequest, error) {
 	return request, mvcc.CheckRangeStream(request)
 }
 
-// rangePages splits a range into pages that merge into the response of Range. Only the last page has
-// Count and More, and the caller adds the header to it.
+// rangePages splits a range into pages that merge into the response of Range. Only the last page has the
+// header, Count and More.
 type rangePages struct {
-	request  *pb.RangeRequest // the remaining range
-	revision int64            // the latest revision at the start
-	limit    int64            // for the whole range
-	sent     int64
-	// targetBytes is the intended page size. Only a page with one key-value can exceed twice that.
-	targetBytes int
-	done        bool
-	encoded     []byte // value buffer, reused after the page is sent
+	backend *backend.Backend
+	call    *consensusv1.Call
+	// rest is the part of the range that has not been sent. A sorted range cannot resume from a key, so its
+	// listing is of the whole range. Otherwise each page has its own, of up to keys keys.
+	rest    *pb.RangeRequest
+	sorted  bool
+	listing *mvcc.Listing
+	keys    int64
+
+	revision, sentKeys int64 // revision is the latest one at the start
+	done               bool
 }
 
-func newRangePages(request *pb.RangeRequest, revision int64, targetBytes int) *rangePages {
-	r := &rangePages{request: request, revision: revision, limit: request.GetLimit(), targetBytes: targetBytes}
-	if r.limit <= 0 {
-		r.limit = math.MaxInt64
+// single reports whether the call ends after one page.
+func (r *rangePages) single() bool { return r.call.GetPageKeys() > 0 && !r.sorted }
+
+// next returns the next page, or the memory that the caller must reserve before it repeats the call.
+func (r *rangePages) next(keys *mvcc.View, values mvcc.Rows) (*consensusv1.StreamPart, error) {
+	first := r.listing == nil
+	if first {
+		r.revision = keys.Revision()
 	}
-	if request.GetRevision() <= 0 {
-		request.Revision = revision
+	if err := r.list(keys, values); err != nil {
+		return nil, err
 	}
-	request.Limit = min(rangeChunkKeys, r.limit)
-	return r
-}
-
-// pageSource is the index and the values of one read snapshot.
-type pageSource struct {
-	KV     *mvcc.View
-	Values mvcc.Rows
-}
-
-// next reads the next page.
-func (r *rangePages) next(view pageSource) (*pb.RangeResponse, error) {
-	if r.request.GetCountOnly() {
-		r.done = true
-		response, err := view.KV.Range(r.request, view.Values)
-		if err != nil {
-			return nil, err
+	page, err := r.listing.Peek(keys, values, min(pageBytesMax, 2*r.backend.Limits.RequestBytesMax))
+	if err != nil {
+		return nil, err
+	}
+	if bytesMax := r.call.GetResponseBytesMax(); first && bytesMax > 0 {
+		if bytes := r.heldBytes(keys, values, page); bytes > bytesMax {
+			r.done = true
+			return &consensusv1.StreamPart{TotalBytes: bytes}, nil
 		}
-		return &pb.RangeResponse{Count: response.GetCount()}, nil
 	}
-	response, values, err := r.read(view)
+	last, err := r.advance(keys, page)
 	if err != nil {
 		return nil, err
 	}
-	r.sent += int64(len(response.GetKvs()))
-	page, last, size := &pb.RangeResponse{Kvs: response.GetKvs()}, []byte(nil), 0
-	if values.taken > 0 {
-		page.Kvs = nil
-		page.ProtoReflect().SetUnknown(values.encoded) // identical on the wire
-		size = len(values.encoded)
-		last, err = values.lastKey()
-	} else if n := len(page.GetKvs()); n > 0 {
-		size, last = proto.Size(page), page.GetKvs()[n-1].GetKey()
-	}
-	if err != nil {
+	part := &consensusv1.StreamPart{Revision: r.revision}
+	if part.Response, err = r.encode(page, values, last); err != nil {
 		return nil, err
 	}
-	r.done = !response.GetMore() || r.sent == r.limit
-	if response.GetMore() {
-		r.request.Key = append(bytes.Clone(last), 0)
+	r.done = last != nil || r.single()
+	if last == nil && r.single() {
+		r.rest.Serializable = true // the revision is fixed
+		part.Rest = &consensusv1.Call{Credentials: r.call.GetCredentials()}
+		part.Rest.Request, err = proto.Marshal(r.rest)
 	}
-	if r.done {
-		return page, r.finish(view, page, response.GetMore())
-	}
-	r.request.Limit = min(nextLimit(r.request.GetLimit(), size, r.targetBytes), r.limit-r.sent)
-	return page, nil
+	return part, err
 }
 
-// finish sets the fields that only the last page has.
-func (r *rangePages) finish(view pageSource, page *pb.RangeResponse, more bool) error {
-	page.More, page.Count = more, r.sent
-	if !more {
+// list makes the listing begin with the keys of the next page.
+func (r *rangePages) list(keys *mvcc.View, values mvcc.Rows) (err error) {
+	if r.sorted && r.listing != nil {
 		return nil
 	}
-	remaining, err := view.KV.Range(&pb.RangeRequest{
-		Key: r.request.GetKey(), RangeEnd: r.request.GetRangeEnd(), Revision: r.request.GetRevision(), CountOnly: true,
-	}, view.Values)
-	if err != nil {
-		return err
+	if r.rest.GetRevision() <= 0 {
+		r.rest.Revision = r.revision
 	}
-	page.Count += remaining.GetCount()
-	return nil
+	request := proto.CloneOf(r.rest)
+	if !r.sorted && (request.GetLimit() <= 0 || request.GetLimit() > r.keys) {
+		request.Limit = r.keys
+	}
+	r.listing, err = keys.List(request, values, r.sorted)
+	return err
 }
 
-// read reads up to the request's limit of keys, or fewer if their values are too large.
-func (r *rangePages) read(view pageSource) (*pb.RangeResponse, *pageValues, error) {
-	for {
-		values := &pageValues{stored: view.Values, left: 2 * r.targetBytes, encoded: r.encoded[:0]}
-		response, err := view.KV.RangePage(r.request, values)
-		r.encoded = values.encoded
-		if !errors.Is(err, errPageFull) {
-			if values.taken == 0 {
-				r.trim(response)
-			}
-			return response, values, err
-		}
-		r.request.Limit = values.taken
+// heldBytes returns the most memory that the response takes at a time.
+func (r *rangePages) heldBytes(keys *mvcc.View, values mvcc.Rows, first mvcc.Page) int64 {
+	if r.single() {
+		return int64(first.Bytes)
 	}
+	size := keys.MeasureRange(r.rest, values)
+	bytes := min(size.Bytes, pagesInFlight*max(size.Largest, pageBytesMax))
+	if r.sorted {
+		bytes += size.Collected*builtKeyBytes + size.SortedBytes
+	}
+	return bytes
 }
 
-// trim limits the size of a keys-only page, which comes from the index and bypasses pageValues.
-func (r *rangePages) trim(response *pb.RangeResponse) {
-	left := 2 * r.targetBytes
-	for i, kv := range response.GetKvs() {
-		if left -= dbformat.EncodedSize(kv); left < 0 && i > 0 {
-			response.Kvs, response.More = response.GetKvs()[:i], true
-			r.request.Limit = int64(i)
-			return
-		}
-	}
-}
-
-// nextLimit doubles or halves the keys per page to approach the target size, as etcd does. It never
-// returns 0, which would mean no limit.
-func nextLimit(limit int64, size, target int) int64 {
+// advance moves the rest past a page. If that is the last one, it returns its other fields.
+func (r *rangePages) advance(keys *mvcc.View, page mvcc.Page) (last *pb.RangeResponse, _ error) {
+	l := r.listing
+	last = &pb.RangeResponse{Header: r.backend.Header(r.revision), Count: r.sentKeys + l.Count, More: l.More}
 	switch {
-	case size < target/2:
-		limit *= 2
-	case size > target*2:
-		limit /= 2
+	case page.Keys == l.Len() && (r.sorted || !l.More):
+		return last, nil
+	case r.sorted:
+		return nil, nil
 	}
-	return max(limit, 1)
+	r.sentKeys += int64(page.Keys)
+	r.keys = 2 * int64(page.Keys)
+	r.rest.Key = append([]byte(l.Key(page.Keys-1)), 0)
+	if limit := r.rest.GetLimit(); limit != int64(page.Keys) {
+		r.rest.Limit = max(limit, int64(page.Keys)) - int64(page.Keys) // 0 still means no limit
+		return nil, nil
+	}
+	r.rest.CountOnly = true
+	beyond, err := keys.Range(r.rest, nil)
+	last.Count += beyond.GetCount()
+	return last, err
 }
 
-// pageValues ends a page when its values get too large. etcd has no such limit, so many small values
-// followed by many large ones can produce a page that does not fit in memory.
-type pageValues struct {
-	stored mvcc.Rows
-	left   int
-	taken  int64
-	// encoded holds the stored values as RangeResponse fields in wire format. last is the offset of the
-	// last one.
-	encoded []byte
-	last    int
-}
-
-// errPageFull means that the values taken so far fill a page.
-var errPageFull = errors.New("the page is full")
-
-// takenValue is the placeholder for a value that pageValues has encoded.
-var takenValue = &mvccpb.KeyValue{}
-
-// responseKvs is the field number of RangeResponse.Kvs.
-const responseKvs protowire.Number = 2
-
-// Value appends a value to the page if it fits or is the first, and returns a placeholder.
-func (p *pageValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
-	data, err := mvcc.Encoded(p.stored, rev)
+// encode returns the RangeStreamResponse of a page and of the fields in last, which may be nil.
+func (r *rangePages) encode(page mvcc.Page, values mvcc.Rows, last *pb.RangeResponse) ([]byte, error) {
+	const rangeResponse protowire.Number = 1
+	fields, err := proto.Marshal(last)
 	if err != nil {
 		return nil, err
 	}
-	p.left -= len(data)
-	if p.left < 0 && p.taken > 0 {
-		return nil, errPageFull
-	}
-	p.taken++
-	p.last = len(p.encoded)
-	p.encoded = protowire.AppendBytes(protowire.AppendTag(p.encoded, responseKvs, protowire.BytesType), data)
-	return takenValue, nil
-}
-
-// lastKey returns the key of the page's last value.
-func (p *pageValues) lastKey() ([]byte, error) {
-	field := p.encoded[p.last:]
-	_, _, tag := protowire.ConsumeTag(field)
-	data, _ := protowire.ConsumeBytes(field[max(0, tag):])
-	kv := &mvccpb.KeyValue{}
-	err := proto.Unmarshal(data, kv)
-	return kv.GetKey(), err
+	size := len(fields) + page.Bytes
+	data := r.backend.Buffers.Take(protowire.SizeTag(rangeResponse) + protowire.SizeBytes(size))
+	data = protowire.AppendVarint(protowire.AppendTag(data, rangeResponse, protowire.BytesType), uint64(size))
+	return r.listing.Take(append(data, fields...), page, values)
 }

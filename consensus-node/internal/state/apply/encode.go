@@ -26,12 +26,19 @@ func shape(w *mvcc.Write, ev *mvcc.Event) packed.Event {
 // feed's bytes. An unsaved write keeps its whole allocation alive, but counts only with its own size.
 const sharedPreviousBytesMax = 1 << 10
 
+// previousBytesMax is the size of a revision's previous key-values after which the feed omits them. A hub
+// fetches those that a watch needs.
+const previousBytesMax = 1 << 20
+
 // publish encodes one request's changes once, as a revision of the change feed. The values for the database
 // and the key-values in eff.Writes point into those same bytes, up to sharedPreviousBytesMax. eff.Writes and
 // eff.Events are parallel slices with one element per change.
 func (s *step) publish(eff mvcc.Effects) {
 	size, previousBytes := 0, 0
 	for i := range eff.Writes {
+		if previousBytes > previousBytesMax {
+			eff.Events[i].PrevKv = nil
+		}
 		e := shape(&eff.Writes[i], &eff.Events[i])
 		size, previousBytes = size+e.Size(), previousBytes+e.PreviousKVLen
 	}

@@ -2,11 +2,10 @@ package mvcc
 
 import (
 	"math"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
@@ -45,6 +44,8 @@ type Encoder struct {
 	BytesMax int
 	// Send, if set, receives the response in parts instead of the caller, and owns them. total is the size of all parts.
 	Send func(part []byte, total int) error
+	// Fits, if set, returns an error if a response that is not sent in parts cannot have the given memory.
+	Fits func(bytes int64) error
 
 	bytes  int // size of stored, expanded
 	found  []found
@@ -57,8 +58,9 @@ type Encoder struct {
 type found struct {
 	count    int64
 	more     bool
-	from, to int // bounds of its key-values in Encoder.stored
-	size     int // encoded size in bytes
+	from, to int   // bounds of its key-values in Encoder.stored
+	keys     []hit // replaces those for a keys_only request
+	size     int   // encoded size in bytes
 }
 
 // Range returns the encoded equivalent of View.Range's response, with the given header. It copies
@@ -118,9 +120,10 @@ const sampleValues = 32
 // read appends the key-values of a range to e.stored.
 func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Rows) (f found, err error) {
 	f.from, e.revs = len(e.stored), e.revs[:0]
-	if f.count, f.more, err = e.find(v, req, vals); err != nil {
+	if f.count, f.more, err = e.find(v, req, vals, &f); err != nil {
 		return found{}, err
 	}
+	e.stored = slices.Grow(e.stored, len(e.revs))
 	for i, rev := range e.revs {
 		data, err := vals.Row(rev)
 		if err != nil {
@@ -135,7 +138,8 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Rows) (f found, err e
 			}
 		}
 	}
-	f.to, f.size = len(e.stored), protofield.IntSize(int64(protowire.EncodeBool(f.more)))+protofield.IntSize(f.count)
+	f.to = len(e.stored)
+	f.size += protofield.IntSize(int64(protowire.EncodeBool(f.more))) + protofield.IntSize(f.count)
 	for _, data := range e.stored[f.from:] {
 		f.size += fieldSize(compressed.Size(data))
 	}
@@ -146,6 +150,11 @@ func (e *Encoder) writeFound(out *output, f found, vals Rows) {
 	var scratch [headMax]byte
 	more := protofield.AppendInt(scratch[:0], responseMore, int64(protowire.EncodeBool(f.more)))
 	out.write(protofield.AppendInt(more, responseCount, f.count))
+	for i := 0; i < len(f.keys) && out.err == nil; i++ {
+		h := &f.keys[i]
+		e.plain = h.appendKeyOnly(beginField(e.plain[:0], responseKvs, h.keyOnlySize()))
+		out.write(e.plain)
+	}
 	for _, data := range e.stored[f.from:f.to] {
 		if out.err == nil && e.Ended != nil {
 			out.err = e.Ended()
@@ -210,6 +219,7 @@ const keptMax = 1 << 16
 // forget drops the references to stored values, which become invalid with their read snapshot.
 func (e *Encoder) forget() {
 	clear(e.stored)
+	clear(e.found)
 	e.found, e.stored, e.bytes = e.found[:0], e.stored[:0], 0
 	if max(cap(e.revs), cap(e.stored)) > keptMax {
 		e.revs, e.stored = nil, nil
@@ -222,10 +232,9 @@ func (e *Encoder) forget() {
 // keyOnlyBytes is the typical size of a key-value without its value.
 const keyOnlyBytes = 64
 
-// find appends the revisions of the matching key-values to e.revs. If the index alone can answer
-// the request, it appends the encoded key-values to e.stored instead. Finishing the index scan
-// before reading any value reduces memory stalls.
-func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows) (count int64, more bool, err error) {
+// find appends the revisions of the matching key-values to e.revs. If the index alone can answer the
+// request, it sets f.keys instead. Finishing the index scan before reading any value reduces memory stalls.
+func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows, f *found) (count int64, more bool, err error) {
 	if IsPlain(req) {
 		if err := e.refuseEarly(v, req, vals); err != nil {
 			return 0, false, err
@@ -241,31 +250,22 @@ func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows) (count int64, m
 	if err != nil {
 		return 0, false, err
 	}
-	for i := range hits {
-		e.revs = append(e.revs, hits[i].rev)
-	}
-	return resp.Count, resp.More, e.encode(resp.Kvs)
-}
-
-// encode appends key-values that were built from the index to e.stored.
-func (e *Encoder) encode(kvs []*mvccpb.KeyValue) error {
-	size := 0
-	for _, kv := range kvs {
-		size += proto.Size(kv)
-	}
-	if e.bytes += size; e.BytesMax > 0 && e.bytes > e.BytesMax {
-		return &TooLargeError{Bytes: int64(e.bytes + 2*len(kvs))} // with a tag and a length for each
-	}
-	data := make([]byte, 0, size)
-	for _, kv := range kvs {
-		var err error
-		start := len(data)
-		if data, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(data, kv); err != nil {
-			return err
+	if !req.KeysOnly {
+		e.revs = slices.Grow(e.revs, len(hits))
+		for i := range hits {
+			e.revs = append(e.revs, hits[i].rev)
 		}
-		e.stored = append(e.stored, data[start:])
+		return resp.Count, resp.More, nil
 	}
-	return nil
+	f.keys = hits
+	for i := range hits {
+		f.size += fieldSize(hits[i].keyOnlySize())
+	}
+	e.bytes += f.size
+	if e.BytesMax > 0 && e.bytes > e.BytesMax {
+		return 0, false, &TooLargeError{Bytes: int64(e.bytes)}
+	}
+	return resp.Count, resp.More, nil
 }
 
 // sampledKeysMin is the number of keys from which a scan of the index costs much more than a sample.
@@ -280,7 +280,7 @@ func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Rows) error {
 	if v.Collects(req) < sampledKeysMin {
 		return nil
 	}
-	if estimate := v.EstimateRange(req, vals); estimate > 2*int64(e.BytesMax) {
+	if estimate := v.estimateRange(req, vals); estimate > 2*int64(e.BytesMax) {
 		return &TooLargeError{Bytes: estimate}
 	}
 	return nil

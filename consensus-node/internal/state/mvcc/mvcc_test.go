@@ -352,7 +352,7 @@ func TestTheIndexAloneAnswers(t *testing.T) {
 	}
 	for _, read := range []func(*pb.RangeRequest) (*pb.RangeResponse, error){
 		func(r *pb.RangeRequest) (*pb.RangeResponse, error) { return s.View().Range(r, b) },
-		func(r *pb.RangeRequest) (*pb.RangeResponse, error) { return s.View().RangePage(r, b) },
+		func(r *pb.RangeRequest) (*pb.RangeResponse, error) { return s.View().rangeKeys(r, b, false) },
 	} {
 		for _, r := range []*pb.RangeRequest{
 			{CountOnly: true},

@@ -27,7 +27,11 @@ type output struct {
 func (e *Encoder) newOutput(alloc Allocator, total int) output {
 	size := total
 	if e.Send != nil {
-		size = PartBytes
+		size = min(total, PartBytes)
+	} else if e.Fits != nil {
+		if err := e.Fits(int64(total)); err != nil {
+			return output{err: err}
+		}
 	}
 	return output{alloc: alloc, send: e.Send, total: total, data: alloc.Take(size)}
 }

@@ -31,7 +31,7 @@ func (s *snapshot) scan(keys span, fn func(entry, *history) bool) {
 }
 
 // Collects returns an upper limit on the keys that a range request holds in memory. It does not scan the index.
-func (v *View) Collects(req *pb.RangeRequest) int64 {
+func (s *snapshot) Collects(req *pb.RangeRequest) int64 {
 	keys := span{req.GetKey(), req.GetRangeEnd()}
 	switch {
 	case req.GetCountOnly():
@@ -39,17 +39,17 @@ func (v *View) Collects(req *pb.RangeRequest) int64 {
 	case keys.single():
 		return 1
 	}
-	end := v.tree.Len()
+	end := s.tree.Len()
 	if !keys.open() {
-		end = v.rank(keys.end)
+		end = s.rank(keys.end)
 	}
-	return min(int64(max(0, end-v.rank(keys.key))), collectLimit(req))
+	return min(int64(max(0, end-s.rank(keys.key))), collectLimit(req))
 }
 
 // rank returns the number of index entries below key.
-func (v *View) rank(key []byte) int {
-	return sort.Search(v.tree.Len(), func(i int) bool {
-		e, _ := v.tree.GetAt(i)
+func (s *snapshot) rank(key []byte) int {
+	return sort.Search(s.tree.Len(), func(i int) bool {
+		e, _ := s.tree.GetAt(i)
 		return e.key >= borrow(key)
 	})
 }

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"math"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,12 +17,6 @@ func (v *View) Range(req *pb.RangeRequest, vals Values) (*pb.RangeResponse, erro
 	return v.rangeKeys(req, vals, true)
 }
 
-// RangePage is like Range for one page of a larger result. It stops at the limit and counts only
-// the keys that it returns, so paging through a large range scans it once in total.
-func (v *View) RangePage(req *pb.RangeRequest, vals Values) (*pb.RangeResponse, error) {
-	return v.rangeKeys(req, vals, false)
-}
-
 // hit is a key matched by a range, with its key-value once loaded.
 type hit struct {
 	key string
@@ -34,6 +29,10 @@ func (s *snapshot) rangeKeys(req *pb.RangeRequest, vals Values, count bool) (*pb
 	if err != nil || hits == nil {
 		return resp, err
 	}
+	if req.KeysOnly {
+		resp.Kvs = keysOnly(hits)
+		return resp, nil
+	}
 	if err := loadHits(hits, vals); err != nil {
 		return nil, err
 	}
@@ -44,8 +43,7 @@ func (s *snapshot) rangeKeys(req *pb.RangeRequest, vals Values, count bool) (*pb
 	return resp, nil
 }
 
-// rangeHits returns a range's response without its key-values, and the hits to load them from. If
-// the index alone can answer the request, the response is complete and there are no hits.
+// rangeHits returns a range's response without its key-values, and the hits to load them from.
 func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb.RangeResponse, []hit, error) {
 	rev, err := s.readRevision(req.Revision)
 	if err != nil {
@@ -76,10 +74,6 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 	if !count {
 		resp.Count = int64(len(hits))
 	}
-	if req.KeysOnly {
-		resp.Kvs = keysOnly(hits)
-		return resp, nil, nil
-	}
 	return resp, hits, nil
 }
 
@@ -109,6 +103,9 @@ func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []
 		}
 		total++
 		if !full && (keep == nil || keep(r)) {
+			if len(hits) == sampledKeysMin && keep == nil { // growing step by step would take five times the memory
+				hits = slices.Grow(hits, int(s.Collects(req))-len(hits))
+			}
 			hits = append(hits, hit{key: e.key, record: r})
 		}
 		return true

@@ -20,7 +20,7 @@ import (
 //	lease N...                  the leases that exist
 //	compact REV | step LIMIT    logical compaction, one step of the physical one
 //	view NAME | at NAME REQUEST keeps a View, reads from it
-//	page REQUEST                RangePage
+//	page REQUEST                a range that counts only its own keys
 //	revoke KEY...               DeleteKeys
 //	history FROM TO [KEY[..END]]...
 //	hash [REV] | bucket | leased | restore | reads
@@ -64,7 +64,7 @@ func (m *machine) line(line string) string {
 		sc.next()
 		req, err := parseRange(sc.args())
 		require.NoError(m.t, err, line)
-		resp, err := m.s.View().RangePage(req, m.b)
+		resp, err := m.s.View().rangeKeys(req, m.b, false)
 		return show(resp, err)
 	case "at":
 		sc.next()

@@ -25,4 +25,11 @@ func (s *Stage) cloneStrings() {
 }
 
 // MovePayloads implements the codec's Carrier: the response is forwarded without being decoded.
-func (p *StreamPart) MovePayloads(move func([]byte) []byte) { p.Response = move(p.Response) }
+func (p *StreamPart) MovePayloads(move func([]byte) []byte) {
+	p.Response = move(p.Response)
+	if p.Rest != nil { // proto.Clone would share the strings
+		encoded, _ := p.Rest.MarshalVT() // it cannot fail, and neither can decoding the result
+		p.Rest = &Call{}
+		_ = p.Rest.UnmarshalVTUnsafe(encoded)
+	}
+}

@@ -547,7 +547,10 @@ type Call struct {
 	StagesAfterUs uint32 `protobuf:"varint,26,opt,name=stages_after_us,json=stagesAfterUs,proto3" json:"stages_after_us,omitempty"`
 	// If not 0, this call has no method, and asks for the stages that the call with this ID on the same
 	// stream has passed so far. Older nodes answer Unimplemented.
-	StagesOf      uint64 `protobuf:"varint,27,opt,name=stages_of,json=stagesOf,proto3" json:"stages_of,omitempty"`
+	StagesOf uint64 `protobuf:"varint,27,opt,name=stages_of,json=stagesOf,proto3" json:"stages_of,omitempty"`
+	// With METHOD_RANGE_STREAM in key order: if not 0, the node sends only one page, of at most this many keys.
+	// See StreamPart.rest. Older nodes ignore it.
+	PageKeys      int64 `protobuf:"varint,28,opt,name=page_keys,json=pageKeys,proto3" json:"page_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,6 +721,13 @@ func (x *Call) GetStagesAfterUs() uint32 {
 func (x *Call) GetStagesOf() uint64 {
 	if x != nil {
 		return x.StagesOf
+	}
+	return 0
+}
+
+func (x *Call) GetPageKeys() int64 {
+	if x != nil {
+		return x.PageKeys
 	}
 	return 0
 }
@@ -1346,7 +1356,10 @@ type StreamPart struct {
 	// With METHOD_RANGE and METHOD_TXN: the size of the whole message, in each part that has bytes.
 	// With METHOD_RANGE_STREAM: if not 0, the memory that the stream needs exceeds Call.response_bytes_max. This is
 	// then its estimate, and the only part.
-	TotalBytes    int64 `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	TotalBytes int64 `protobuf:"varint,3,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// With Call.page_keys, unless this is the last page: the request for the rest of the range, and credentials for
+	// it that do not expire. Any member that has reached the revision can serve it.
+	Rest          *Call `protobuf:"bytes,4,opt,name=rest,proto3" json:"rest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1400,6 +1413,13 @@ func (x *StreamPart) GetTotalBytes() int64 {
 		return x.TotalBytes
 	}
 	return 0
+}
+
+func (x *StreamPart) GetRest() *Call {
+	if x != nil {
+		return x.Rest
+	}
+	return nil
 }
 
 type FenceRequest struct {
@@ -3414,7 +3434,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xe3\x05\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x80\x06\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3439,7 +3459,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\rrequest_bytes\x18\x11 \x01(\rR\frequestBytes\x12\x1b\n" +
 	"\tif_needed\x18\x19 \x01(\bR\bifNeeded\x12&\n" +
 	"\x0fstages_after_us\x18\x1a \x01(\rR\rstagesAfterUs\x12\x1b\n" +
-	"\tstages_of\x18\x1b \x01(\x04R\bstagesOf\"\xaf\x01\n" +
+	"\tstages_of\x18\x1b \x01(\x04R\bstagesOf\x12\x1b\n" +
+	"\tpage_keys\x18\x1c \x01(\x03R\bpageKeys\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -3490,13 +3511,14 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"StreamCall\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12/\n" +
-	"\x04call\x18\x02 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04call\"e\n" +
+	"\x04call\x18\x02 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04call\"\x96\x01\n" +
 	"\n" +
 	"StreamPart\x12\x1a\n" +
 	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x03R\n" +
-	"totalBytes\"\x0e\n" +
+	"totalBytes\x12/\n" +
+	"\x04rest\x18\x04 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04rest\"\x0e\n" +
 	"\fFenceRequest\"\xa6\x01\n" +
 	"\rFenceResponse\x12\x1d\n" +
 	"\n" +
@@ -3833,55 +3855,56 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	12, // 10: holdfast.consensus.v1.Answer.stages:type_name -> holdfast.consensus.v1.Stage
 	12, // 11: holdfast.consensus.v1.Stage.children:type_name -> holdfast.consensus.v1.Stage
 	5,  // 12: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
-	1,  // 13: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
-	18, // 14: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
-	20, // 15: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
-	19, // 16: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	41, // 17: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	42, // 18: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	22, // 19: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	17, // 20: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	44, // 21: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	43, // 22: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
-	26, // 23: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	28, // 24: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	44, // 25: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	32, // 26: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	45, // 27: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	44, // 28: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
-	2,  // 29: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	46, // 30: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 31: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	13, // 32: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	17, // 33: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	24, // 34: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	25, // 35: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	27, // 36: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	30, // 37: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	33, // 38: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	35, // 39: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	37, // 40: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	22, // 41: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	39, // 42: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 43: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	10, // 44: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	14, // 45: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	21, // 46: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	47, // 47: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	47, // 48: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	29, // 49: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	31, // 50: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	34, // 51: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	36, // 52: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	38, // 53: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	23, // 54: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	40, // 55: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	11, // 56: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	44, // [44:57] is the sub-list for method output_type
-	31, // [31:44] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	5,  // 13: holdfast.consensus.v1.StreamPart.rest:type_name -> holdfast.consensus.v1.Call
+	1,  // 14: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
+	18, // 15: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
+	20, // 16: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
+	19, // 17: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	41, // 18: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	42, // 19: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	22, // 20: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	17, // 21: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	44, // 22: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	43, // 23: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	26, // 24: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	28, // 25: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	44, // 26: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	32, // 27: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	45, // 28: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	44, // 29: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	2,  // 30: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	46, // 31: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 32: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	13, // 33: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	17, // 34: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	24, // 35: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	25, // 36: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	27, // 37: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	30, // 38: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	33, // 39: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	35, // 40: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	37, // 41: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	22, // 42: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	39, // 43: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 44: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 45: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	14, // 46: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	21, // 47: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	47, // 48: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	47, // 49: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	29, // 50: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	31, // 51: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	34, // 52: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	36, // 53: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	38, // 54: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	23, // 55: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	40, // 56: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 57: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	45, // [45:58] is the sub-list for method output_type
+	32, // [32:45] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }

@@ -39,8 +39,11 @@ type HubRequest struct {
 	// Otherwise an interval without deliveries is sent at most ten times a second. A request with no
 	// registrations or cancellations is exempt from flow control and is not acknowledged.
 	WantedRevision int64 `protobuf:"varint,5,opt,name=wanted_revision,json=wantedRevision,proto3" json:"wanted_revision,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The proxy's memory limit, in the first message of a stream only. The hub sends no revision that is too large for
+	// it. Older proxies omit it, and older hubs ignore it.
+	MemoryLimitBytes int64 `protobuf:"varint,6,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HubRequest) Reset() {
@@ -104,6 +107,13 @@ func (x *HubRequest) GetCancel() []uint64 {
 func (x *HubRequest) GetWantedRevision() int64 {
 	if x != nil {
 		return x.WantedRevision
+	}
+	return 0
+}
+
+func (x *HubRequest) GetMemoryLimitBytes() int64 {
+	if x != nil {
+		return x.MemoryLimitBytes
 	}
 	return 0
 }
@@ -478,14 +488,15 @@ var File_holdfast_watch_v1_watch_proto protoreflect.FileDescriptor
 
 const file_holdfast_watch_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/watch/v1/watch.proto\x12\x11holdfast.watch.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\xb4\x01\n" +
+	"\x1dholdfast/watch/v1/watch.proto\x12\x11holdfast.watch.v1\x1a\x1bholdfast/feed/v1/feed.proto\"\xe2\x01\n" +
 	"\n" +
 	"HubRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x12;\n" +
 	"\bregister\x18\x03 \x03(\v2\x1f.holdfast.watch.v1.RegistrationR\bregister\x12\x16\n" +
 	"\x06cancel\x18\x04 \x03(\x04R\x06cancel\x12'\n" +
-	"\x0fwanted_revision\x18\x05 \x01(\x03R\x0ewantedRevision\"\xc7\x01\n" +
+	"\x0fwanted_revision\x18\x05 \x01(\x03R\x0ewantedRevision\x12,\n" +
+	"\x12memory_limit_bytes\x18\x06 \x01(\x03R\x10memoryLimitBytes\"\xc7\x01\n" +
 	"\fRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1b\n" +

@@ -51,6 +51,11 @@ func (m *HubRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MemoryLimitBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MemoryLimitBytes))
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.WantedRevision != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.WantedRevision))
 		i--
@@ -493,6 +498,9 @@ func (m *HubRequest) SizeVT() (n int) {
 	if m.WantedRevision != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.WantedRevision))
 	}
+	if m.MemoryLimitBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.MemoryLimitBytes))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -843,6 +851,25 @@ func (m *HubRequest) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.WantedRevision |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MemoryLimitBytes", wireType)
+			}
+			m.MemoryLimitBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MemoryLimitBytes |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -1974,6 +2001,25 @@ func (m *HubRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.WantedRevision |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MemoryLimitBytes", wireType)
+			}
+			m.MemoryLimitBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MemoryLimitBytes |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

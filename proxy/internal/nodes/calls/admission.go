@@ -87,6 +87,14 @@ func (c *Client) AdmissionTimeout(ctx context.Context) time.Duration {
 	return c.admissionTimeout(ctx, time.Now())
 }
 
+// HalfDeadline returns half of the time until the deadline of ctx, or 0 if it has none.
+func HalfDeadline(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return time.Until(deadline) / 2
+	}
+	return 0
+}
+
 func (c *Client) admissionTimeout(ctx context.Context, began time.Time) time.Duration {
 	left := c.timeout()
 	if d, ok := ctx.Deadline(); ok {

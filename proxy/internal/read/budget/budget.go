@@ -3,11 +3,7 @@
 // gRPC takes a unary response as a whole, so the proxy holds it until the client has read it. A Response reserves its
 // size in a fair queue, and returns the memory part by part as gRPC writes it. A response that
 // exceeds its queue's capacity is sent alone.
-//
-// A client that reads slowly must not block the others. After overdueAfter, its response moves to a separate
-// queue. While that is used up and other clients wait, connections that have stopped
-// reading are closed. gRPC has no other way to drop a response that it has accepted. A client that reads, however
-// slowly, is never closed.
+// Package transit keeps a client that reads slowly from blocking the others.
 package budget
 
 import (
@@ -19,7 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -35,26 +31,16 @@ const (
 	mediumShare, pageShare, largeShare, overdueShare = 8, 16, 4, 2
 	// unreservedShare applies to the memory limit; see BeginUnreserved.
 	unreservedShare = 8
-
-	// gRPC reports its progress in steps of one HTTP/2 frame. It sends a frame of each response in turn, so with larger
-	// steps a client that reads many responses at once would seem to have stopped.
-	stepBytes = 16 << 10
-
-	overdueAfter  = 2 * time.Second
-	checkInterval = overdue.CheckInterval
-
-	// A client has stopped if it has read nothing for as long as it had been reading, within these bounds. Slow clients
-	// read in bursts, and a lossy link pauses for its retransmissions.
-	pauseLeast, pauseMost = 5 * time.Second, 30 * time.Second
 )
 
 // Budget is the memory for the responses of one proxy. It is safe for concurrent use.
 type Budget struct {
+	// Tracker follows the responses in transit, including those of watches.
+	Tracker *transit.Tracker
+
 	memory               *fair.Budget
 	medium, pages, large *fair.Queue
-	overdue              *overdue.Queue
 	buffers              *buffers.Pool
-	stepBytes            int
 	// crowd counts the calls that wait for a medium response.
 	crowd atomic.Int64
 	// unreserved is what the reads between BeginUnreserved and EndUnreserved may fetch.
@@ -65,22 +51,30 @@ type Budget struct {
 func New(memory *fair.Budget, pool *buffers.Pool) *Budget {
 	size := memory.Size()
 	return &Budget{
-		medium: memory.Queue("medium_responses", size/mediumShare), stepBytes: stepBytes,
-		pages: memory.Queue("page_responses", size/pageShare), large: memory.Queue("large_responses", size/largeShare),
-		overdue: overdue.New(memory.Queue("overdue_responses", size/overdueShare)), memory: memory, buffers: pool,
+		memory:  memory,
+		buffers: pool,
+		medium:  memory.Queue("medium_responses", size/mediumShare),
+		pages:   memory.Queue("page_responses", size/pageShare),
+		large:   memory.Queue("large_responses", size/largeShare),
+		Tracker: &transit.Tracker{
+			Overdue:       memory.Queue("overdue_responses", size/overdueShare),
+			MovedBytesMax: memory.Limit() / 4, // the next response may take the other three quarters
+			Evicted: prometheus.NewCounter(prometheus.CounterOpts{
+				Name: "holdfast_proxy_slow_readers_closed_total",
+				Help: "Client connections closed because they did not read a large response " +
+					"while other clients waited for its memory.",
+			}),
+		},
 	}
 }
 
 // Collectors returns the budget's metrics.
 func (b *Budget) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{b.medium, b.pages, b.large, b.overdue.Queue, b.overdue.Evicted}
+	return []prometheus.Collector{b.medium, b.pages, b.large, b.Tracker.Overdue, b.Tracker.Evicted}
 }
 
-// Overdue returns the queue of responses to slow clients, which watches use too.
-func (b *Budget) Overdue() *overdue.Queue { return b.overdue }
-
-// Fits reports whether the process can ever hold a response of the given size, which is up to three quarters of its limit.
-func (b *Budget) Fits(bytes int64) bool { return bytes <= b.memory.Limit()/4*3 }
+// Memory returns the budget of the process.
+func (b *Budget) Memory() *fair.Budget { return b.memory }
 
 // place returns the queue for a response of the given size.
 func (b *Budget) place(bytes int64) *fair.Queue {
@@ -140,7 +134,7 @@ func (b *Budget) Reserve(ctx context.Context, claim fair.Claim) (*Response, erro
 // Adopt charges a response that exists already and cannot be fetched again, such as that of a write. It does not wait,
 // and so it counts as overdue at once and takes no place in a queue from a read. The caller must call Release.
 func (b *Budget) Adopt(data []byte) *Response {
-	r := &Response{budget: b, queue: b.overdue.Queue, adopted: true}
+	r := &Response{budget: b, queue: b.Tracker.Overdue, adopted: true}
 	r.Fill(data)
 	return r
 }
@@ -217,21 +211,11 @@ func (r *Response) growToHeld() {
 
 // tryOverdue moves the reservation to the overdue responses if they have room, and reports whether it is there.
 func (r *Response) tryOverdue() bool {
-	to := r.budget.overdue
-	if r.queue != to.Queue && to.Admit(r.reserved) {
-		r.queue.Release(r.reserved)
-		r.queue = to.Queue
+	moved := r.budget.Tracker.Move(r.queue, r.reserved)
+	if moved {
+		r.queue = r.budget.Tracker.Overdue
 	}
-	return r.queue == to.Queue
-}
-
-// Vacate frees the response's place in its queue at once. It then counts like an adopted one.
-func (r *Response) Vacate() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.budget.overdue.Take(r.reserved)
-	r.queue.Release(r.reserved)
-	r.queue, r.adopted = r.budget.overdue.Queue, true
+	return moved
 }
 
 // Fill takes ownership of the whole response, and adjusts the reservation to its size without waiting.

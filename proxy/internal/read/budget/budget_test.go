@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
@@ -18,24 +18,31 @@ import (
 const mib = 1 << 20
 
 // newBudget returns a budget with 10 MiB for pages, 40 MiB for larger responses and 50 MiB for overdue ones.
-// It sends them in buffers of 1 MiB.
 func newBudget() *Budget {
 	memory := fair.NewBudget(320 * mib)
 	b := New(memory, nil)
-	b.overdue, b.stepBytes = overdue.New(memory.Queue("overdue_responses", 50*mib)), mib
+	b.Tracker.Overdue = memory.Queue("overdue_responses", 50*mib)
+	b.Tracker.MovedBytesMax = 50 * mib
 	return b
 }
 
+// steps is the number of buffers in 1 MiB.
+const steps = mib / transit.StepBytes
+
 type connection struct {
-	id              uint64
-	closed, evicted atomic.Bool
-	sent, drained   atomic.Int64
+	transit.Conn
+	id      uint64
+	evicted atomic.Bool
 }
 
-func (c *connection) Closed() bool           { return c.closed.Load() || c.evicted.Load() }
-func (c *connection) Evict()                 { c.evicted.Store(true) }
-func (c *connection) Sent(bytes int64) int64 { return c.sent.Add(bytes) }
-func (c *connection) Drained() int64         { return c.drained.Load() }
+func connect(id uint64) *connection {
+	c := &connection{id: id}
+	c.HangUp = func() error {
+		c.evicted.Store(true)
+		return nil
+	}
+	return c
+}
 
 func (c *connection) claim(mibs int) fair.Claim {
 	return fair.Claim{Client: fair.Client{Identity: c.id, Connection: c.id}, Cost: int64(mibs) * mib}
@@ -60,21 +67,21 @@ func (c *connection) send(t *testing.T, b *Budget, mibs int) (mem.BufferSlice, t
 		r.Append(onePart)
 	}
 	defer r.Release()
-	return r.Send(c), time.Since(began)
+	return r.Send(&c.Conn), time.Since(began)
 }
 
 func TestMemoryReturnsAsPartsAreSent(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, c := newBudget(), &connection{id: 1}
+		b, c := newBudget(), connect(1)
 		parts, _ := c.send(t, b, 60)
 		require.EqualValues(t, 60*mib, b.large.Used(), "a response above the capacity is sent alone")
 		page, waited := c.send(t, b, 2)
 		require.Zero(t, waited, "a page does not wait for a large response")
 		page.Free()
 
-		parts[:30].Free()
+		parts[:30*steps].Free()
 		require.EqualValues(t, 30*mib, b.large.Used())
-		parts[30:].Free()
+		parts[30*steps:].Free()
 		require.Zero(t, b.large.Used()+b.pages.Used())
 	})
 }
@@ -105,40 +112,40 @@ func TestResize(t *testing.T) {
 
 func TestStalledClientsDoNotBlockOthers(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, first, second, third := newBudget(), &connection{id: 1}, &connection{id: 2}, &connection{id: 3}
+		b, first, second, third := newBudget(), connect(1), connect(2), connect(3)
 		held, _ := first.send(t, b, 40)
 		defer held.Free()
 		alsoHeld, waited := second.send(t, b, 40)
 		defer alsoHeld.Free()
-		require.Equal(t, overdueAfter, waited)
+		require.Equal(t, transit.CheckInterval+transit.OverdueAfter, waited)
 
 		pass(time.Minute)
 		require.False(t, first.evicted.Load() || second.evicted.Load(), "no client is closed while none waits")
 		parts, waited := third.send(t, b, 40)
-		require.LessOrEqual(t, waited, 2*checkInterval)
+		require.LessOrEqual(t, waited, 2*transit.CheckInterval)
 		synctest.Wait()
 		require.True(t, second.evicted.Load())
 		parts.Free()
 
-		first.closed.Store(true)
-		pass(checkInterval)
-		require.Zero(t, b.large.Used()+b.overdue.Used())
+		first.Ended()
+		pass(transit.CheckInterval)
+		require.Zero(t, b.large.Used()+b.Tracker.Overdue.Used())
 	})
 }
 
 func TestAConnectionThatReadsIsNotClosed(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, slow, other := newBudget(), &connection{id: 1}, &connection{id: 2}
+		b, slow, other := newBudget(), connect(1), connect(2)
 		first, _ := slow.send(t, b, 40)
 		second, _ := slow.send(t, b, 40)
 		go func() {
 			for _, part := range append(first, second...) { // the second response makes no progress for 20 s
-				time.Sleep(time.Second / 2)
+				time.Sleep(time.Second / 2 / steps)
 				part.Free()
 			}
 		}()
 		parts, waited := other.send(t, b, 40)
-		require.Greater(t, waited, 2*pauseLeast)
+		require.Greater(t, waited, 2*transit.PauseLeast)
 		require.False(t, slow.evicted.Load())
 		parts.Free()
 		pass(time.Minute)
@@ -147,23 +154,20 @@ func TestAConnectionThatReadsIsNotClosed(t *testing.T) {
 
 func TestOnlyAReaderThatHasStoppedIsClosed(t *testing.T) {
 	for name, read := range map[string]func(c *connection, step int, parts mem.BufferSlice){
-		"a part at a time": func(c *connection, step int, parts mem.BufferSlice) {
-			if c.drained.Store(0); step == 0 { // a backlog that ends
-				c.drained.Store(1 << 40)
-			}
+		"a part at a time": func(_ *connection, step int, parts mem.BufferSlice) {
 			parts[step].Free()
 			parts[step] = mem.SliceBuffer(nil)
 		},
-		"only from the socket's buffer": func(c *connection, _ int, _ mem.BufferSlice) { c.drained.Add(1) },
+		"without freeing a part": func(c *connection, _ int, _ mem.BufferSlice) { c.Progress() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			simtime.Test(t, func(t *testing.T) {
-				b, slow := newBudget(), &connection{id: 1}
-				require.True(t, b.overdue.TryAcquire(b.overdue.Capacity()))
+				b, slow := newBudget(), connect(1)
+				require.True(t, b.Tracker.Overdue.TryAcquire(b.Tracker.Overdue.Capacity()))
 				parts, _ := slow.send(t, b, 40)
 				defer parts.Free()
 				go func() {
-					if r, err := b.Reserve(t.Context(), (&connection{id: 2}).claim(40)); err == nil {
+					if r, err := b.Reserve(t.Context(), connect(2).claim(40)); err == nil {
 						r.Release()
 					}
 				}()
@@ -171,7 +175,7 @@ func TestOnlyAReaderThatHasStoppedIsClosed(t *testing.T) {
 					pass(time.Duration(pauseS) * time.Second)
 					read(slow, step, parts)
 				}
-				pass(pauseMost - time.Second)
+				pass(transit.PauseMost - time.Second)
 				require.False(t, slow.evicted.Load())
 				pass(2 * time.Second)
 				require.True(t, slow.evicted.Load())
@@ -182,40 +186,40 @@ func TestOnlyAReaderThatHasStoppedIsClosed(t *testing.T) {
 
 func TestASharedResponseIsReservedOnce(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, fast, stalled, gone := newBudget(), &connection{id: 1}, &connection{id: 2}, &connection{id: 3}
-		require.True(t, b.overdue.TryAcquire(b.overdue.Capacity()))
+		b, fast, stalled, gone := newBudget(), connect(1), connect(2), connect(3)
+		require.True(t, b.Tracker.Overdue.TryAcquire(b.Tracker.Overdue.Capacity()))
 		r, err := b.Reserve(t.Context(), fast.claim(30))
 		require.NoError(t, err)
 		for range 30 {
 			r.Append(onePart)
 		}
-		r.Send(fast).Free()
-		slowly, never := r.Send(stalled), r.Send(gone)
+		r.Send(&fast.Conn).Free()
+		slowly, never := r.Send(&stalled.Conn), r.Send(&gone.Conn)
 		r.Release()
-		slowly[:2].Free()
+		slowly[:2*steps].Free()
 		require.EqualValues(t, 30*mib, b.large.Used())
 
-		gone.closed.Store(true)
-		pass(2 * checkInterval)
+		gone.Ended()
+		pass(2 * transit.CheckInterval)
 		never.Free() // a late Free must not count twice
 		require.EqualValues(t, 28*mib, b.large.Used())
 
-		other, _ := (&connection{id: 4}).send(t, b, 40)
+		other, _ := connect(4).send(t, b, 40)
 		synctest.Wait()
 		require.Equal(t, []bool{false, true}, []bool{fast.evicted.Load(), stalled.evicted.Load()})
 		other.Free()
-		slowly[2:].Free()
+		slowly[2*steps:].Free()
 		require.Zero(t, b.large.Used())
 	})
 }
 
 func TestAdoptedResponses(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, stopped, reading := newBudget(), &connection{id: 1}, &connection{id: 2}
+		b, stopped, reading := newBudget(), connect(1), connect(2)
 		send := func(c *connection) mem.BufferSlice {
 			r := b.Adopt(make([]byte, 30*mib))
 			defer r.Release()
-			return r.Send(c)
+			return r.Send(&c.Conn)
 		}
 		unread := send(stopped)
 		defer unread.Free()
@@ -224,24 +228,24 @@ func TestAdoptedResponses(t *testing.T) {
 
 		parts := send(reading)
 		require.Equal(t, 30*mib, parts.Len())
-		require.EqualValues(t, 60*mib, b.overdue.Used())
+		require.EqualValues(t, 60*mib, b.Tracker.Overdue.Used())
 		for _, part := range parts[:len(parts)-1] {
-			pass(time.Second)
+			pass(time.Second / steps)
 			part.Free()
 		}
 		require.True(t, stopped.evicted.Load())
 		require.False(t, reading.evicted.Load())
-		require.EqualValues(t, 30*mib, b.overdue.Used(), "the last part keeps the whole buffer")
+		require.EqualValues(t, 30*mib, b.Tracker.Overdue.Used(), "the last part keeps the whole buffer")
 		parts[len(parts)-1].Free()
-		require.Zero(t, b.overdue.Used())
+		require.Zero(t, b.Tracker.Overdue.Used())
 	})
 }
 
 // gRPC sends a frame of each response in turn, so none of them ends for a long time.
 func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, slow := New(fair.NewBudget(64*mib), nil), &connection{id: 1}
-		require.True(t, b.overdue.TryAcquire(b.overdue.Capacity()))
+		b, slow := New(fair.NewBudget(64*mib), nil), connect(1)
+		require.True(t, b.Tracker.Overdue.TryAcquire(b.Tracker.Overdue.Capacity()))
 		var readers []*mem.Reader
 		for range b.medium.Capacity() / mib {
 			parts, _ := slow.send(t, b, 1)
@@ -250,7 +254,7 @@ func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 		}
 		granted := make(chan error)
 		go func() {
-			_, err := b.Reserve(t.Context(), (&connection{id: 2}).claim(1))
+			_, err := b.Reserve(t.Context(), connect(2).claim(1))
 			granted <- err
 		}()
 		synctest.Wait()
@@ -258,7 +262,7 @@ func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 		for readers[0].Remaining() > 0 {
 			for _, reader := range readers {
 				pass(2 * time.Second)
-				_, err := reader.Discard(stepBytes)
+				_, err := reader.Discard(transit.StepBytes)
 				require.NoError(t, err)
 			}
 		}
@@ -270,33 +274,34 @@ func TestAClientThatReadsManyResponsesAtOnceIsNotClosed(t *testing.T) {
 
 func TestAStreamKeepsItsReservationUntilItsLastPageIsSent(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, c := newBudget(), &connection{id: 1}
+		b, c := newBudget(), connect(1)
 		r, err := b.Reserve(t.Context(), c.claim(20))
 		require.NoError(t, err)
-		r.SendPage(c, onePart).Free()
+		r.SendPage(&c.Conn, onePart).Free()
 		require.EqualValues(t, 20*mib, b.large.Used())
 
-		pass(overdueAfter)
-		last := r.SendPage(c, onePart)
-		require.Equal(t, []int64{0, 20 * mib}, []int64{b.large.Used(), b.overdue.Used()}, "a long stream makes room for others")
+		pass(transit.OverdueAfter)
+		last := r.SendPage(&c.Conn, onePart)
+		require.Equal(t, []int64{0, 20 * mib}, []int64{b.large.Used(), b.Tracker.Overdue.Used()},
+			"a long stream makes room for others")
 		r.Release()
-		require.EqualValues(t, mib, b.overdue.Used())
+		require.EqualValues(t, mib, b.Tracker.Overdue.Used())
 		last.Free()
-		require.Zero(t, b.overdue.Used())
+		require.Zero(t, b.Tracker.Overdue.Used())
 	})
 }
 
 func TestMemoryReturnsIfThePartsAreDropped(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		b, c := newBudget(), &connection{id: 1}
+		b, c := newBudget(), connect(1)
 		free := func() bool {
 			runtime.GC()
-			return b.large.Used()+b.overdue.Used() == 0
+			return b.large.Used()+b.Tracker.Overdue.Used() == 0
 		}
 		parts, _ := c.send(t, b, 20)
-		require.Never(t, free, 5*checkInterval/2, checkInterval)
+		require.Never(t, free, 5*transit.CheckInterval/2, transit.CheckInterval)
 		runtime.KeepAlive(parts)
-		require.Eventually(t, free, time.Minute, checkInterval)
+		require.Eventually(t, free, time.Minute, transit.CheckInterval)
 		require.False(t, c.evicted.Load())
 	})
 }

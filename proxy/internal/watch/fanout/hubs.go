@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 )
 
@@ -39,7 +40,8 @@ type HubsConfig struct {
 	Name     string
 	Pool     *cluster.Pool
 	Topology *topology.Follower
-	Seen     Seen // may be nil
+	Seen     Seen         // may be nil
+	Memory   *fair.Budget // may be nil
 	Log      *slog.Logger
 }
 

@@ -208,7 +208,8 @@ func (l *link) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("fanout: open stream to hub %s: %w", l.hub.Name, err)
 	}
-	if err := stream.Send(&watchv1.HubRequest{Name: l.hubs.config.Name}); err != nil {
+	hello := &watchv1.HubRequest{Name: l.hubs.config.Name, MemoryLimitBytes: l.hubs.config.Memory.Limit()}
+	if err := stream.Send(hello); err != nil {
 		return fmt.Errorf("fanout: handshake with hub %s: %w", l.hub.Name, err)
 	}
 	var sending sync.WaitGroup

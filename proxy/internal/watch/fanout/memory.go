@@ -6,10 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"github.com/holdfastdb/holdfast/proxy/internal/overdue"
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -26,31 +23,29 @@ type Memory struct {
 	// and CatchUp from then on, so that clients that have never read delay none that does. Large holds the revisions that
 	// exceed Live's capacity, one at a time.
 	FirstTurns, CatchUp, Large *fair.Queue
-	// Overdue takes over the responses that gRPC has accepted and a client is slow to read.
-	Overdue *overdue.Queue
-	// Origin returns the client of a stream and its connection, which may be nil.
-	Origin func(context.Context) (fair.Client, Connection)
+	// Tracker follows the responses in transit.
+	Tracker *transit.Tracker
+	// ClientOf and ConnOf return the client of a stream and its connection.
+	ClientOf func(context.Context) fair.Client
+	ConnOf   func(context.Context) *transit.Conn
 }
 
-// NewMemory adds the queues for events to the budget of a process. overdue and origin are the fields of those names.
-func NewMemory(budget *fair.Budget, overdue *overdue.Queue, origin func(context.Context) (fair.Client, Connection)) *Memory {
+// NewMemory adds the queues for events to the budget of a process. All streams count as one client that
+// cannot be disconnected, until the caller replaces ClientOf and ConnOf.
+func NewMemory(budget *fair.Budget, tracker *transit.Tracker) *Memory {
 	quarter := budget.Size() / 4
 	return &Memory{
 		Live: budget.Queue("watch_events", quarter), FirstTurns: budget.Queue("watch_first_turns", quarter/2).Alternate(),
 		CatchUp: budget.Queue("watch_catch_up", quarter), Large: budget.Queue("large_revisions", quarter),
-		Overdue: overdue, Origin: origin,
+		Tracker:  tracker,
+		ClientOf: func(context.Context) fair.Client { return fair.Client{} },
+		ConnOf:   func(context.Context) *transit.Conn { return &transit.Conn{} },
 	}
 }
 
 // awaited reports whether any stream waits for a turn.
 func (m *Memory) awaited() bool {
 	return m.FirstTurns.Waiting() > 0 || m.CatchUp.Waiting() > 0 || m.Large.Waiting() > 0
-}
-
-// Connection is the client connection of a stream. package budget describes its methods.
-type Connection interface {
-	Drained() int64
-	Evict()
 }
 
 // charge is the memory of events that any number of streams share. It implements wire.Charge.
@@ -92,19 +87,14 @@ func (c *charge) Release() {
 	}
 }
 
-// moveTo transfers the charge to overdue, and reports false if that has no room for it.
-func (c *charge) moveTo(to *overdue.Queue) bool {
+// tryOverdue moves the charge to the overdue responses, and reports false if they have no room for it.
+func (c *charge) tryOverdue(tracker *transit.Tracker) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.queue == nil || c.queue == to.Queue {
-		return true
+	if c.queue != nil && tracker.Move(c.queue, c.bytes) {
+		c.queue = tracker.Overdue
 	}
-	if !to.Admit(c.bytes) {
-		return false
-	}
-	c.queue.Release(c.bytes)
-	c.queue = to.Queue
-	return true
+	return c.queue == nil || c.queue == tracker.Overdue
 }
 
 // reclaimSoon schedules reclaim, unless it is scheduled already.
@@ -136,8 +126,5 @@ func (cs *clientStream) yield(now time.Time) {
 	cs.mu.Unlock()
 	if yielded {
 		cs.task.wake()
-	}
-	if cs.transit.yield(cs.grpc.Context(), cs.server.config.Memory, now) { // a stream of the JSON API has no socket to close
-		cs.finish(status.Error(codes.Unavailable, "holdfast: the client has stopped reading its watch responses"))
 	}
 }

@@ -43,7 +43,7 @@ func TestABufferIsReusedOnlyAfterGRPCHasWrittenIt(t *testing.T) {
 				events.Release()
 				frame := <-c.sent
 				if synctest.Wait(); tc.streamEnds {
-					watched.owner.transit.abandon()
+					watched.owner.outgoing.abandon()
 				}
 
 				encodePiece(filledRevision('y', tc.size), false, tc.size, true)

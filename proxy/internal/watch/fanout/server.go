@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -55,7 +56,7 @@ type Config struct {
 	Hubs           *Hubs
 	Barriers       *Barriers
 	Limits         watch.Limits
-	Memory         *Memory // nil means no limit
+	Memory         *Memory // nil means that of a default budget
 	NotifyInterval time.Duration
 	Observer       Observer
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
@@ -85,11 +86,10 @@ func NewServer(config Config) *Server {
 		config.Log.Warn("--watch-progress-notify-interval is too short; using the minimum", "asked", *interval, "interval", NotifyIntervalShortest)
 		*interval = NotifyIntervalShortest
 	}
-	s := &Server{config: config, workerPool: newWorkerPool()}
-	if config.Memory != nil {
-		config.Memory.Overdue.OnBlock(s.reclaimSoon)
+	if config.Memory == nil {
+		config.Memory = NewMemory(nil, &transit.Tracker{})
 	}
-	return s
+	return &Server{config: config, workerPool: newWorkerPool()}
 }
 
 // clientStream is one client stream. Its handler only waits and a second goroutine only receives.
@@ -102,7 +102,7 @@ type clientStream struct {
 	task          task
 	inbox         chan *wire.Frame // client requests; capacity 1
 	err           error            // set when the task ends the stream
-	transit       transit
+	outgoing      outgoing
 
 	mu                 sync.Mutex
 	core               *watch.Core
@@ -134,10 +134,10 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 	cs := &clientStream{
 		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
 	}
-	if s.config.Memory != nil {
-		cs.turns.stream = cs
-		cs.core.Share(&cs.turns)
-	}
+	cs.outgoing.memory = s.config.Memory
+	cs.outgoing.conn = s.config.Memory.ConnOf(stream.Context())
+	cs.turns.stream = cs
+	cs.core.Share(&cs.turns)
 	cs.task.init(s.workerPool, cs.work)
 	cs.mu.Lock() // the task may be woken at once
 	cs.guard = guard(cs.task.wake)
@@ -362,7 +362,7 @@ func (cs *clientStream) next() (s step, err error) {
 	if s.wanted, err = cs.withhold(); s.wanted {
 		return s, err
 	}
-	if cs.turns.sending = cs.transit.full(&cs.task); cs.turns.sending {
+	if cs.turns.sending = cs.outgoing.full(&cs.task); cs.turns.sending {
 		return s, nil
 	}
 	resumed := cs.core.Resume()
@@ -440,8 +440,8 @@ func (cs *clientStream) write(response *watch.Response) error {
 	if len(response.Parts) == 0 {
 		return cs.grpc.SendMsg(frame)
 	}
-	if bytes > freeBytes && cs.server.config.Memory != nil || frame.Shared != nil && slices.ContainsFunc(response.Held, reusable) {
-		cs.transit.wrap(frame, response.Held)
+	if bytes > freeBytes || frame.Shared != nil && slices.ContainsFunc(response.Held, reusable) {
+		cs.outgoing.wrap(frame, response.Held)
 	} else {
 		release(response.Held)
 	}
@@ -499,6 +499,6 @@ func (cs *clientStream) close() {
 	cs.count()
 	cs.closed = true
 	cs.mu.Unlock()
-	cs.transit.abandon()
+	cs.outgoing.abandon()
 	cs.server.config.Hubs.drop(watches)
 }

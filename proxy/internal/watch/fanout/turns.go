@@ -77,7 +77,7 @@ func (t *turns) pay(bytes int64, need watch.Need) *fair.Queue {
 	if queue := t.queueFor(bytes); queue.TryAcquire(bytes) {
 		return queue
 	}
-	if t.bytes > 0 && t.stream.transit.proven() {
+	if t.bytes > 0 && t.stream.outgoing.proven() {
 		t.bytes = min(2*t.bytes, turnBytesMost)
 	}
 	return nil
@@ -88,7 +88,7 @@ func (t *turns) queueFor(bytes int64) *fair.Queue {
 	switch memory := t.stream.server.config.Memory; {
 	case bytes > memory.Live.Capacity():
 		return memory.Large
-	case t.stream.transit.proven():
+	case t.stream.outgoing.proven():
 		return memory.CatchUp
 	default:
 		return memory.FirstTurns
@@ -124,14 +124,12 @@ func (t *turns) Turn(bufferedBytes int) bool {
 // await waits for a turn and resumes the stream's watches in it.
 func (t *turns) await(ctx context.Context, queue *fair.Queue, cost int64) {
 	cs := t.stream
-	client, _ := cs.server.config.Memory.Origin(ctx)
+	client := cs.server.config.Memory.ClientOf(ctx)
 	cs.server.awaiting.Add(1)
 	defer cs.server.awaiting.Add(-1)
 	cs.server.reclaimSoon()
-	for queue.Acquire(ctx, fair.Claim{Client: client, Cost: cost}) != nil {
-		if pauseBeforeRetry(ctx) != nil { // otherwise too many claims wait, and a watch must not fail for that
-			return
-		}
+	if queue.Acquire(ctx, fair.Claim{Client: client, Cost: cost, Throttled: true}) != nil {
+		return
 	}
 	cs.mu.Lock()
 	t.waiting = false

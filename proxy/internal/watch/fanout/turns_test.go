@@ -13,7 +13,7 @@ import (
 func TestATurnAdmitsNoRevisionBeyondTheBudget(t *testing.T) {
 	const revisionBytes = 60 << 20
 	budget := fair.NewBudget(128 << 20)
-	memory := NewMemory(budget, nil, nil)
+	memory := NewMemory(budget, nil)
 	server := &Server{config: Config{Memory: memory}}
 	var paid []*fair.Queue
 	all := make([]turns, 3)
@@ -32,7 +32,7 @@ func TestATurnAdmitsNoRevisionBeyondTheBudget(t *testing.T) {
 // The watches of one stream have different ranges, so each has its own copy of the revision.
 func TestATurnAdmitsOneLargeRevision(t *testing.T) {
 	const revisionBytes = 60 << 20
-	memory := NewMemory(fair.NewBudget(128<<20), nil, nil)
+	memory := NewMemory(fair.NewBudget(128<<20), nil)
 	stream := turns{stream: &clientStream{server: &Server{config: Config{Memory: memory}}}, largest: revisionBytes + 1}
 	require.True(t, stream.Turn(0))
 	require.Nil(t, stream.pay(revisionBytes, watch.Need{}), "the turn is kept for the first watch")

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/gorilla/websocket"
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -25,8 +26,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
-	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -45,8 +44,8 @@ type Config struct {
 	// Unreceived, if not nil, is called for a call that is malformed or got no memory. ctx has the
 	// call's stages, peer and metadata.
 	Unreceived func(ctx context.Context, method string, err error)
-	// Memory may be nil.
-	Memory *Memory
+	// Admit is intake.Intake.Admit. It may be nil.
+	Admit func(ctx context.Context, bytesMax int64, receive func() (int64, error)) (release func(), err error)
 }
 
 type gateway struct {
@@ -60,9 +59,9 @@ func New(ctx context.Context, config Config, next http.Handler) (http.Handler, e
 	g := &gateway{config: config, codec: newCodec(config.RequestBytesMax)}
 	g.routes = runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, g.codec), runtime.WithErrorHandler(writeError), runtime.WithIncomingHeaderMatcher(matchHeader))
-	conn := config.Conn
+	conn := exchangeConn{config.Conn}
 	err := errors.Join(
-		gw.RegisterKVHandlerClient(ctx, g.routes, kvClient{pb.NewKVClient(conn)}),
+		gw.RegisterKVHandlerClient(ctx, g.routes, pb.NewKVClient(conn)),
 		gw.RegisterWatchHandlerClient(ctx, g.routes, pb.NewWatchClient(conn)),
 		gw.RegisterLeaseHandlerClient(ctx, g.routes, pb.NewLeaseClient(conn)),
 		gw.RegisterClusterHandlerClient(ctx, g.routes, pb.NewClusterClient(conn)),
@@ -110,33 +109,29 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 	case foreign(r) && !g.config.Origins.Allows(r.Header.Get("Origin")):
 		// Missing CORS headers only hide the response. A browser would still send the write.
 		g.config.Refused.deny(w, r, "holdfast: the page's origin is not listed in --cors", http.StatusForbidden)
-	case g.config.Memory != nil:
-		g.serveCharged(w, r, client)
+	case websocket.IsWebSocketUpgrade(r):
+		g.serveWebSocket(w, r, client)
 	default:
-		g.serveCall(w, r)
+		g.serveHTTP(w, r, client)
 	}
 }
 
-// serveCharged is serveCall with the copies of large messages charged to Config.Memory.
-func (g *gateway) serveCharged(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
-	ctx, values := peer.NewContext(r.Context(), client), peer.NewContext(context.Background(), client)
-	if !websocket.IsWebSocketUpgrade(r) { // there the request arrives later
-		arrival := &stage.Record{Context: values, Began: stage.Now()}
-		ctx, values = stage.With(ctx, arrival), arrival
-	}
-	x := newExchange(ctx, w, g.config.Memory, r.URL.Path == "/v3/kv/range")
+// serveHTTP serves one call whose request is the body of r.
+func (g *gateway) serveHTTP(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
+	arrival := &stage.Record{Context: peer.NewContext(context.Background(), client), Began: stage.Now()}
+	ctx := stage.With(peer.NewContext(r.Context(), client), arrival)
+	x := newExchange(w, r, func() error { return http.NewResponseController(w).SetWriteDeadline(time.Now()) })
 	defer x.end()
-	if strings.HasPrefix(r.URL.Path, "/v3/kv/") && !websocket.IsWebSocketUpgrade(r) {
-		release, err := g.config.Memory.receive(ctx, r, g.codec.bytesMax)
-		if x.releaseRequest = sync.OnceFunc(release); err != nil {
+	if strings.HasPrefix(r.URL.Path, "/v3/kv/") {
+		release, err := g.receive(ctx, r)
+		x.releaseRequest = sync.OnceFunc(release)
+		if err != nil {
 			g.unreceived(ctx, r, err)
 			writeError(ctx, g.routes, g.codec, w, r, err)
 			return
 		}
 	}
-	values = read.WithCopies(values, x)
-	ctx = inprocess.WithStreamCopies(context.WithValue(ctx, exchangeKey{}, x), x)
-	g.serveCall(x, r.WithContext(direct.WithValues(ctx, values)))
+	g.route(x, r.WithContext(x.attach(ctx, arrival)))
 }
 
 func (g *gateway) unreceived(ctx context.Context, r *http.Request, cause error) {
@@ -144,14 +139,6 @@ func (g *gateway) unreceived(ctx context.Context, r *http.Request, cause error) 
 	ctx, err := runtime.AnnotateIncomingContext(ctx, g.routes, r, method)
 	if err == nil && method != "" && g.config.Unreceived != nil {
 		g.config.Unreceived(ctx, method, cause)
-	}
-}
-
-func (g *gateway) serveCall(w http.ResponseWriter, r *http.Request) {
-	if websocket.IsWebSocketUpgrade(r) {
-		g.serveWebSocket(w, r)
-	} else {
-		g.route(w, r)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+	"google.golang.org/grpc/peer"
 )
 
 // closeTimeout limits the wait to send a close frame.
@@ -18,8 +19,8 @@ const closeTimeout = time.Second
 // token as a second subprotocol after "Bearer".
 var upgrader = websocket.Upgrader{Subprotocols: []string{"Bearer"}, CheckOrigin: func(*http.Request) bool { return true }}
 
-// serveWebSocket serves one call, with one message per frame in both directions.
-func (g *gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
+// serveWebSocket serves one call, with one JSON message per WebSocket message in both directions.
+func (g *gateway) serveWebSocket(w http.ResponseWriter, r *http.Request, client *peer.Peer) {
 	conn, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
 		return // Upgrade has sent the HTTP error
@@ -34,13 +35,16 @@ func (g *gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 		readFrames(conn, frames, streamedRequests[r.URL.Path] != nil)
 	}()
 
-	call := r.Clone(ctx)
+	out := &frameWriter{conn: conn, header: http.Header{}}
+	x := newExchange(out, r, conn.Close)
+	defer x.end()
+	values := peer.NewContext(context.Background(), client)
+	call := r.Clone(x.attach(peer.NewContext(ctx, client), values))
 	call.Method, call.Body = http.MethodPost, body
 	if token := g.browserToken(r); token != "" {
 		call.Header.Set("Authorization", token)
 	}
-	out := &frameWriter{conn: conn, header: http.Header{}}
-	g.route(out, call)
+	g.route(x, call)
 	out.Flush()
 	_ = conn.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(closeTimeout))
 }

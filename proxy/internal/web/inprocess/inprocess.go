@@ -11,10 +11,8 @@ import (
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/services/direct"
 )
 
@@ -35,12 +33,11 @@ func New(codec encoding.CodecV2, requestBytesMax int) *Conn {
 // Close cancels all calls and waits for their handlers.
 func (c *Conn) Close() { c.direct.Close() }
 
-type streamCopiesKey struct{}
-
-// WithStreamCopies returns a context whose streams reserve copies for each response, from before it is decoded until
-// the next RecvMsg. A unary call takes them from its handler's context instead; see read.WithCopies.
-func WithStreamCopies(ctx context.Context, copies read.Copies) context.Context {
-	return context.WithValue(ctx, streamCopiesKey{}, copies)
+// Receiver takes the place of a response for a caller that decodes it itself.
+type Receiver interface {
+	// Receive is passed the encoded response, which it must Ref to use it after it returns. The response
+	// stays charged to the memory budget until it is freed.
+	Receive(data mem.BufferSlice) error
 }
 
 // encoded is the one message type that is passed over the direct.Conn.
@@ -77,6 +74,9 @@ func (s side) receive(receive func(any) error, message any) error {
 	if s.recvBytesMax > 0 && in.data.Len() > s.recvBytesMax {
 		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", in.data.Len(), s.recvBytesMax)
 	}
+	if receiver, ok := message.(Receiver); ok {
+		return receiver.Receive(in.data)
+	}
 	if err := s.codec.Unmarshal(in.data, message); err != nil {
 		return status.Errorf(codes.Internal, "grpc: error unmarshalling message: %v", err)
 	}
@@ -93,17 +93,7 @@ func (c *Conn) RegisterService(desc *grpc.ServiceDesc, impl any) {
 			if err != nil {
 				return nil, err
 			}
-			out, err := c.server.encode(response)
-			if err != nil {
-				return nil, err
-			}
-			defer out.data.Free() // the caller may have gone, and would then never free it
-			if copies := read.CopiesOf(ctx); copies != nil {
-				if err := copies.Reserve(ctx, out.data.Len(), nil); err != nil {
-					return nil, err
-				}
-			}
-			return &encoded{mem.BufferSlice{mem.SliceBuffer(out.data.Materialize())}}, nil
+			return c.server.encode(response)
 		}
 	}
 	for i, s := range desc.Streams {
@@ -125,34 +115,7 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	if err != nil {
 		return nil, err
 	}
-	if copies, ok := ctx.Value(streamCopiesKey{}).(read.Copies); ok {
-		headers, _ := metadata.FromOutgoingContext(ctx) // they identify the client
-		stream = copiedStream{stream, copies, metadata.NewIncomingContext(ctx, headers)}
-	}
 	return clientStream{stream, c.client}, nil
-}
-
-// copiedStream is a stream of encoded messages whose receiver copies them.
-type copiedStream struct {
-	grpc.ClientStream
-	copies read.Copies
-	ctx    context.Context
-}
-
-// RecvMsg releases the copies of the previous message, and returns the next one once there is memory for its copies.
-func (s copiedStream) RecvMsg(message any) error {
-	if err := s.copies.Reserve(s.ctx, 0, nil); err != nil {
-		return err
-	}
-	if err := s.ClientStream.RecvMsg(message); err != nil {
-		return err
-	}
-	data := message.(*encoded).data
-	err := s.copies.Reserve(s.ctx, data.Len(), nil)
-	if err != nil {
-		data.Free()
-	}
-	return err
 }
 
 type serverStream struct {

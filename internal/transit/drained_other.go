@@ -1,6 +1,6 @@
 //go:build !linux
 
-package edge
+package transit
 
 import "net"
 

@@ -1,4 +1,4 @@
-package edge
+package transit
 
 import (
 	"crypto/tls"
@@ -23,14 +23,14 @@ func TestDrainedGrowsWhileABacklogIsRead(t *testing.T) {
 	server, err := listeners[0].Accept()
 	require.NoError(t, err)
 	defer server.Close()
-	conn := &connection{socket: tls.Server(server, &tls.Config{})}
+	conn := tls.Server(server, &tls.Config{})
 
 	_, err = server.Write([]byte("ping"))
 	require.NoError(t, err)
 	_, err = io.CopyN(io.Discard, client, 4)
 	require.NoError(t, err)
-	require.Zero(t, conn.Drained(), "there is no backlog")
-	require.Zero(t, (&connection{}).Drained())
+	require.Zero(t, drained(conn), "there is no backlog")
+	require.Zero(t, drained(nil))
 
 	go func() {
 		for data := make([]byte, 1<<20); ; {
@@ -40,9 +40,9 @@ func TestDrainedGrowsWhileABacklogIsRead(t *testing.T) {
 		}
 	}()
 	var before int64
-	require.Eventually(t, func() bool { before = conn.Drained(); return before > 0 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { before = drained(conn); return before > 0 }, time.Minute, time.Millisecond)
 	require.Eventually(t, func() bool {
 		_, err := io.CopyN(io.Discard, client, 32<<10)
-		return err == nil && conn.Drained() > before
+		return err == nil && drained(conn) > before
 	}, time.Minute, time.Millisecond)
 }

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-func TestEstimateTxn(t *testing.T) {
+func TestMeasureTxn(t *testing.T) {
 	const keys, valueBytes = 200, 10_000
 	s, b := New(), newBucket()
 	store(t, s, b, valueBytes, below(keys, 1)...)
@@ -46,8 +46,9 @@ func TestEstimateTxn(t *testing.T) {
 		"comparison of a prefix": {&pb.TxnRequest{Compare: exists(first, end), Failure: remove(true)}, keys},
 	} {
 		want := float64(tc.values * valueBytes)
-		require.InDelta(t, want, s.View().EstimateTxn(tc.txn, b), want/100, name)
-		require.True(t, tc.values == 0 || ReturnsKeys(tc.txn), name)
+		require.InDelta(t, want, s.View().MeasureTxn(tc.txn, b).Bytes, want/100, name)
+		require.True(t, tc.values == 0 || LoadsKeys(tc.txn), name)
 	}
-	require.False(t, ReturnsKeys(&pb.TxnRequest{Success: put(first, false), Failure: remove(false)}))
+	require.False(t, LoadsKeys(&pb.TxnRequest{Success: put(first, false)}))
+	require.Equal(t, Size{Deleted: keys}, s.View().MeasureTxn(&pb.TxnRequest{Success: remove(false)}, b))
 }

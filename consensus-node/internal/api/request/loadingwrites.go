@@ -1,0 +1,123 @@
+package request
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/fit"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// Apply cannot wait for memory, and cannot refuse a write. So a write that loads key-values or deletes
+// a range is measured and gets its memory before it is proposed.
+
+const (
+	// loadedCopies is how often the node holds such a key-value: decoded, in the response, and in the message
+	// to the proxy.
+	loadedCopies = 3
+	// deletedKeyBytes is the memory for the tombstone and the event of a deleted key, on every member.
+	deletedKeyBytes = 512
+	// inlineKeys is the number of keys from which a write is measured on its own goroutine.
+	inlineKeys = 128
+)
+
+// alone returns the work.returns of a write that is not a transaction.
+func alone(op *pb.RequestOp) *pb.TxnRequest { return &pb.TxnRequest{Success: []*pb.RequestOp{op}} }
+
+// submitLoading is submit for a write that has work.returns. It does not block.
+func (a *arrival) submitLoading(call *consensusv1.Call, w work) {
+	d := a.dispatcher
+	if size, ok := d.measureFew(w.returns); ok {
+		if size == (mvcc.Size{}) {
+			d.submit(a, call, w)
+			return
+		}
+		if a.withhold(call, size) {
+			return
+		}
+		if release := d.LongReads.TryHold(loadedBytes(size)); release != nil {
+			d.submit(a.releasing(release), call, w)
+			return
+		}
+	}
+	go a.long.isolate(call.GetId(), a, 0).submitWhenFree(call, w)
+}
+
+// measureFew returns the size of a write, unless that means visiting many keys.
+func (d *Dispatcher) measureFew(write *pb.TxnRequest) (_ mvcc.Size, ok bool) {
+	view, err := d.backend.Node.Current()
+	if err != nil {
+		return mvcc.Size{}, true // the proposal fails too
+	}
+	defer view.Release()
+	left := inlineKeys
+	many := mvcc.AnyLoaded(write, func(r *pb.RangeRequest) bool {
+		left -= view.KV.Visits(r.GetKey(), r.GetRangeEnd(), left)
+		return left <= 0
+	})
+	if many {
+		return mvcc.Size{}, false
+	}
+	return view.KV.MeasureTxn(write, view.Values), true
+}
+
+// submitWhenFree measures a write as a long read, and submits it once it has its memory.
+func (a *arrival) submitWhenFree(call *consensusv1.Call, w work) {
+	d := a.dispatcher
+	size, ok := d.measureFew(w.returns)
+	if !ok {
+		err := d.whenAdmitted(a.ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) error {
+			size = view.KV.Paced(turn.Step).MeasureTxn(w.returns, view.Values)
+			return turn.Err()
+		})
+		if err != nil {
+			a.answer(call, d.backend.Refused(a.ctx, call, err))
+			return
+		}
+	}
+	if a.withhold(call, size) {
+		return
+	}
+	claim := claimOf(call, loadedBytes(size))
+	claim.Timeout = callerTimeout(call) / 2
+	claim.Throttled = true // a proxy limits its writes in flight
+	release, err := d.LongReads.Hold(a.ctx, claim)
+	if err != nil {
+		a.answer(call, d.backend.Failed(a.ctx, call, err))
+		return
+	}
+	d.submit(a.releasing(release), call, w)
+}
+
+// withhold answers a write without proposing it, and reports whether it did. That is an error if the write
+// can never fit. If only the caller's limit is too low, the caller repeats the write once it has the memory.
+func (a *arrival) withhold(call *consensusv1.Call, size mvcc.Size) bool {
+	b := a.dispatcher.backend
+	if err := fit.Ever(b.Memory, loadedBytes(size)); err != nil {
+		a.answer(call, b.Failed(a.ctx, call, err))
+		return true
+	}
+	if bytesMax := call.GetResponseBytesMax(); bytesMax == 0 || size.Bytes <= bytesMax {
+		return false
+	}
+	a.answer(call, &consensusv1.Answer{Id: call.GetId(), WithheldBytes: size.Bytes})
+	return true
+}
+
+// loadedBytes returns the memory that the node needs for a write of the given size.
+func loadedBytes(size mvcc.Size) int64 {
+	return loadedCopies*size.Bytes + mvcc.DecodedKeyBytes*size.Keys + deletedKeyBytes*size.Deleted +
+		builtKeyBytes*size.Collected + size.SortedBytes
+}
+
+// releasing returns a copy of the arrival that calls release when it has answered.
+func (a *arrival) releasing(release func()) *arrival {
+	own := *a
+	own.reply = func(call *consensusv1.Call, answer *consensusv1.Answer) {
+		a.reply(call, answer)
+		release()
+	}
+	return &own
+}

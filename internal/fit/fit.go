@@ -1,0 +1,59 @@
+// Package fit decides whether one call can have the memory that it needs.
+//
+// A queue of the memory budget admits a call of any size once it is empty. Such a call may exceed the
+// budget, so it is checked against the memory limit before it allocates anything.
+package fit
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/fair"
+)
+
+// Ever returns ResourceExhausted if bytes exceed three quarters of the memory limit. It suits a call that
+// has yet to wait for its turn.
+func Ever(memory *fair.Budget, bytes int64) error {
+	if bytes > memory.Limit()/4*3 {
+		return refusal(bytes)
+	}
+	return nil
+}
+
+// Now is like Ever for a call whose turn has come. It also refuses one that exceeds every queue and has
+// no room beside the live heap, of which the budget does not know the key index. It may collect garbage.
+func Now(memory *fair.Budget, bytes int64) error {
+	limit := memory.Limit()
+	ownsHeap := func() bool { return limit == debug.SetMemoryLimit(-1) } // an embedded member may not
+	if err := Ever(memory, bytes); err != nil || bytes <= limit/8 || !ownsHeap() {
+		return err
+	}
+	const collectionsMax = 2 // the second one empties the pools
+	for collections := 0; usedBytes() > limit-bytes; collections++ {
+		if collections == collectionsMax {
+			return refusal(bytes)
+		}
+		runtime.GC()
+	}
+	return nil
+}
+
+// usedBytes returns the memory of the Go runtime, without the pages that it can reuse.
+func usedBytes() int64 {
+	samples := []metrics.Sample{
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+	}
+	metrics.Read(samples)
+	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64() - samples[2].Value.Uint64())
+}
+
+func refusal(bytes int64) error {
+	return status.Errorf(codes.ResourceExhausted, "holdfast: a call that needs %d bytes "+
+		"does not fit into the server's memory limit: request less data at a time", bytes)
+}
