@@ -42,7 +42,8 @@ func shortPass(kind string, simulated bool) (plans []plan) {
 		}
 	}
 	if simulated {
-		plans = append(plans, plan{"plain", "frozen:leader,frozen:all,swap-addresses:leader"})
+		plans = append(plans, plan{"plain", "frozen:leader,frozen:all,swap-addresses:leader"},
+			plan{"plain,small-memory=on,auth=on,tls=on", "slow-readers:*"})
 	}
 	return plans
 }
@@ -206,7 +207,7 @@ func TestConsecutiveSeedsPlayEveryActionAndDisaster(t *testing.T) {
 	const kind = "standalone"
 	c, first := config{}.with(t, "plain,replica=on,auth=on,tls=on,small-quota=on"), seed(t)/coverSeeds*coverSeeds
 	var played []string
-	for _, c := range []config{c, c.in(true)} { // each runtime has actions that the other lacks
+	for _, c := range []config{c, maps.Clone(c).with(t, "small-quota=off").in(true)} { // each has actions of its own
 		for i := range uint64(coverSeeds) {
 			for _, s := range drawScenarios(kind, func(uint64) config { return c }, first+i) {
 				played = append(played, s.name)

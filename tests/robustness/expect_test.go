@@ -153,7 +153,7 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 	}
 	reach := s.reach(name)
 	if kind := kindOf(name); kind == "hub" || kind == "lease" {
-		// A lease-service stays on standby for up to five minutes after a fault.
+		// A lease-service stays passive for up to five minutes after a fault.
 		expect(e.healthy || strings.Contains(e.reason, "proxies cannot reach"), reach, "is unhealthy although it reaches a quorum")
 		isolated := s.best("node", func(node string) quality { return s.link(name, node) }) == dead
 		suspect(e.healthy && isolated, "is healthy although it reaches no node", healthBound)

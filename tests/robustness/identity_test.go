@@ -113,7 +113,7 @@ func (f clockFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
 // checkStatus requires that `holdfast status` finds nothing wrong once the faults have ended.
 func (x *trial) checkStatus(t *testing.T) {
 	t.Helper()
-	// A lease-service stays on standby, and a service that was killed is listed, for up to five minutes.
+	// A lease-service stays passive, and a service that was killed is listed, for up to five minutes.
 	const bound = 6 * time.Minute
 	var problems []string
 	for began := time.Now(); time.Since(began) < bound*x.scale; time.Sleep(recent) {

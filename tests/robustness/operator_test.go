@@ -32,6 +32,7 @@ func operatorActions(kind string) [][]scenario {
 		variants("copy", startCopies, "one most all", "beside", "same-token new-token"),
 		variants("replace-member", replaceMember, "leader follower"),
 		variants("fill-quota", fillQuota),
+		variants("slow-readers", readSlowly, "steady frozen"),
 		variants("change-address", changeAddress, moved),
 		variants("move", moveWithoutUpdate, "leader follower"),
 		variants("swap-addresses", swapAddresses, "leader follower"),
