@@ -3,8 +3,10 @@ package overload
 import (
 	"context"
 	"io"
+	"math"
 	"net"
 	"os"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"time"
@@ -101,7 +103,10 @@ func TestSlowRangeStreamsDelayNoOtherClient(t *testing.T) {
 }
 
 // Each burst is about twice the memory limit of every process.
-func TestBurstsOfSmallCallsWait(t *testing.T) {
+func TestBurstsOfSmallCallsWait(t *testing.T) { sim.Parallel(t, burstsOfSmallCalls) }
+
+func burstsOfSmallCalls(t *testing.T) {
+	debug.SetMemoryLimit(math.MaxInt64) // that of the whole world, with its clients
 	const calls, valueBytes = 2000, 60_000
 	c := withLimit(t, framework.Split(t, framework.Options{}), "64MiB", "n1", "n2", "n3", "proxy1")
 	kv := pb.NewKVClient(c.Conn(t, c.ClientURL("proxy1")))

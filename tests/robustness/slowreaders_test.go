@@ -32,7 +32,6 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
-	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
 // The slow readers' data is slowKeys values. A list returns them slowCopies times, which is over 1 MiB.
@@ -184,8 +183,9 @@ func readSlowly(t *testing.T, x *trial, args []string) {
 	}
 	if x.authEnabled {
 		conn := x.Conn(t, url)
-		x.retry(t, func(ctx context.Context) (err error) {
-			prompt.token, err = workload.User{Name: root, Password: password(root)}.Login(ctx, conn)
+		x.retry(t, func(ctx context.Context) error {
+			login, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: root, Password: password(root)})
+			prompt.token = login.GetToken()
 			return err
 		})
 	}
@@ -203,7 +203,7 @@ func readSlowly(t *testing.T, x *trial, args []string) {
 }
 
 // writeSlowKeys puts or deletes the slow readers' keys, and returns the first revision of that.
-func (x *trial) writeSlowKeys(t *testing.T, kind history.Kind) (first int64) {
+func (x *trial) writeSlowKeys(t *testing.T, kind history.ActionKind) (first int64) {
 	t.Helper()
 	client := x.dial(t, "slow-keys", x.front()...)
 	for n := range slowKeys {
