@@ -14,7 +14,7 @@ func TestCgroupParent(t *testing.T) {
 		"0::/user.slice/run.scope\n":                 "/sys/fs/cgroup/user.slice",
 		"0::/\n":                                     "/sys/fs/cgroup",
 	} {
-		require.Equal(t, want, cgroupParent(own))
+		require.Equal(t, want, cgroupParent(own, "memory"))
 	}
 }
 

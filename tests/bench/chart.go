@@ -52,6 +52,11 @@ func chart(results []result) string {
 		text(chartLeft+width+6, y+barHeight-5, "start", fmt.Sprintf("%s %.2fx", g.system, ratio(g)))
 		y += barHeight
 	}
+	return svg(y+rowGap, body.String())
+}
+
+// svg returns a picture of the elements on a white background.
+func svg(height int, elements string) string {
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="13">`+"\n"+
-		`<rect width="100%%" height="100%%" fill="white"/>`+"\n%s</svg>\n", chartWidth, y+rowGap, body.String())
+		`<rect width="100%%" height="100%%" fill="white"/>`+"\n%s</svg>\n", chartWidth, height, elements)
 }

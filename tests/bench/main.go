@@ -105,11 +105,12 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.StringVar(&s.bin, "bin", filepath.Join(root, "bin"), "directory that contains the programs")
 	set.StringVar(&s.data, "data", "", "directory for the servers' data (default the temporary directory)")
 	set.StringVar(&s.tmpfs, "tmpfs", "/dev/shm", "directory on a tmpfs, for rows that keep their data in memory")
-	set.StringVar(&s.cgroup, "cgroup", "", "directory of the cgroup in which the limit rows create theirs (default this program's, or its parent in cgroup v2)")
+	set.StringVar(&s.cgroup, "cgroup", "",
+		"directory of the cgroup in which rows create theirs (default this program's, or its parent in cgroup v2)")
 	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are appended")
 	set.StringVar(&s.profileTo, "profile", "", "directory for the servers' CPU and allocation profiles; profiling affects the results")
 	set.BoolVar(&s.traced, "trace", false, "with -profile, save execution traces instead")
-	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of CPU time per operation, relative to etcd")
+	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of the scale rows, or else of CPU time per operation")
 	set.BoolVar(&s.pin, "pin", true, "pin the servers to one CPU and the load generator to another")
 	set.IntVar(&s.serverCPU, "server-cpu", 0, "CPU for the servers")
 	set.IntVar(&s.loadCPU, "load-cpu", 1, "CPU for the load generator")
@@ -229,7 +230,7 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 	if s.chartTo == "" {
 		return nil
 	}
-	return os.WriteFile(s.chartTo, []byte(chart(results)), 0o644)
+	return os.WriteFile(s.chartTo, []byte(cmp.Or(scalingChart(results), chart(results))), 0o644)
 }
 
 // build is one set of programs for a system, with its name in the results.

@@ -56,6 +56,8 @@ type stage struct {
 	pids  func(names []string) (named, all []int)
 	fault faultFigures
 
+	cgroups *cgroups
+
 	network *relay.Network
 	links   linkFigures
 	light   lightFigures
@@ -189,7 +191,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		settings: s, system: name, meter: &meter{}, nodes: sys.nodes(), away: away, installed: sys.installs.of, owner: sys.owner,
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
-		disks:  sys.rig.disks, pids: sys.pids, network: sys.rig.network,
+		disks:  sys.rig.disks, pids: sys.pids, network: sys.rig.network, cgroups: sys.cgroups,
 		target: target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
 	}
 	if slices.Contains(s.against, s.bin) { // keeps its profiles apart from those of the current build

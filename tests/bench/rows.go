@@ -14,6 +14,7 @@ type row struct {
 	name, about string
 	base        string // the row with the same load and no background activity, if any
 	nodes       int
+	proxies     int // if set, only the split system runs the row, with so many proxies
 	clients     int
 	connections int
 	prepare     func(ctx context.Context, t *target) error // runs before the load; may be nil
@@ -111,6 +112,7 @@ func rows() []row {
 	three = append(append(three, backupRows()...), undoRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
+	three = append(three, scalingRows()...)
 	three = append(three, tracingRows()...)
 	three = append(append(three, usageRows()...), memoryRows()...)
 	all := make([]row, 0, 2*len(three))
@@ -183,6 +185,6 @@ func (r row) systems(named []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool {
 		sys, err := systemNamed(name)
 		return err != nil || r.oursOnly && name == etcd || !slices.Contains(named, name) || !slices.Contains(sys.nodes, r.nodes) ||
-			strings.HasSuffix(r.name, oneNode) != (r.nodes == 1)
+			strings.HasSuffix(r.name, oneNode) != (r.nodes == 1) || r.proxies > 0 && name != split
 	})
 }

@@ -73,6 +73,9 @@ func start(ctx context.Context, s settings, r row, name string, output io.Writer
 	faults, limits := &rig{}, &cgroups{}
 	undo := func(err error) error { return errors.Join(err, faults.close(), limits.remove(), os.RemoveAll(data)) }
 	layout, err := faults.layOut(ctx, sys, s, r, data, ports)
+	if err == nil && r.proxies > 0 {
+		err = setProxies(ctx, &layout, r.proxies)
+	}
 	if err != nil {
 		return nil, undo(err)
 	}

@@ -1,0 +1,19 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestScalingChartComparesMedians(t *testing.T) {
+	results := []result{{Row: "scale-lists-4", System: split, OpsPerS: 70}}
+	require.Empty(t, scalingChart(results), "there is nothing to compare with")
+	for _, rate := range []float64{10, 20, 90} {
+		results = append(results, result{Row: "scale-lists-1", System: split, OpsPerS: rate})
+	}
+	chart := scalingChart(results)
+	require.Contains(t, chart, ">3.5x<")
+	require.NotContains(t, chart, ">0.0x<")
+	require.NotContains(t, chart, "Keepalives")
+}
