@@ -35,7 +35,7 @@ func standbyRows() []row {
 	standbyRow := func(name, about string, copies int) row {
 		return row{
 			name: name, about: about, clients: apiServers, connections: apiServers, load: idle,
-			oursOnly: true, threeOnly: true, recorded: true, onRequest: copies > 1,
+			oursOnly: true, threeOnly: true, recorded: true, onRequest: copies > 1, ownArgs: []string{compressFlag},
 			steps: func(ctx context.Context, st *stage) error { return measureStandby(ctx, st, copies) },
 		}
 	}
@@ -61,7 +61,8 @@ func measureStandby(ctx context.Context, st *stage, copies int) (err error) {
 	if err != nil {
 		return err
 	}
-	sys, err := start(ctx, st.settings, row{nodes: len(st.nodes.names)}, st.system, io.Discard)
+	same := row{nodes: len(st.nodes.names), ownArgs: []string{compressFlag}}
+	sys, err := start(ctx, st.settings, same, st.system, io.Discard)
 	if err != nil {
 		return err
 	}
