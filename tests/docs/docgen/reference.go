@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/config"
@@ -24,6 +25,7 @@ func updateReference(path string, programs []command) error {
 }
 
 // withReference returns page with a current table of commands, and one table of flags per program after the marker.
+// A flag that is the same as in the first program is only named.
 func withReference(page string, programs []command) (string, error) {
 	written, _, found := strings.Cut(page, marker)
 	if !found {
@@ -31,21 +33,42 @@ func withReference(page string, programs []command) (string, error) {
 	}
 	var b strings.Builder
 	b.WriteString(written + marker + "\n## Commands\n\n" + commands(programs))
-	for _, program := range programs {
+	ofFirst := flagRows(programs[0])
+	for i, program := range programs {
+		var shared, own []string
+		for _, row := range flagRows(program) {
+			if i > 0 && slices.Contains(ofFirst, row) {
+				shared = append(shared, row.name)
+			} else {
+				own = append(own, "| "+row.name+" | "+row.cells+" |\n")
+			}
+		}
 		fmt.Fprintf(&b, "\n## %s\n\n| Flag | Variable | Default | Description |\n| --- | --- | --- | --- |\n", program.Use)
-		for _, f := range program.Flags {
-			if f.Name == "help" || f.Name == "help-all" || f.Name == "version" { // not settings
-				continue
-			}
-			value := ""
-			if f.Default != "" {
-				value = "`" + f.Default + "`"
-			}
-			usage := strings.ReplaceAll(escape(f.Usage+choices(f.Type)), "|", `\|`)
-			fmt.Fprintf(&b, "| `--%s` | `%s` | %s | %s |\n", f.Name, config.EnvName(f.Name), value, usage)
+		b.WriteString(strings.Join(own, ""))
+		if len(shared) > 0 {
+			fmt.Fprintf(&b, "\nIt also has these flags of [%[1]s](#%[1]s): %s.\n", programs[0].Use, strings.Join(shared, ", "))
 		}
 	}
 	return b.String(), nil
+}
+
+// flagRow is a flag's name and the other cells of its row, in Markdown.
+type flagRow struct{ name, cells string }
+
+func flagRows(program command) (rows []flagRow) {
+	for _, f := range program.Flags {
+		if f.Name == "help" || f.Name == "help-all" || f.Name == "version" { // not settings
+			continue
+		}
+		value := ""
+		if f.Default != "" {
+			value = "`" + f.Default + "`"
+		}
+		usage := strings.ReplaceAll(escape(f.Usage+choices(f.Type)), "|", `\|`)
+		cells := fmt.Sprintf("`%s` | %s | %s", config.EnvName(f.Name), value, usage)
+		rows = append(rows, flagRow{name: "`--" + f.Name + "`", cells: cells})
+	}
+	return rows
 }
 
 // commands returns the table of all runnable commands.
