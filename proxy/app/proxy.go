@@ -140,7 +140,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	}
 	deps.Run = cmp.Or(deps.Run, uint64(host.Now().UnixNano()))
 	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
-	p.wire(deps, listeners)
+	p.wire(deps, listeners) //nolint:contextcheck // each stream has its own context
 	sent, received := p.metrics.Bytes()
 	codec, requestBytesMax := wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received), int(config.RequestBytesMax)+requestOverhead
 	p.local = inprocess.New(codec, requestBytesMax)
