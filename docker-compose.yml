@@ -182,13 +182,26 @@ services:
       TMPDIR: /data
       HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
       # HAProxy names the client. Docker takes its address from one of these networks.
-      HOLDFAST_TRUSTED_FORWARDERS: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+      # Set this to an empty value if you replace HAProxy 2.6 with a later version; see haproxy.cfg.
+      HOLDFAST_TRUSTED_FORWARDERS: ${HOLDFAST_TRUSTED_FORWARDERS-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
       HOLDFAST_SPREAD_STREAMS: ${HOLDFAST_SPREAD_STREAMS:-true}
       # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
       HOLDFAST_DRAIN_TIMEOUT: 5s
       HOLDFAST_TRACE_KEYS: ${HOLDFAST_TRACE_KEYS:-full}
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
+    # The variables that affect Holdfast's containers, so that `make compose-update` can keep them.
+    labels:
+      HOLDFAST_ADVERTISE_CLIENT_URLS: ${HOLDFAST_ADVERTISE_CLIENT_URLS-unset}
+      HOLDFAST_CERTS_DIR: ${HOLDFAST_CERTS_DIR-unset}
+      HOLDFAST_GO_IMAGE: ${HOLDFAST_GO_IMAGE-unset}
+      HOLDFAST_JAEGER_PORT: ${HOLDFAST_JAEGER_PORT-unset}
+      HOLDFAST_OTLP_ENDPOINT: ${HOLDFAST_OTLP_ENDPOINT-unset}
+      HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO-unset}
+      HOLDFAST_SPREAD_STREAMS: ${HOLDFAST_SPREAD_STREAMS-unset}
+      HOLDFAST_TAG: ${HOLDFAST_TAG-unset}
+      HOLDFAST_TRACE_KEYS: ${HOLDFAST_TRACE_KEYS-unset}
+      HOLDFAST_TRUSTED_FORWARDERS: ${HOLDFAST_TRUSTED_FORWARDERS-unset}
     # For the values of a large undo in the console. The files have no names, so proxies can share it.
     volumes: ["proxy-scratch:/data"]
     # The same check as HAProxy's. During an alarm, reads still work and clients must be able to

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Rebuilds Holdfast's images, and replaces the containers of a running Compose system one at a time.
-# It needs the variables with which the system was started, such as COMPOSE_PROJECT_NAME, and reads:
+# COMPOSE_PROJECT_NAME selects another project than the default one. The script also reads:
 #
 #   BUILD           docker (as `up --build` does), host (as `make images` does) or none. The default
 #                   is the way in which the running images were built.
@@ -28,8 +28,8 @@ list() {
 	docker ps --filter "label=com.docker.compose.project=$project" --filter label=com.docker.compose.oneoff=False "$@"
 }
 containers() { list --all --quiet --filter "label=com.docker.compose.service=$1"; }
-# services PATTERN ARGUMENT...: prints the matching services that have a container.
-services() { list "${@:2}" --format '{{.Label "com.docker.compose.service"}}' | sort -u | grep -Ex "$1" || true; }
+# services PATTERN: prints the matching services that have a container.
+services() { list --all --format '{{.Label "com.docker.compose.service"}}' | sort -u | grep -Ex "$1" || true; }
 
 # state CONTAINER: prints the health of a running container, and the status of any other.
 state() { inspect "$1" '{{if eq .State.Status "running"}}{{.State.Health.Status}}{{else}}{{.State.Status}}{{end}}'; }
@@ -59,12 +59,15 @@ up() {
 	output=$(compose up --detach --no-deps --no-build "$@" 2>&1) || fail "stopped, because Compose failed: $output"
 }
 
-# recreate SERVICE: replaces a container that has a volume to itself, and so must stop first.
+# recreate SERVICE...: replaces containers that each have their own volume, and so must stop first.
 recreate() {
-	up --force-recreate "$1"
-	await_health "$(containers "$1")" || fail "stopped, because the new container of $1 is not healthy." \
-		"Its data is kept, and the other containers keep running. Fix the cause and run the update again."
-	say "replaced $1"
+	local service
+	up --force-recreate "$@"
+	for service; do
+		await_health "$(containers "$service")" || fail "stopped, because the new container of $service is not healthy." \
+			"Its data is kept, and the other containers keep running. Fix the cause and run the update again."
+		say "replaced $service"
+	done
 }
 
 # roll SERVICE: replaces each container of a stateless service once its successor is healthy.
@@ -93,13 +96,13 @@ remove_surplus() {
 # update_voters: replaces the unhealthy voters, and then each healthy one while all the others are healthy.
 update_voters() {
 	local voters voter other broken=() healthy=()
-	voters=$(services 'consensus-[0-9]+' --all)
+	voters=$(services 'consensus-[0-9]+')
 	for voter in $voters; do
-		if passes_check "$(containers "$voter")"; then healthy+=("$voter"); else broken+=("$voter"); fi
+		if await_health "$(containers "$voter")"; then healthy+=("$voter"); else broken+=("$voter"); fi
 	done
 	if [ ${#broken[@]} -gt 0 ]; then # together, because each may need the others for a quorum
 		say "replacing the unhealthy members first: ${broken[*]}"
-		up --force-recreate "${broken[@]}"
+		recreate "${broken[@]}"
 	fi
 	for voter in ${healthy[@]+"${healthy[@]}"}; do
 		for other in $(compose config --services | grep -Ex 'consensus-[0-9]+'); do
@@ -119,6 +122,21 @@ COMPOSE_FILE=${COMPOSE_FILE:-$(label "$sample" com.docker.compose.project.config
 export COMPOSE_FILE
 say "updating the project $project from $COMPOSE_FILE"
 
+# A variable keeps the value that it had at the start, unless the environment or .env sets it.
+while IFS='=' read -r variable value; do
+	[[ $variable =~ ^HOLDFAST_[A-Z_]+$ && $value != unset && -z ${!variable+set} ]] || continue
+	! grep -qsE "^(export )?$variable=" .env || continue
+	say "keeping $variable=$value"
+	export "$variable=$value"
+done <<<"$(inspect "$sample" '{{range $name, $value := .Config.Labels}}{{$name}}={{println $value}}{{end}}')"
+
+# Docker's names are unique, so a container that never starts serves as a lock.
+lock=$project-update-lock
+docker create --name "$lock" "$(inspect "$sample" '{{.Image}}')" >/dev/null ||
+	fail "another update is running. If it was killed, run \`docker rm $lock\`."
+surplus=
+trap 'remove_surplus || true; docker rm "$lock" >/dev/null' EXIT
+
 if [ -z "${BUILD:-}" ]; then
 	BUILD=host
 	[ "$(label "$sample" org.opencontainers.image.revision)" != unknown ] || BUILD=docker
@@ -129,13 +147,6 @@ host) make --no-print-directory images ;;
 none) ;;
 *) fail "BUILD is \"$BUILD\": set it to docker, host or none" ;;
 esac || fail "the build failed, and no container was replaced"
-
-# Docker's names are unique, so a container that never starts serves as a lock.
-lock=$project-update-lock
-docker create --name "$lock" "$(inspect "$sample" '{{.Image}}')" >/dev/null ||
-	fail "another update is running. If it was killed, run \`docker rm $lock\`."
-surplus=
-trap 'remove_surplus || true; docker rm "$lock" >/dev/null' EXIT
 
 update_voters
 for service in $(services 'replica-[0-9]+'); do recreate "$service"; done

@@ -53,7 +53,7 @@ func startHolders(t *testing.T, dial func() *clientv3.Client) *holders {
 		require.NoError(t, err)
 		renewals, err := client.KeepAlive(ctx, lease.ID)
 		require.NoError(t, err)
-		watch := client.Watch(ctx, h.key)
+		watch := client.Watch(clientv3.WithRequireLeader(ctx), h.key)
 		running.Go(func() { fail(h.follow(i, watch)) })
 		running.Go(func() {
 			for range renewals {

@@ -54,6 +54,7 @@ func TestSecureUpdate(t *testing.T) {
 	h := startHolders(t, func() *clientv3.Client { return e.dialTLS(t, clientFiles(dir, "root")) })
 	defer h.stop()
 	e.streamsSpread(t, h)
+	e.env = nil // the update must remember the directory of the certificates
 	e.replacesAll(t, h, updatedServices())
 }
 
