@@ -48,6 +48,7 @@ var shapes = []shape{
 		name: "split", chart: chartDir, members: "consensus",
 		flags: []string{withOptions, "--set=nats.image=holdfast/nats:" + imageTag},
 		steps: slices.Concat(commonSteps, []step{
+			{name: "spread-streams", run: spreadStreams},
 			{name: "renew-certificates", run: renewCertificates},
 			{name: "restore-snapshot", run: restoreSnapshot, interrupts: true},
 		}),
@@ -69,6 +70,7 @@ var shapes = []shape{
 			{name: "dns-outage", run: behindBalancer(withoutFailures(dnsOutage))},
 			{name: "restart-proxies", run: behindBalancer(withoutFailures(restartProxies))},
 			{name: "scale-proxies", run: behindBalancer(withoutFailures(scaleProxies))},
+			{name: "spread-streams", run: behindBalancer(spreadStreams)},
 			{name: "restart-balancers", run: behindBalancer(withoutFailures(restartBalancers))},
 			{name: "remove-balancer", run: behindBalancer(withoutFailures(removeBalancer))},
 		},
