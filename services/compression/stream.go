@@ -36,9 +36,10 @@ const (
 type Encoder struct {
 	finder lz.Finder
 	// history ends with the last windowBytes of the frame's messages. It is empty before the frame's header is written.
-	history []byte
-	out     []byte
-	backoff Backoff
+	history  []byte
+	out      []byte
+	backoff  Backoff
+	verifier verifier
 }
 
 // Wants reports whether to compress a message of the given size. It declines most messages while they do not shrink.
@@ -87,14 +88,24 @@ func (e *Encoder) startFrame() {
 	const magic, noOptions, windowBitsMin = 0xfd2fb528, 0, 10
 	e.out = append(binary.LittleEndian.AppendUint32(e.out, magic), noOptions, (windowBits-windowBitsMin)<<3)
 	e.finder.Reset(tableBits)
+	e.verifier.restart()
 	if e.history == nil {
 		e.history = make([]byte, 0, historyBytes)
 	}
 }
 
-// encodeBlock writes the history from start on as one block, and returns its end.
+// encodeBlock writes the history from start on as one block, and returns its end. It leaves the block
+// uncompressed unless the verifier accepts it.
 func (e *Encoder) encodeBlock(start int) int {
-	e.out = appendBlock(e.out, e.history[start:], e.finder.Find(e.history, start, 0, windowBytes))
+	data, at := e.history[start:], len(e.out)
+	e.out = appendBlock(e.out, data, e.finder.Find(e.history, start, 0, windowBytes))
+	unverified := e.out[at:]
+	if start == 0 { // with the frame's header
+		unverified = e.out
+	}
+	if !e.verifier.accepts(unverified, data) {
+		e.out = appendBlock(e.out[:at], data, nil)
+	}
 	return len(e.history)
 }
 
@@ -108,15 +119,12 @@ type Decoder struct {
 }
 
 // Decode returns the next message, of the given size, in a new slice. After an error only Restart may be called.
-func (d *Decoder) Decode(compressed []byte, size int) (_ []byte, err error) {
+func (d *Decoder) Decode(compressed []byte, size int) ([]byte, error) {
 	if size <= 0 || size > MessageBytesMax {
 		return nil, fmt.Errorf("it expands to %d bytes, expected 1 to %d", size, MessageBytesMax)
 	}
-	d.in.Reset(compressed)
-	if d.decoder == nil { // without concurrency, it starts no goroutine and reads only the blocks that it is asked for
-		if d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytesMax)); err != nil {
-			return nil, err
-		}
+	if err := d.feed(compressed); err != nil {
+		return nil, err
 	}
 	plain := make([]byte, size)
 	if _, err := io.ReadFull(d.decoder, plain); err != nil {
@@ -126,6 +134,15 @@ func (d *Decoder) Decode(compressed []byte, size int) (_ []byte, err error) {
 		return nil, errors.New("it expands to more than the announced size")
 	}
 	return plain, nil
+}
+
+// feed gives the decoder the next bytes of the frame.
+func (d *Decoder) feed(compressed []byte) (err error) {
+	d.in.Reset(compressed)
+	if d.decoder == nil { // without concurrency, it starts no goroutine and reads only the blocks that it is asked for
+		d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytesMax))
+	}
+	return err
 }
 
 // Restart releases the Decoder's memory, and makes it expect the start of a frame.
