@@ -93,7 +93,7 @@ type Config struct {
 // Defaults.
 const (
 	defaultClientURL  = "http://localhost:2379"
-	defaultFeedBuffer = 16 << 20
+	defaultFeedBuffer = 4 << 20
 	// slowLinkRate is half of a 1 Gbit/s link. A lower snapshot rate reflects the network's capacity, so it also
 	// applies to urgent snapshots.
 	slowLinkRate = 64 << 20

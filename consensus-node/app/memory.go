@@ -21,7 +21,8 @@ func (n *Node) trackMemory() {
 // feedBufferBytes returns --feed-buffer-bytes. The default shrinks with the budget.
 func (n *Node) feedBufferBytes() int {
 	if n.cfg.FeedBufferBytes == defaultFeedBuffer {
-		return n.deps.Memory.Scale(defaultFeedBuffer)
+		const least = 1 << 20
+		return max(n.deps.Memory.Scale(defaultFeedBuffer), least)
 	}
 	return int(n.cfg.FeedBufferBytes)
 }

@@ -19,12 +19,12 @@ import (
 
 // Minimum heap growth between two collections, as a percentage of the live heap and in bytes.
 const (
-	percentMin  = 50
+	percentMin  = 33
 	headroomMin = 8 << 20
 )
 
 // Pace adjusts the heap headroom for the lifetime of the process. The headroom is at least 8 MiB
-// and half the live heap, and at most the larger of headroomMax bytes and the live heap. Call it once.
+// and a third of the live heap, and at most the larger of headroomMax bytes and the live heap. Call it once.
 //
 // Unless GOMEMLIMIT is set, Pace derives the runtime's memory limit from that of the process's cgroup. It lowers
 // headroomMax to an eighth of the limit. If GOGC is set, it leaves the headroom alone.
@@ -91,10 +91,10 @@ func (p *pacer) adjust(live uint64) {
 
 // Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the headroom grows
 // by a quarter. It shrinks by a fifth below half the target, or if an interval lasted at least the constant
-// long and collection took under 5% of its wall time. The headroom changes by one step per cpuSecondsPerStep of
+// long and collection took under half that share of its wall time. The headroom changes by one step per cpuSecondsPerStep of
 // CPU time, so that a short burst does not leave a heap sized for sustained load.
 const (
-	shareOfTime       = 10
+	shareOfTime       = 6
 	cpuSecondsPerStep = 0.1
 	long              = 5 * time.Second
 )

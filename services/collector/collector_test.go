@@ -37,7 +37,7 @@ func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
 	}
 	require.Equal(t, 100*mib, dear())
 	require.Equal(t, 80*mib, cheap())
-	require.Equal(t, 80*mib, after(time.Second, 0.016, 0.184), "in between it stays")
+	require.Equal(t, 80*mib, after(time.Second, 0.024, 0.176), "in between it stays")
 	require.False(t, b.after(time.Second, live, 0.010, 0.040), "too little to judge by")
 	require.Equal(t, 64*mib, after(long, 0.010, 0.010), "a few collections in a long time may cost what they like")
 	require.Equal(t, 80*mib, after(long, 1, 4), "if it is not much")
@@ -47,7 +47,7 @@ func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
 	require.Equal(t, headroomMin, cheap())
 	require.Equal(t, headroomMin, after(long, 0, 0))
 	live = 400 * mib
-	require.Equal(t, 200*mib, cheap(), "half of what is in use")
+	require.Equal(t, 132*mib, cheap(), "a third of what is in use")
 	for range 4 {
 		dear()
 	}

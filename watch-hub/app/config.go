@@ -41,7 +41,7 @@ type Config struct {
 
 const (
 	defaultPeerURL     = "http://localhost:2380"
-	defaultWatchBuffer = 16 << 20
+	defaultWatchBuffer = 4 << 20
 
 	// WatchBufferBytesMin is the minimum value of Config.WatchBufferBytes.
 	WatchBufferBytesMin = 1 << 20

@@ -96,7 +96,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 	}
 	windowBytes := int(config.WatchBufferBytes)
 	if windowBytes == defaultWatchBuffer {
-		windowBytes = deps.Memory.Scale(windowBytes)
+		windowBytes = max(deps.Memory.Scale(windowBytes), WatchBufferBytesMin)
 	}
 	h.engine = engine.New(engine.Config{
 		Name: config.Name, WindowBytes: windowBytes, Limits: hub.DefaultLimits(), Egress: egress.DefaultLimits(), Memory: deps.Memory,
