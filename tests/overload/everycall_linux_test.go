@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -185,6 +186,18 @@ func (c *container) tryEveryCall(t *testing.T, listFits bool) {
 	c.try(t, txnCall, object{"compare": []object{differs}, "success": []object{put}}, true)
 	c.try(t, deleteCall, remove, false)
 	c.try(t, leaseCall, object{"ID": 1, "keys": true}, true)
+	c.within(t, "concurrent keys of a lease", func(t *testing.T) {
+		group, ctx := errgroup.WithContext(bounded(t))
+		for range 8 {
+			group.Go(func() error {
+				_, err := postAndRead(ctx, c.endpoint+"/v3/"+leaseCall.path, object{"ID": 1, "keys": true})
+				return err
+			})
+		}
+		require.NoError(t, group.Wait())
+	})
+	ownKeys := slices.Repeat([]object{{"request_range": object{"key": own, "keys_only": true}}}, 120)
+	c.try(t, txnCall, object{"success": append([]object{put}, ownKeys...)}, true)
 	for _, m := range []method{hashCall, snapshotCall, defragCall} {
 		c.try(t, m, object{}, true)
 	}

@@ -6,17 +6,17 @@ import (
 	"log/slog"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -78,23 +78,20 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	if err != nil {
 		return nil, err
 	}
-	var response pb.LeaseTimeToLiveResponse
-	if err := proto.Unmarshal(answer.GetResponse(), &response); err != nil {
+	const idField, ttlField protowire.Number = 2, 3
+	encoded := answer.GetResponse() // its keys would take several times their size if they were decoded
+	if !wire.EachBytes(encoded, func(protowire.Number, []byte) bool { return true }) {
 		return nil, status.Error(codes.Internal, "proxy: malformed LeaseTimeToLive response from the consensus node")
 	}
-	if response.GetTTL() == -1 {
+	if int64(wire.PeekVarint(encoded, ttlField)) == -1 {
 		return answer, nil
 	}
-	if response.TTL, err = s.remaining(ctx, response.GetID()); err != nil {
+	ttl, err := s.remaining(ctx, int64(wire.PeekVarint(encoded, idField)))
+	if err != nil || ttl == -1 {
 		return nil, err
 	}
-	if response.GetTTL() == -1 {
-		return nil, nil //nolint:nilnil // see the doc comment
-	}
-	encoded, err := proto.Marshal(&response)
-	if err != nil {
-		return nil, status.Error(codes.Internal, "proxy: "+err.Error())
-	}
+	// The last occurrence of a field counts.
+	encoded = protowire.AppendVarint(protowire.AppendTag(encoded, ttlField, protowire.VarintType), uint64(ttl))
 	return &consensusv1.Answer{Response: encoded, Revision: answer.GetRevision()}, nil
 }
 

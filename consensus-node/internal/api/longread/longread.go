@@ -58,8 +58,8 @@ func New(memory *fair.Budget, processors int, otherWork func() uint64) *Schedule
 	return s
 }
 
-// TryHold takes the memory for the key-values that a write loads, and returns the function that releases it.
-// It returns nil if the write must use Hold.
+// TryHold takes the memory for a write or a list of leases, and returns the function that releases it.
+// It returns nil if the caller must use Hold.
 func (s *Scheduler) TryHold(bytes int64) (release func()) {
 	release = func() { s.unqueued.Add(-bytes) }
 	if s.unqueued.Add(bytes) > s.budget.Size()/unqueuedShare {

@@ -163,6 +163,8 @@ type work struct {
 	task taskFunc
 	// long gives a read its own goroutine. For a keyRead, the number of keys decides instead.
 	long bool
+	// memory, if set, returns the bytes that a long read needs to build and encode its response.
+	memory func(*node.View) int64
 
 	// change is a change of the member list.
 	change *membership.Change

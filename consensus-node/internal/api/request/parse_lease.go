@@ -3,6 +3,7 @@ package request
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/host"
 )
 
@@ -47,29 +49,43 @@ func (p *parser) revoke(call *consensusv1.Call, request *pb.LeaseRevokeRequest) 
 }
 
 func (p *parser) timeToLive(_ *consensusv1.Call, request *pb.LeaseTimeToLiveRequest) (work, error) {
-	return work{linear: true, long: request.GetKeys(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
+	w := work{linear: true, long: request.GetKeys()}
+	if request.GetKeys() {
+		w.memory = func(view *node.View) int64 {
+			return builtKeyBytes * int64(view.Leases.KeysUpTo(request.GetID(), math.MaxInt))
+		}
+	}
+	w.read = func(_ context.Context, view *node.View) (proto.Message, error) {
 		response := &pb.LeaseTimeToLiveResponse{Header: p.backend.Header(view.KV.Revision()), ID: request.GetID(), TTL: -1}
 		if lease, ok := view.Leases.Get(request.GetID()); ok {
 			// Only the lease-service that owns the lease knows the remaining TTL. The granted TTL is its
 			// upper limit.
 			response.GrantedTTL, response.TTL = lease.TTLS, lease.TTLS
 			if request.GetKeys() {
-				response.Keys = view.Leases.Keys(request.GetID())
+				keys := view.Leases.KeyStrings(request.GetID())
+				response.Keys = make([][]byte, len(keys))
+				for i, key := range keys {
+					response.Keys[i] = buffers.Bytes(key)
+				}
 			}
 		}
 		return response, nil
-	}}, nil
+	}
+	return w, nil
 }
 
 func (p *parser) leases(call *consensusv1.Call, _ *pb.LeaseLeasesRequest) (work, error) {
-	return work{linear: !call.GetLocal(), long: true, read: func(_ context.Context, view *node.View) (proto.Message, error) {
+	w := work{linear: !call.GetLocal(), long: true}
+	w.memory = func(view *node.View) int64 { return builtKeyBytes * int64(view.Leases.Len()) }
+	w.read = func(_ context.Context, view *node.View) (proto.Message, error) {
 		response := &pb.LeaseLeasesResponse{Header: p.backend.Header(view.KV.Revision())}
 		leases, _ := view.Leases.Page(0, view.Leases.Len())
 		for _, lease := range leases {
 			response.Leases = append(response.Leases, &pb.LeaseStatus{ID: lease.ID})
 		}
 		return response, nil
-	}}, nil
+	}
+	return w, nil
 }
 
 // idSource generates IDs that are unique across members and restarts: 16 bits of the member ID, 40 bits

@@ -19,7 +19,8 @@ type read struct {
 	*arrival
 	call    *consensusv1.Call
 	keys    keyRead
-	run     readFunc // set if keys is not
+	run     readFunc               // set if keys is not
+	memory  func(*node.View) int64 // see work
 	wait    readWait
 	long    bool           // it runs on its own goroutine, and can be cancelled
 	turn    *longread.Read // set once a long read of keys has been admitted
@@ -31,6 +32,13 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	if r.run == nil {
 		data, err := r.dispatcher.encodeKeys(r.ctx, view, r.keys, r.turn, int(r.call.GetResponseBytesMax()), nil)
 		return data, view.KV.Revision(), err
+	}
+	if r.memory != nil {
+		release, err := r.dispatcher.LongReads.Hold(r.ctx, claimOf(r.call, r.memory(view)))
+		if err != nil {
+			return nil, 0, err
+		}
+		defer release()
 	}
 	response, err := r.run(r.ctx, view)
 	if err != nil {
@@ -46,6 +54,7 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 func (a *arrival) startRead(call *consensusv1.Call, w work) read {
 	d := a.dispatcher
 	r := read{arrival: a, call: call, keys: w.keys, run: w.read, long: w.long || w.keys.visitsMany(d.backend.Node.Keys(), call)}
+	r.memory = w.memory
 	r.wait = d.lag.waitFor(readTraits{linear: w.linear, keys: w.read == nil, periodic: call.GetPeriodic() && !r.long})
 	if r.wait == redirectToLeader {
 		a.answer(call, d.backend.Redirect(a.ctx, call, d.backend.Raft.Status().Leader))

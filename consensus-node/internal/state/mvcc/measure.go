@@ -118,9 +118,12 @@ func (m *txnMeasure) op(op *pb.RequestOp) Size {
 		size.Deleted = m.view.count(keys, m.view.rev)
 	}
 	for _, put := range m.puts {
-		if !req.GetCountOnly() && keys.covers(put.GetKey()) {
+		if !req.GetCountOnly() && req.GetRevision() <= 0 && keys.covers(put.GetKey()) {
 			size.Keys++
-			size.Bytes += int64(len(put.GetKey()) + len(put.GetValue()))
+			size.Bytes += int64(len(put.GetKey()))
+			if !req.GetKeysOnly() {
+				size.Bytes += int64(len(put.GetValue()))
+			}
 		}
 	}
 	return size
