@@ -4,24 +4,16 @@ package compression
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 
 	"github.com/klauspost/compress/zstd"
-
-	"github.com/holdfastdb/holdfast/services/internal/lz"
 )
 
 const (
 	// windowBytes is how far back a message can refer, which determines the memory of both sides.
-	windowBits  = 18
-	windowBytes = 1 << windowBits
-	// historyBytes is the size of an Encoder's buffer. The window is moved to its start whenever a block may not fit.
-	historyBytes = 2*windowBytes + blockBytesMax
-	// tableBits gives an Encoder an index of 64 KiB.
-	tableBits = 14
+	windowBytes = 256 << 10
 	// WindowBytesMax is the largest window that a Decoder accepts.
 	WindowBytesMax = 1 << 20
 	// MessageBytesMax limits a message. It allows for a request of the default maximum size.
@@ -34,12 +26,9 @@ const (
 
 // Encoder compresses the messages of one frame. The zero value is ready to use, and allocates on first use.
 type Encoder struct {
-	finder lz.Finder
-	// history ends with the last windowBytes of the frame's messages. It is empty before the frame's header is written.
-	history  []byte
-	out      []byte
-	backoff  Backoff
-	verifier verifier
+	encoder *zstd.Encoder
+	out     bytes.Buffer
+	backoff Backoff
 }
 
 // Wants reports whether to compress a message of the given size. It declines most messages while they do not shrink.
@@ -55,62 +44,40 @@ func Bound(size int) int {
 
 // Encode returns the compressed concatenation of parts, which is valid until the next call. The caller must deliver it
 // even if it is larger.
-func (e *Encoder) Encode(parts ...[]byte) ([]byte, error) {
-	if e.out = e.out[:0]; cap(e.out) > keptBytesMax {
-		e.out = nil
-	}
-	size, start := 0, len(e.history) // history[start:] is the next block
-	for _, part := range parts {
-		size += len(part)
-		for len(part) > 0 {
-			if len(e.history) == 0 {
-				e.startFrame()
-			}
-			if len(e.history) == start && start+blockBytesMax > cap(e.history) {
-				e.finder.Discard(start - windowBytes)
-				e.history, start = append(e.history[:0], e.history[start-windowBytes:]...), windowBytes
-			}
-			n := min(len(part), start+blockBytesMax-len(e.history))
-			if e.history, part = append(e.history, part[:n]...), part[n:]; len(e.history)-start == blockBytesMax {
-				start = e.encodeBlock(start)
-			}
+func (e *Encoder) Encode(parts ...[]byte) (_ []byte, err error) {
+	if e.encoder == nil {
+		e.encoder, err = zstd.NewWriter(&e.out,
+			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes),
+			zstd.WithLowerEncoderMem(true), zstd.WithEncoderConcurrency(1),
+			zstd.WithNoEntropyCompression(true), // both sides would build a Huffman table for each write
+			zstd.WithEncoderCRC(false))          // the frame never ends, so no checksum would be sent
+		if err != nil {
+			return nil, err
 		}
 	}
-	if start < len(e.history) {
-		e.encodeBlock(start)
+	if e.out.Reset(); e.out.Cap() > keptBytesMax {
+		e.out = bytes.Buffer{}
 	}
-	e.backoff.Useful(size, len(e.out))
-	return e.out, nil
-}
-
-// startFrame writes the header of a frame without a size or a checksum, because it never ends.
-func (e *Encoder) startFrame() {
-	const magic, noOptions, windowBitsMin = 0xfd2fb528, 0, 10
-	e.out = append(binary.LittleEndian.AppendUint32(e.out, magic), noOptions, (windowBits-windowBitsMin)<<3)
-	e.finder.Reset(tableBits)
-	e.verifier.restart()
-	if e.history == nil {
-		e.history = make([]byte, 0, historyBytes)
+	size := 0
+	for _, part := range parts {
+		if _, err := e.encoder.Write(part); err != nil {
+			return nil, err
+		}
+		size += len(part)
 	}
-}
-
-// encodeBlock writes the history from start on as one block, and returns its end. It leaves the block
-// uncompressed unless the verifier accepts it.
-func (e *Encoder) encodeBlock(start int) int {
-	data, at := e.history[start:], len(e.out)
-	e.out = appendBlock(e.out, data, e.finder.Find(e.history, start, 0, windowBytes))
-	unverified := e.out[at:]
-	if start == 0 { // with the frame's header
-		unverified = e.out
+	if err := e.encoder.Flush(); err != nil {
+		return nil, err
 	}
-	if !e.verifier.accepts(unverified, data) {
-		e.out = appendBlock(e.out[:at], data, nil)
-	}
-	return len(e.history)
+	e.backoff.Useful(size, e.out.Len())
+	return e.out.Bytes(), nil
 }
 
 // Restart makes the next message start a new frame.
-func (e *Encoder) Restart() { e.history = e.history[:0] }
+func (e *Encoder) Restart() {
+	if e.encoder != nil {
+		e.encoder.Reset(&e.out)
+	}
+}
 
 // Decoder expands the messages of one frame. The zero value is ready to use.
 type Decoder struct {
@@ -119,12 +86,15 @@ type Decoder struct {
 }
 
 // Decode returns the next message, of the given size, in a new slice. After an error only Restart may be called.
-func (d *Decoder) Decode(compressed []byte, size int) ([]byte, error) {
+func (d *Decoder) Decode(compressed []byte, size int) (_ []byte, err error) {
 	if size <= 0 || size > MessageBytesMax {
 		return nil, fmt.Errorf("it expands to %d bytes, expected 1 to %d", size, MessageBytesMax)
 	}
-	if err := d.feed(compressed); err != nil {
-		return nil, err
+	d.in.Reset(compressed)
+	if d.decoder == nil { // without concurrency, it starts no goroutine and reads only the blocks that it is asked for
+		if d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytesMax)); err != nil {
+			return nil, err
+		}
 	}
 	plain := make([]byte, size)
 	if _, err := io.ReadFull(d.decoder, plain); err != nil {
@@ -134,15 +104,6 @@ func (d *Decoder) Decode(compressed []byte, size int) ([]byte, error) {
 		return nil, errors.New("it expands to more than the announced size")
 	}
 	return plain, nil
-}
-
-// feed gives the decoder the next bytes of the frame.
-func (d *Decoder) feed(compressed []byte) (err error) {
-	d.in.Reset(compressed)
-	if d.decoder == nil { // without concurrency, it starts no goroutine and reads only the blocks that it is asked for
-		d.decoder, err = zstd.NewReader(&d.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(WindowBytesMax))
-	}
-	return err
 }
 
 // Restart releases the Decoder's memory, and makes it expect the start of a frame.

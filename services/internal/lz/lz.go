@@ -1,7 +1,6 @@
-// Package lz finds the parts of new data that repeat earlier data. That is the first step of both compressed formats
-// that Holdfast writes, Zstandard and S2.
+// Package lz finds the parts of new data that repeat earlier data. That is the first step of writing S2.
 //
-// The library's encoders are made for large inputs. They build tables for each block or each dictionary, which
+// The library's encoders are made for large inputs. They build tables for each dictionary, which
 // takes longer than to encode a value of a few kilobytes that is mostly a copy of an earlier one.
 package lz
 
@@ -52,13 +51,6 @@ func (f *Finder) Index(data []byte, start, end, stride int) {
 	}
 	for data = data[:end]; start+word <= len(data); start += stride {
 		table[hash(load(data, start))&(len(table)-1)] = uint32(start)
-	}
-}
-
-// Discard adjusts the recorded positions after the caller has removed n bytes from the start of the buffer.
-func (f *Finder) Discard(n int) {
-	for i, at := range f.table {
-		f.table[i] = max(at, uint32(n)) - uint32(n)
 	}
 }
 
