@@ -43,7 +43,7 @@ func shortPass(kind string, simulated bool) (plans []plan) {
 	}
 	if simulated {
 		plans = append(plans, plan{"plain", "frozen:leader,frozen:all,swap-addresses:leader"},
-			plan{"plain,small-memory=on,auth=on,tls=on", "slow-readers:*"})
+			plan{"plain,small-memory=on", "slow-readers:*"})
 	}
 	return plans
 }

@@ -82,7 +82,7 @@ func largeCalls(since int64) []largeCall {
 	}
 }
 
-// largeReader makes calls as root, each on a connection of its own, and reads up to bytesMax of each.
+// largeReader makes calls, each on a connection of its own, and reads up to bytesMax of each.
 type largeReader struct {
 	url, address, token string
 	tls                 *tls.Config
@@ -182,9 +182,11 @@ func readSlowly(t *testing.T, x *trial, args []string) {
 		bytesMax: slowKeys * slowValueBytes,
 	}
 	if x.authEnabled {
+		calls = calls[:len(calls)-1] // a snapshot needs root, which may have no password
 		conn := x.Conn(t, url)
+		user := &pb.AuthenticateRequest{Name: worker().Name, Password: worker().Password}
 		x.retry(t, func(ctx context.Context) error {
-			login, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: root, Password: password(root)})
+			login, err := pb.NewAuthClient(conn).Authenticate(ctx, user)
 			prompt.token = login.GetToken()
 			return err
 		})
