@@ -24,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 // withLimit restarts the named processes with a memory limit of their own, and returns c.
@@ -102,13 +103,16 @@ func TestSlowRangeStreamsDelayNoOtherClient(t *testing.T) {
 	})
 }
 
-// Each burst is about twice the memory limit of every process.
+// Each burst exceeds the memory limit of every process.
 func TestBurstsOfSmallCallsWait(t *testing.T) { sim.Parallel(t, burstsOfSmallCalls) }
 
 func burstsOfSmallCalls(t *testing.T) {
 	debug.SetMemoryLimit(math.MaxInt64) // that of the whole world, with its clients
-	const calls, valueBytes = 2000, 60_000
-	c := withLimit(t, framework.Split(t, framework.Options{}), "64MiB", "n1", "n2", "n3", "proxy1")
+	const calls, valueBytes = 600, 60_000
+	c := withLimit(t, framework.Split(t, framework.Options{}), "32MiB", "n1", "n2", "n3", "proxy1")
+	for _, name := range []string{"n1", "n2", "n3"} {
+		world.Current().Machine(name).SetSyncTime(5 * time.Millisecond)
+	}
 	kv := pb.NewKVClient(c.Conn(t, c.ClientURL("proxy1")))
 	burst := func(call func(ctx context.Context, key []byte) error) {
 		group, ctx := errgroup.WithContext(bounded(t))

@@ -1,13 +1,14 @@
 package admin
 
 import (
-	"context"
 	"runtime"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/peer"
 
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -17,15 +18,19 @@ func TestMemoryReturnsWhenAResponseIsWrittenOrDropped(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		const bytes = 1 << 20
 		m := NewMemory(fair.NewBudget(budgetShare * bytes))
-		ctx := context.WithValue(t.Context(), connectionKey{}, &connection{open: t.Context()})
-		release, err := m.reserve(ctx, bytes)
+		ctx := peer.NewContext(t.Context(), &peer.Peer{LocalAddr: &connection{}})
+		send := func(reserved *reservation) mem.BufferSlice {
+			defer reserved.release()
+			return reserved.send(make([]byte, bytes))
+		}
+		reserved, err := m.reserve(ctx, bytes)
 		require.NoError(t, err)
-		response := releasedWhenWritten(make([]byte, bytes), release)
-		waiting := make(chan func(), 1)
+		response := send(reserved)
+		waiting := make(chan *reservation, 1)
 		go func() {
-			release, err := m.reserve(ctx, bytes)
+			reserved, err := m.reserve(ctx, bytes)
 			assert.NoError(t, err)
-			waiting <- release
+			waiting <- reserved
 		}()
 		answered := func() bool {
 			runtime.GC()
@@ -35,7 +40,7 @@ func TestMemoryReturnsWhenAResponseIsWrittenOrDropped(t *testing.T) {
 		runtime.KeepAlive(response)
 		require.Eventually(t, answered, time.Minute, time.Second)
 
-		releasedWhenWritten(make([]byte, bytes), <-waiting).Free()
+		send(<-waiting).Free()
 		require.Zero(t, m.Queue.Used())
 	})
 }
