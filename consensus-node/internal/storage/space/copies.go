@@ -57,7 +57,7 @@ func (m *Monitor) CheckCopy(size, more int64) error {
 	}
 	volume, err := m.cfg.Volume()
 	if err != nil {
-		return nil //nolint:nilerr // let the copy try
+		return nil // let the copy try
 	}
 	kept := Reserve(volume)
 	if shrinks := size+more < m.cfg.Database.Size(); shrinks && m.state.Low {

@@ -32,6 +32,8 @@ func (s *Store) checkCopy(inUse int64) error {
 	remedy := "delete keys and compact"
 	if !s.opts.Compress && s.Saved() > 0 {
 		remedy = "set --compress-values"
+	} else if s.Saved() > 0 {
+		remedy += ", or revoke the permissions that keep similar values apart, such as write-only ones"
 	}
 	return fmt.Errorf("%w: it needs %d bytes and the quota is %d; raise --quota-backend-bytes, or %s",
 		ErrExpands, needed+restartBytes, quota, remedy)
