@@ -79,7 +79,9 @@ func TestAFloodDelaysAnotherClientByItsShare(t *testing.T) {
 func TestMemory(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		s := New(fair.NewBudget(2*memoryShare*memory), 2, idle)
-		huge, err := s.Begin(t.Context(), fair.Claim{Cost: 100 * memory})
+		_, err := s.Begin(t.Context(), fair.Claim{Cost: 100 * memory})
+		require.ErrorContains(t, err, "does not fit into the server's memory limit")
+		huge, err := s.Begin(t.Context(), fair.Claim{Cost: 5 * memory}) // more than the queue and the budget
 		require.NoError(t, err)
 		require.NoError(t, huge.Blocked(func() error {
 			page, err := s.Begin(t.Context(), fair.Claim{Cost: unreservedBytes, Timeout: time.Second})
