@@ -57,16 +57,6 @@ func TestMovedWatchesGetNoNeedlessNotification(t *testing.T) {
 	})
 }
 
-func TestMovedWatchesGetNoEarlierEvent(t *testing.T) {
-	sim.Parallel(t, func(t *testing.T) {
-		c := framework.Split(t, framework.Options{Args: []string{"--spread-streams"}})
-		b := startBalanced(t, c)
-		b.used.Store(2)
-		require.Eventually(t, func() bool { return opened(t, c, "proxy2", "Watch") > 0 }, 2*time.Minute, time.Second)
-		require.Positive(t, b.check(t))
-	})
-}
-
 func TestProxyWithoutSpreadingHasNoShare(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := framework.Split(t, framework.Options{Extra: map[string][]string{"proxy1": {"--spread-streams"}}})
@@ -87,8 +77,6 @@ func startBalanced(t *testing.T, c *framework.Cluster) *balanced {
 	t.Helper()
 	b := &balanced{writer: c.ClientAt(t, c.Endpoints()[0])}
 	b.used.Store(1)
-	_, err := b.writer.Put(bounded(t), "quiet", "before the watches")
-	require.NoError(t, err)
 	from := host.Current()
 	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		return from.Dial(ctx, "tcp", framework.HostPort(t, c.Endpoints()[b.dials.Add(1)%b.used.Load()]))

@@ -77,8 +77,6 @@ type Spec struct {
 	NoPut, NoDelete, PreviousKV bool
 
 	fragment bool // a large revision may be split into fragments
-	// fromNow is true if the client gave no start revision.
-	fromNow bool
 }
 
 // Core is the state of one client stream. It is not safe for concurrent use.

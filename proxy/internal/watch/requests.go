@@ -125,7 +125,6 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 			NoPut:    slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NOPUT),
 			NoDelete: slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NODELETE),
 			fragment: request.GetFragment(),
-			fromNow:  request.GetStartRevision() == 0,
 		},
 		id: id, start: start, sentRevision: barrier.Header.Revision, covered: start - 1,
 		notify: request.GetProgressNotify(), idle: true,
