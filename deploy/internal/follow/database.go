@@ -97,7 +97,7 @@ func ViewDatabase(file *os.File, read func(*bbolt.Tx) error) (err error) {
 // Scan calls fn for each row in the revisions (after, upTo], with its sub revision. The row that a restore with
 // --bump-revision writes has an empty key.
 func (s *Snapshot) Scan(after, upTo int64, fn func(event *mvccpb.Event, sub int64) error) (err error) {
-	// Pages of a mapped file count as the process's memory, so the file is mapped anew after this many bytes.
+	// Pages of a mapped file count as the process's memory, so the file is mapped again after this many bytes.
 	const mappedBytes = 1 << 20
 	for next := schema.AppendRevision(nil, after+1, 0, false); next != nil && err == nil; {
 		err = ViewDatabase(s.File, func(tx *bbolt.Tx) error {
