@@ -57,6 +57,24 @@ func TestMovedWatchesGetNoNeedlessNotification(t *testing.T) {
 	})
 }
 
+// clientv3 resumes a watch that has had no event at the last revision before that watch.
+func TestMovedWatchesGetNoEarlierEvent(t *testing.T) {
+	for name, last := range map[string]clientv3.Op{
+		"put":         clientv3.OpPut("quiet", ""),
+		"delete":      clientv3.OpDelete("quiet"),
+		"another key": clientv3.OpPut("other", ""),
+	} {
+		sim.Run(t, name, func(t *testing.T) {
+			c := framework.Split(t, framework.Options{Args: []string{"--spread-streams"}})
+			b := startBalanced(t, c, clientv3.OpPut("quiet", ""), last)
+			b.used.Store(2)
+			moved := func() bool { return opened(t, c, "proxy2", "Watch") > 0 }
+			require.Eventually(t, moved, 2*time.Minute, time.Second)
+			require.Equal(t, string(last.KeyBytes()) == "quiet", b.check(t) > 0, "whether notifications were sent")
+		})
+	}
+}
+
 func TestProxyWithoutSpreadingHasNoShare(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := framework.Split(t, framework.Options{Extra: map[string][]string{"proxy1": {"--spread-streams"}}})
@@ -73,10 +91,14 @@ type balanced struct {
 	watches     []clientv3.WatchChan
 }
 
-func startBalanced(t *testing.T, c *framework.Cluster) *balanced {
+func startBalanced(t *testing.T, c *framework.Cluster, earlier ...clientv3.Op) *balanced {
 	t.Helper()
 	b := &balanced{writer: c.ClientAt(t, c.Endpoints()[0])}
 	b.used.Store(1)
+	for _, op := range earlier {
+		_, err := b.writer.Do(bounded(t), op)
+		require.NoError(t, err)
+	}
 	from := host.Current()
 	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 		return from.Dial(ctx, "tcp", framework.HostPort(t, c.Endpoints()[b.dials.Add(1)%b.used.Load()]))

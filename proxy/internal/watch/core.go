@@ -191,6 +191,8 @@ type Watch struct {
 	catchesUp bool
 	// An ended watch keeps its ID until the client cancels it, as in etcd.
 	ended, canceled bool
+
+	replay replay
 }
 
 // NewCore returns the state for a new stream. newID must never return the same ID twice in one

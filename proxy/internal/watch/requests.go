@@ -116,8 +116,10 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 	case taken:
 		return nil, 0, reasonDuplicateID
 	}
+	replays := replayNone
 	if start == 0 {
 		start = barrier.Header.Revision + 1
+		replays = replayUnknown
 	}
 	return &Watch{
 		Spec: Spec{
@@ -127,7 +129,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 			fragment: request.GetFragment(),
 		},
 		id: id, start: start, sentRevision: barrier.Header.Revision, covered: start - 1,
-		notify: request.GetProgressNotify(), idle: true,
+		notify: request.GetProgressNotify(), idle: true, replay: replays,
 		compacted: start == barrier.CompactRevision, catchesUp: start <= barrier.Header.Revision,
 	}, at, ""
 }

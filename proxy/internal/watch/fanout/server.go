@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +20,6 @@ import (
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 const (
@@ -234,69 +232,6 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	}
 }
 
-// requestBarrier starts a read barrier if the Core waits for one. The caller holds cs.mu.
-func (cs *clientStream) requestBarrier() {
-	n := cs.core.AwaitingBarrier()
-	if n == 0 || cs.awaitingBarrier {
-		return
-	}
-	ctx := cs.grpc.Context()
-	if ctx.Err() != nil {
-		return
-	}
-	cs.awaitingBarrier = true
-	seen := cs.raiseRevision(0)
-	cs.server.config.Barriers.Then(ctx, func(barrier watch.Barrier, err error) {
-		// Without a quorum the barrier is one member's revision, which may be behind what this connection has seen.
-		barrier.Header.Revision = max(barrier.Header.Revision, seen)
-		cs.mu.Lock()
-		current := cs.guard.Current(cs.core.Rights()) // the barrier has brought the proxy's auth version up to date
-		cs.mu.Unlock()
-		if err == nil && current && n <= createdInlineMax {
-			cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
-		} else {
-			go cs.createSlowly(ctx, n, barrier, err)
-		}
-	})
-}
-
-// createdInlineMax is the most requests of one stream that are handled on the goroutine that all streams share.
-const createdInlineMax = 64
-
-// create handles the first n waiting requests.
-func (cs *clientStream) create(n int, barrier watch.Barrier) {
-	cs.server.config.Hubs.know(barrier.Header.Revision)
-	cs.with(false, func(c *watch.Core) {
-		c.BarrierDone(n, barrier)
-		cs.awaitingBarrier = false
-	})
-}
-
-// createSlowly is create for a barrier that may have failed, or a client whose rights must be fetched first. If no barrier succeeds
-// within the request timeout, for example because no member responds, it ends the stream; see the package comment.
-func (cs *clientStream) createSlowly(ctx context.Context, n int, barrier watch.Barrier, err error) {
-	if err == nil {
-		err = cs.updateRights(ctx)
-	}
-	switch {
-	case err == nil:
-		cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
-	case status.Code(err) == codes.Unavailable:
-		cs.finish(err)
-	default:
-		cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
-		_ = pauseBeforeRetry(ctx) // requestBarrier checks ctx
-		cs.mu.Lock()
-		defer cs.mu.Unlock()
-		cs.awaitingBarrier = false
-		cs.requestBarrier() //nolint:contextcheck // ctx is the stream's context
-	}
-}
-
-func pauseBeforeRetry(ctx context.Context) error {
-	return clock.Pause(ctx, barrierRetry+rand.N(barrierRetry))
-}
-
 // with runs f on the Core and passes the resulting registrations and cancellations to the hubs before
 // releasing the lock, so that they stay in order. If later is set, resulting registrations wait for the next
 // call of reconcile, so that a hub that keeps refusing them is not retried in a tight loop.
@@ -428,60 +363,6 @@ func (cs *clientStream) scheduleRecheck() {
 		return
 	}
 	cs.poll.Reset(progressPoll)
-}
-
-// copiedMax is the largest event payload, in bytes, that is copied into the header's buffer. Up to
-// this size one buffer is cheaper than two.
-const copiedMax = 1 << 10
-
-func (cs *clientStream) write(response *watch.Response) error {
-	cs.stamp(&response.Head)
-	frame, bytes := frameOf(response)
-	if len(response.Parts) == 0 {
-		return cs.grpc.SendMsg(frame)
-	}
-	if bytes > freeBytes || frame.Shared != nil && slices.ContainsFunc(response.Held, reusable) {
-		cs.outgoing.wrap(frame, response.Held)
-	} else {
-		release(response.Held)
-	}
-	clear(response.Held)
-	done := cs.server.config.Observer.Sent(cs.grpc.Context(), bytes, response.Events, response.Spans)
-	err := cs.grpc.SendMsg(frame)
-	if done != nil {
-		done()
-	}
-	return err
-}
-
-// stamp updates a header just before it is sent. A watch outlives elections, so the term may have
-// changed, and a cancel response must not be older than other responses on its connection.
-func (cs *clientStream) stamp(head *wire.WatchHead) {
-	head.Header.Term = cs.server.config.Hubs.config.Topology.RaiseTerm(head.Header.Term)
-	seen := cs.raiseRevision(head.Header.Revision) // the client may read a key as soon as it receives this
-	if head.Canceled && head.CompactRevision == 0 {
-		head.Header.Revision = seen
-	}
-}
-
-// frameOf assembles a response and returns it with its size in bytes.
-func frameOf(response *watch.Response) (frame *wire.Frame, bytes int) {
-	for _, part := range response.Parts {
-		bytes += len(part)
-	}
-	if response.All != nil && bytes <= copiedMax {
-		data := response.All.Response(&response.Head)
-		return &wire.Frame{Data: data}, len(data)
-	}
-	if bytes > copiedMax {
-		frame = &wire.Frame{Data: response.Head.Append(make([]byte, 0, wire.HeadBytesMax)), Shared: response.Parts}
-		return frame, bytes + len(frame.Data)
-	}
-	data := response.Head.Append(make([]byte, 0, wire.HeadBytesMax+bytes))
-	for _, part := range response.Parts {
-		data = append(data, part...)
-	}
-	return &wire.Frame{Data: data}, len(data)
 }
 
 // close removes all watches from their hubs. That may take a while, so it is done without cs.mu and

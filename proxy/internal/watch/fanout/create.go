@@ -1,0 +1,76 @@
+package fanout
+
+import (
+	"context"
+	"math/rand/v2"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/clock"
+)
+
+// requestBarrier starts a read barrier if the Core waits for one. The caller holds cs.mu.
+func (cs *clientStream) requestBarrier() {
+	n := cs.core.AwaitingBarrier()
+	if n == 0 || cs.awaitingBarrier {
+		return
+	}
+	ctx := cs.grpc.Context()
+	if ctx.Err() != nil {
+		return
+	}
+	cs.awaitingBarrier = true
+	seen := cs.raiseRevision(0)
+	cs.server.config.Barriers.Then(ctx, func(barrier watch.Barrier, err error) {
+		// Without a quorum the barrier is one member's revision, which may be behind what this connection has seen.
+		barrier.Header.Revision = max(barrier.Header.Revision, seen)
+		cs.mu.Lock()
+		current := cs.guard.Current(cs.core.Rights()) // the barrier has brought the proxy's auth version up to date
+		cs.mu.Unlock()
+		if err == nil && current && n <= createdInlineMax {
+			cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
+		} else {
+			go cs.createSlowly(ctx, n, barrier, err)
+		}
+	})
+}
+
+// createdInlineMax is the most requests of one stream that are handled on the goroutine that all streams share.
+const createdInlineMax = 64
+
+// create handles the first n waiting requests.
+func (cs *clientStream) create(n int, barrier watch.Barrier) {
+	cs.server.config.Hubs.know(barrier.Header.Revision)
+	cs.with(false, func(c *watch.Core) {
+		c.BarrierDone(n, barrier)
+		cs.awaitingBarrier = false
+	})
+}
+
+// createSlowly is create for a barrier that may have failed, or a client whose rights must be fetched first.
+// If no barrier succeeds within the request timeout, for example because no member responds, it ends the
+// stream; see the package comment.
+func (cs *clientStream) createSlowly(ctx context.Context, n int, barrier watch.Barrier, err error) {
+	if err == nil {
+		err = cs.updateRights(ctx)
+	}
+	switch {
+	case err == nil:
+		cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
+	case status.Code(err) == codes.Unavailable:
+		cs.finish(err)
+	default:
+		cs.server.config.Log.Debug("cannot get the start revision for a watch; retrying", "error", err)
+		_ = pauseBeforeRetry(ctx) // requestBarrier checks ctx
+		cs.mu.Lock()
+		defer cs.mu.Unlock()
+		cs.awaitingBarrier = false
+		cs.requestBarrier() //nolint:contextcheck // ctx is the stream's context
+	}
+}
+
+func pauseBeforeRetry(ctx context.Context) error {
+	return clock.Pause(ctx, barrierRetry+rand.N(barrierRetry))
+}
