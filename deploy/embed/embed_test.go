@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime/metrics"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,6 +52,24 @@ func TestMembersOfOneProcessAreIndependent(t *testing.T) {
 	members, err := b.MemberList(bounded(t))
 	require.NoError(t, err)
 	require.Equal(t, "b", members.Members[0].Name)
+}
+
+func TestMemoryLimitAppliesToOneMember(t *testing.T) {
+	t.Parallel()
+	_, err := embed.Start(bounded(t), embed.Config{DataDir: t.TempDir(), MemoryLimit: -1})
+	require.ErrorContains(t, err, "must not be negative")
+
+	server, err := embed.Start(bounded(t), embed.Config{DataDir: t.TempDir(), MemoryLimit: 32 << 20})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	read30MB := func(client *clientv3.Client) error {
+		_, err := client.Put(bounded(t), "k", strings.Repeat("v", 1_000_000))
+		require.NoError(t, err)
+		_, err = client.Txn(bounded(t)).Then(slices.Repeat([]clientv3.Op{clientv3.OpGet("k")}, 30)...).Commit()
+		return err
+	}
+	require.ErrorContains(t, read30MB(connect(t, server)), "does not fit into the server's memory limit")
+	require.NoError(t, read30MB(embedtest.Client(t)))
 }
 
 // The second start has other ports, and its context ends before the member is used.
