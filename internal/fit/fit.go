@@ -15,10 +15,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
-// Ever returns ResourceExhausted if bytes exceed three quarters of the memory limit. It suits a call that
-// has yet to wait for its turn.
+// Largest returns the most bytes that one call may need, which is three quarters of the memory limit.
+func Largest(memory *fair.Budget) int64 { return memory.Limit() / 4 * 3 }
+
+// Ever returns ResourceExhausted if bytes exceed Largest. It suits a call that has yet to wait for its turn.
 func Ever(memory *fair.Budget, bytes int64) error {
-	if bytes > memory.Limit()/4*3 {
+	if bytes > Largest(memory) {
 		return refusal(bytes)
 	}
 	return nil

@@ -71,19 +71,26 @@ func (c *container) within(t *testing.T, name string, step func(t *testing.T)) {
 	})
 }
 
-// store writes keys under "k", all with the lease 1.
+// store writes keys under "k". They have the lease 1 until that is full, and then the lease 2.
 func (c *container) store(t *testing.T, keys, perTxn int, valueBytes func(n int) int) {
 	t.Helper()
-	_, err := pb.NewLeaseClient(c.conn).LeaseGrant(bounded(t), &pb.LeaseGrantRequest{ID: 1, TTL: 3600})
-	require.NoError(t, err)
-	for n := 0; n < keys; {
+	for _, id := range []int64{1, 2} {
+		_, err := pb.NewLeaseClient(c.conn).LeaseGrant(bounded(t), &pb.LeaseGrantRequest{ID: id, TTL: 3600})
+		require.NoError(t, err)
+	}
+	lease := int64(1)
+	for stored := 0; stored < keys; {
 		txn := &pb.TxnRequest{}
-		for ; len(txn.Success) < perTxn; n++ {
-			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%06d", n), Value: make([]byte, valueBytes(n)), Lease: 1}
+		for n := stored; n < stored+perTxn; n++ {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%06d", n), Value: make([]byte, valueBytes(n)), Lease: lease}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
-		_, err := pb.NewKVClient(c.conn).Txn(bounded(t), txn)
-		require.NoError(t, err)
+		if _, err := pb.NewKVClient(c.conn).Txn(bounded(t), txn); err != nil {
+			require.ErrorContains(t, err, "use another lease")
+			lease++
+			continue
+		}
+		stored += perTxn
 	}
 }
 
@@ -236,5 +243,20 @@ func TestNoCallExceedsTheMemoryLimit(t *testing.T) {
 		c.tryEveryCall(t, true)
 		c.try(t, deleteCall, everyKey(object{"range_end": []byte("k03")}), true)
 		c.within(t, "watched delete", c.deleteWatched)
+	})
+	t.Run("one large lease", func(t *testing.T) {
+		c := startContainer(t, 128)
+		c.store(t, 200_000, 125, func(int) int { return 20 })
+		kv := pb.NewKVClient(c.conn)
+		_, err := kv.Put(bounded(t), &pb.PutRequest{Key: []byte("k100000"), Lease: 1})
+		require.NoError(t, err, "the lease already has this key")
+		_, err = kv.Put(bounded(t), &pb.PutRequest{Key: []byte("another"), Lease: 1})
+		require.ErrorContains(t, err, "use another lease")
+		c.within(t, "revoke", func(t *testing.T) {
+			_, err := pb.NewLeaseClient(c.conn).LeaseRevoke(bounded(t), &pb.LeaseRevokeRequest{ID: 1})
+			require.NoError(t, err)
+			_, err = pb.NewMaintenanceClient(c.conn).Defragment(bounded(t), &pb.DefragmentRequest{}) // commits it
+			require.NoError(t, err)
+		})
 	})
 }

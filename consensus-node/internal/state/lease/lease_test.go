@@ -22,6 +22,21 @@ func keys(names ...string) [][]byte {
 	return out
 }
 
+func TestHasKeysCountsOneLease(t *testing.T) {
+	table := lease.New()
+	sizes := map[int64]int{-1: 70, 1: 3, 2: 0, 3: 200}
+	for id, size := range sizes {
+		for n := range size {
+			table.Attach(id, []byte(strconv.Itoa(n)))
+		}
+	}
+	for id, size := range sizes {
+		for n := 1; n < 300; n++ {
+			require.Equal(t, n <= size, table.View().HasKeys(id, n), "lease %d, %d keys", id, n)
+		}
+	}
+}
+
 func TestRefusedChangesTakeNoNumber(t *testing.T) {
 	table := lease.New()
 	_, err := table.Grant(0, 5)

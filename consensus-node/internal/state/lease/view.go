@@ -2,6 +2,7 @@ package lease
 
 import (
 	"math"
+	"sort"
 
 	"github.com/tidwall/btree"
 
@@ -101,6 +102,19 @@ func (s *state) KeysUpTo(id int64, most int) (n int) {
 		return true
 	})
 	return n
+}
+
+// HasKeys reports whether a lease has at least n keys, without visiting them. n must be positive.
+func (s *state) HasKeys(id int64, n int) bool {
+	if s.keys.Len() < n {
+		return false
+	}
+	first := sort.Search(s.keys.Len(), func(i int) bool {
+		a, _ := s.keys.GetAt(i)
+		return a.lease >= uint64(id)
+	})
+	last, ok := s.keys.GetAt(first + n - 1)
+	return ok && last.lease == uint64(id)
 }
 
 // Owner returns the lease-service instance that owns a lease ID under the current membership, whether or not
