@@ -24,7 +24,7 @@ type settings struct {
 // default for a node in the split system. An in-process watch-hub misses no changes during a
 // network outage, and retained changes lengthen garbage collections, which delays puts. Watches
 // that are further behind read from the database.
-const feedBuffer = 8 << 20
+const feedBuffer = 2 << 20
 
 func newSettings() *settings {
 	s := &settings{node: consensus.NewConfig(), proxy: proxy.NewConfig(), lease: lease.NewConfig()}
