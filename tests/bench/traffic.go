@@ -28,6 +28,8 @@ func trafficRows() []row {
 			controlPlaneLoad(1000), rising),
 		controlPlane("control-plane-flood", "the same at 300 calls a second, while 6 processes each repeat a list of 50 MB",
 			besideFlood(controlPlaneLoad(300), 6), nil),
+		controlPlane("control-plane-flood-4", "the same with 4 such processes",
+			besideFlood(controlPlaneLoad(300), 4), nil),
 		{
 			name: "list-alone", about: "lists of 50 MB, one client", clients: 1, connections: 1,
 			prepare: pods.create, load: closedLoop(listing(pods)), steps: whole, freshPeak: true,
