@@ -42,7 +42,7 @@ COPY lease-service /src/lease-service
 RUN go build -o /out/ ../watch-hub/cmd/watch-hub ../lease-service/cmd/lease-service
 COPY . /src
 RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health ./enableauth && \
-    mv /out/enableauth /out/enable-auth && mkdir -p -m 700 /out/root/data
+    mv /out/enableauth /out/enable-auth && mkdir -p -m 700 /out/layout/data
 
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
 FROM scratch AS service
@@ -50,7 +50,7 @@ COPY --from=build /out/health /health
 # The public CAs, for a backup to an https bucket.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # A new named volume mounted here inherits this directory's owner and mode.
-COPY --from=build --chown=65532:65532 /out/root /
+COPY --from=build --chown=65532:65532 /out/layout /
 WORKDIR /data
 USER 65532:65532
 ENTRYPOINT ["/service"]

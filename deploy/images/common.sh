@@ -44,7 +44,7 @@ copy_ca_bundle() {
 assemble() {
 	local stage=$1
 	shift
-	install -d -m 700 "$work/context/out/root/data"
+	install -d -m 700 "$work/context/out/layout/data"
 	cp "$programs/health" "$work/context/out/"
 	sed -e '/^FROM .* AS modules$/,/^# One static/d' -e 's/--from=build //' deploy/images/Dockerfile >"$work/context/Dockerfile"
 	# The classic builder would also build the stages before the target.
