@@ -398,13 +398,15 @@ compat-check: bin/apidiff bin/buf $(RELEASES)
 	for r in $(RELEASES); do bin/buf breaking proto --against $$r/src/proto; done
 	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(addsuffix /src,$(RELEASES))
 
-## compose-check: Validate docker-compose.yml and its override
+## compose-check: Validate docker-compose.yml and its overrides
 .PHONY: compose-check
 compose-check:
 	@if command -v docker-compose >/dev/null; then compose=docker-compose; \
 	elif docker compose version >/dev/null 2>&1; then compose='docker compose'; \
 	else $(call skip,Compose is not installed); fi; \
-	$$compose -f docker-compose.yml config -q; $$compose -f docker-compose.yml -f docker-compose.secure.yml config -q; \
+	$$compose -f docker-compose.yml config -q; \
+	for override in docker-compose.secure.yml deploy/haproxy/compose.yml deploy/nginx/compose.yml; do \
+	$$compose -f docker-compose.yml -f $$override config -q; done; \
 	echo 'the Compose files are valid'
 
 ## rules-check: Check the Prometheus configuration and alert rules with promtool

@@ -182,8 +182,7 @@ services:
       TMPDIR: /data
       HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
       # HAProxy names the client. Docker takes its address from one of these networks.
-      # Set this to an empty value if you replace HAProxy 2.6 with a later version; see haproxy.cfg.
-      HOLDFAST_TRUSTED_FORWARDERS: ${HOLDFAST_TRUSTED_FORWARDERS-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
+      HOLDFAST_TRUSTED_FORWARDERS: &forwarders ${HOLDFAST_TRUSTED_FORWARDERS-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
       HOLDFAST_SPREAD_STREAMS: ${HOLDFAST_SPREAD_STREAMS:-true}
       # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
@@ -221,6 +220,9 @@ services:
     user: "99:99"
     entrypoint: ["haproxy"]
     command: ["-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
+    # haproxy.cfg warns if the proxies trust a version that cannot name the client.
+    environment:
+      HOLDFAST_TRUSTED_FORWARDERS: *forwarders
     # Drop the connection to a proxy that acknowledges no data for 6 s. The default of 15 retries
     # takes about 15 minutes, during which watches on that proxy would receive nothing.
     sysctls:

@@ -67,6 +67,9 @@ func (e *engine) useBalancer(t *testing.T, balancer string) (http1 string) {
 		e.override(t, "haproxy", `volumes: ["./deploy/haproxy/passthrough.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]`)
 	default:
 		require.Equal(t, "haproxy", kind, "-balancers")
+		if image != "" {
+			e.compose = append(e.compose, "--file", "deploy/haproxy/compose.yml")
+		}
 	}
 	if image != "" {
 		e.override(t, "haproxy", fmt.Sprintf("image: %q", image))
