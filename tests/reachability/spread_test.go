@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -75,6 +77,27 @@ func TestMovedWatchesGetNoEarlierEvent(t *testing.T) {
 	}
 }
 
+// The stream has just been opened, and its client keeps creating other watches.
+func TestDrainedWatchGetsNoEarlierEvent(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.Split(t, framework.Options{Args: []string{"--spread-streams"}})
+		b := startBalanced(t, c, clientv3.OpPut("quiet", ""))
+		b.writer = c.ClientAt(t, c.Endpoints()[1])
+		var creating sync.WaitGroup
+		creating.Go(func() {
+			for range 200 {
+				created := <-b.last.Watch(t.Context(), "other", clientv3.WithCreatedNotify())
+				assert.True(t, created.Created)
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+		defer creating.Wait()
+		b.used.Store(2)
+		c.Kill(t, "proxy1", syscall.SIGTERM)
+		require.Positive(t, b.check(t))
+	})
+}
+
 func TestProxyWithoutSpreadingHasNoShare(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := framework.Split(t, framework.Options{Extra: map[string][]string{"proxy1": {"--spread-streams"}}})
@@ -86,9 +109,9 @@ func TestProxyWithoutSpreadingHasNoShare(t *testing.T) {
 
 // balanced are clients with a watch and a lease each, whose connections go to the first proxies in turn.
 type balanced struct {
-	used, dials atomic.Int64
-	writer      *clientv3.Client
-	watches     []clientv3.WatchChan
+	used, dials  atomic.Int64
+	writer, last *clientv3.Client
+	watches      []clientv3.WatchChan
 }
 
 func startBalanced(t *testing.T, c *framework.Cluster, earlier ...clientv3.Op) *balanced {
@@ -109,6 +132,7 @@ func startBalanced(t *testing.T, c *framework.Cluster, earlier ...clientv3.Op) *
 		require.NoError(t, err)
 		_, err = client.KeepAlive(t.Context(), lease.ID)
 		require.NoError(t, err)
+		b.last = client
 		b.watches = append(b.watches, client.Watch(t.Context(), "quiet"))
 	}
 	return b

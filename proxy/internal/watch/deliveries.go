@@ -49,8 +49,8 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 	if w.reg != reg {
 		return
 	}
-	if events.Len() > 0 {
-		w.replayChecked(events.Revision(0) < w.start)
+	if w.replay == replayChecking {
+		w.checkReplay(events)
 	}
 	position := w.position()
 	switch {

@@ -8,6 +8,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -43,7 +44,7 @@ var errMoved = status.Error(codes.Unavailable, "holdfast: this stream is moving 
 // Stream is a client's stream. Its methods may be called after it has ended.
 type Stream interface {
 	Context() context.Context
-	// Prepare returns nil once the client would lose nothing by opening the stream again.
+	// Prepare returns nil once the client would lose nothing by opening the stream again. End must follow.
 	Prepare(ctx context.Context) error
 	// End ends the stream with the status err, without blocking.
 	End(err error)
@@ -110,7 +111,7 @@ func (s *Spreader) Run(ctx context.Context) {
 		}
 		var moving []Stream
 		for kind, plan := range plans {
-			if chosen := s.choose(kind, plan.next(int(own[kind]), others[kind])); len(chosen) > 0 {
+			if chosen := s.choose(kind, plan.next(int(own[kind]), others[kind]), ageLeast); len(chosen) > 0 {
 				s.config.Log.Info("moving streams to other proxies", "method", kind, "moving", len(chosen),
 					"here", own[kind], "elsewhere", slices.Sorted(maps.Values(others[kind])))
 				moving = append(moving, chosen...)
@@ -123,20 +124,17 @@ func (s *Spreader) Run(ctx context.Context) {
 // Drain moves all streams, until ctx ends. It is for a proxy that accepts no new ones.
 func (s *Spreader) Drain(ctx context.Context) {
 	for err := ctx.Err(); err == nil; err = clock.Pause(ctx, s.duration(ageLeast/2)) {
-		var moving []Stream
-		for kind, n := range s.Counts() {
-			moving = append(moving, s.choose(kind, int(n))...)
-		}
-		s.move(ctx, moving)
+		// A new watch cannot wait, because the proxy may exit before it is old enough.
+		s.move(ctx, append(s.choose(Watch, math.MaxInt, 0), s.choose(KeepAlive, math.MaxInt, ageLeast)...))
 	}
 }
 
-// choose returns up to n random streams that are old enough to move.
-func (s *Spreader) choose(kind string, n int) (streams []Stream) {
+// choose returns up to n random streams that have at least the given age.
+func (s *Spreader) choose(kind string, n int, age timing.Wait) (streams []Stream) {
 	if n == 0 {
 		return nil
 	}
-	latest := time.Now().Add(-s.duration(ageLeast))
+	latest := time.Now().Add(-s.duration(age))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for stream, opened := range s.opened[kind] {
