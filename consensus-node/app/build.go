@@ -288,7 +288,8 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 		Slow: n.slow, Name: n.cfg.Name, TraceOf: request.TraceOf(n.packer), Log: n.log,
 		Changed:      func() { n.registry.Changed(); n.events.Changed(); n.reportAuth() },
 		CompactBatch: int(n.cfg.Space.CompactBatch), CompactSleep: n.cfg.Space.CompactSleep,
-		Busy: func() bool { return database.Pressure() >= busyPressure },
+		DeletionBytesMax: n.deps.Memory.Limit() / deletionShare,
+		Busy:             func() bool { return database.Pressure() >= busyPressure },
 		// A defragmentation would have to catch up with every compaction step.
 		Full: func() bool { return database.Pressure() >= 1 || database.Defragmenting() },
 	})

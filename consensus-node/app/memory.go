@@ -7,6 +7,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 
+// Deletions that need more than 1/deletionShare of the memory limit are committed one at a time.
+const deletionShare = 8
+
 // trackMemory reports the node's buffers to the budget. They never wait for it, because Raft and apply must not depend
 // on how fast clients read.
 func (n *Node) trackMemory() {

@@ -31,6 +31,8 @@ type container struct {
 	conn     *grpc.ClientConn
 	pid      int
 	limitKiB int
+	// keySuffix lengthens the keys that store writes.
+	keySuffix string
 }
 
 func startContainer(t *testing.T, limitMiB int) *container {
@@ -71,27 +73,31 @@ func (c *container) within(t *testing.T, name string, step func(t *testing.T)) {
 	})
 }
 
-// store writes keys under "k". They have the lease 1 until that is full, and then the lease 2.
-func (c *container) store(t *testing.T, keys, perTxn int, valueBytes func(n int) int) {
+// store writes keys under "k", and returns the number of their leases. Each lease, from ID 1 on, is filled
+// until the member refuses more keys.
+func (c *container) store(t *testing.T, keys, perTxn int, valueBytes func(n int) int) (lease int64) {
 	t.Helper()
-	for _, id := range []int64{1, 2} {
-		_, err := pb.NewLeaseClient(c.conn).LeaseGrant(bounded(t), &pb.LeaseGrantRequest{ID: id, TTL: 3600})
+	grant := func() {
+		lease++
+		_, err := pb.NewLeaseClient(c.conn).LeaseGrant(bounded(t), &pb.LeaseGrantRequest{ID: lease, TTL: 3600})
 		require.NoError(t, err)
 	}
-	lease := int64(1)
+	grant()
 	for stored := 0; stored < keys; {
 		txn := &pb.TxnRequest{}
 		for n := stored; n < stored+perTxn; n++ {
-			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%06d", n), Value: make([]byte, valueBytes(n)), Lease: lease}
+			key := fmt.Appendf(nil, "k%06d%s", n, c.keySuffix)
+			put := &pb.PutRequest{Key: key, Value: make([]byte, valueBytes(n)), Lease: lease}
 			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
 		if _, err := pb.NewKVClient(c.conn).Txn(bounded(t), txn); err != nil {
 			require.ErrorContains(t, err, "use another lease")
-			lease++
+			grant()
 			continue
 		}
 		stored += perTxn
 	}
+	return lease
 }
 
 func (c *container) revision(t *testing.T) int64 {
@@ -244,19 +250,33 @@ func TestNoCallExceedsTheMemoryLimit(t *testing.T) {
 		c.try(t, deleteCall, everyKey(object{"range_end": []byte("k03")}), true)
 		c.within(t, "watched delete", c.deleteWatched)
 	})
-	t.Run("one large lease", func(t *testing.T) {
-		c := startContainer(t, 128)
-		c.store(t, 200_000, 125, func(int) int { return 20 })
-		kv := pb.NewKVClient(c.conn)
-		_, err := kv.Put(bounded(t), &pb.PutRequest{Key: []byte("k100000"), Lease: 1})
-		require.NoError(t, err, "the lease already has this key")
-		_, err = kv.Put(bounded(t), &pb.PutRequest{Key: []byte("another"), Lease: 1})
-		require.ErrorContains(t, err, "use another lease")
-		c.within(t, "revoke", func(t *testing.T) {
-			_, err := pb.NewLeaseClient(c.conn).LeaseRevoke(bounded(t), &pb.LeaseRevokeRequest{ID: 1})
-			require.NoError(t, err)
-			_, err = pb.NewMaintenanceClient(c.conn).Defragment(bounded(t), &pb.DefragmentRequest{}) // commits it
-			require.NoError(t, err)
+}
+
+func TestLargeLeasesEndWithinTheMemoryLimit(t *testing.T) {
+	need.FullRun(t)
+	for suffixBytes, keys := range map[int]int{0: 200_000, 4000: 6000} {
+		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
+			c := startContainer(t, 128)
+			c.keySuffix = strings.Repeat("x", suffixBytes)
+			leases := c.store(t, keys, 125, func(int) int { return 20 })
+			kv := pb.NewKVClient(c.conn)
+			_, err := kv.Put(bounded(t), &pb.PutRequest{Key: []byte("k000001" + c.keySuffix), Lease: 1})
+			require.NoError(t, err, "the lease already has this key")
+			_, err = kv.Put(bounded(t), &pb.PutRequest{Key: []byte("another"), Lease: 1})
+			require.ErrorContains(t, err, "use another lease")
+			c.try(t, deleteCall, everyKey(nil), false)
+			c.within(t, "revoke all", func(t *testing.T) {
+				group, ctx := errgroup.WithContext(bounded(t))
+				for n := range leases {
+					group.Go(func() error {
+						_, err := pb.NewLeaseClient(c.conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: n + 1})
+						return err
+					})
+				}
+				require.NoError(t, group.Wait())
+				_, err := pb.NewMaintenanceClient(c.conn).Defragment(bounded(t), &pb.DefragmentRequest{}) // commits
+				require.NoError(t, err)
+			})
 		})
-	})
+	}
 }

@@ -69,6 +69,9 @@ type Config struct {
 	// between steps. 0 means the default; a negative CompactSleep means no pause.
 	CompactBatch int
 	CompactSleep time.Duration
+	// DeletionBytesMax, if not 0, is the memory from which deletions are committed before the next entry is
+	// applied. Several large leases that expire together would otherwise exceed the memory limit.
+	DeletionBytesMax int64
 	// Busy reports whether compaction should yield because the store is busy. Nil means never.
 	Busy func() bool
 	// Full reports whether compaction must wait, however far behind it is, because a step would block
@@ -213,12 +216,26 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 	defer n.mu.Unlock()
 	defer func() { n.broken = err != nil }()
 	_, compact := n.Revisions()
-	round := round{node: n}
+	current := round{node: n}
 	for _, entry := range entries {
-		if err := round.apply(entry); err != nil {
+		if err := current.apply(entry); err != nil {
 			return fmt.Errorf("applying entry %d: %w", entry.GetIndex(), err)
 		}
+		if n.cfg.DeletionBytesMax == 0 || current.deletionBytes <= n.cfg.DeletionBytesMax {
+			continue
+		}
+		if err := n.endRound(&current, compact); err != nil {
+			return err
+		}
+		_, compact = n.Revisions()
+		current = round{node: n}
+		_ = n.cfg.Store.Flush(context.Background()) // the store reports its own failure, and retries on a full disk
 	}
+	return n.endRound(&current, compact)
+}
+
+// endRound publishes the results of a round. compact is the compact revision from before it.
+func (n *Node) endRound(round *round, compact int64) error {
 	if len(round.revisions) > 0 {
 		n.Changelog.RecordTime(n.machine.View().KV.Revision(), host.Now())
 	}
@@ -240,7 +257,7 @@ func (n *Node) Apply(entries []*raftpb.Entry) (err error) {
 	return nil
 }
 
-// round collects the results of the entries of one Apply.
+// round collects the results of the entries that are published together, usually all of one Apply.
 type round struct {
 	node        *Node
 	revisions   []packed.Run
@@ -250,6 +267,8 @@ type round struct {
 	changed     bool // the member list, the lease-service membership or the auth version changed
 	confChanged bool // the Raft configuration changed
 	jumped      bool // an import skipped revisions
+	// deletionBytes is the memory that its deletions need.
+	deletionBytes int64
 }
 
 func (r *round) apply(entry *raftpb.Entry) error {
@@ -262,6 +281,11 @@ func (r *round) apply(entry *raftpb.Entry) error {
 		return err
 	}
 	n.RunningHash.add(entry.GetData(), n.machine.Revision(), &result)
+	for i := range result.Batch.Writes {
+		if w := &result.Batch.Writes[i]; w.Tombstone {
+			r.deletionBytes += mvcc.DeletionBytes(1, int64(len(w.Key)))
+		}
+	}
 	if err := n.cfg.Store.Apply(result.Batch); err != nil {
 		return err
 	}

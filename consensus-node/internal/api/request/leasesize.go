@@ -7,11 +7,16 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/internal/fit"
 )
 
-// leasedKeyBytes is the memory for a key while its lease ends: its deletion, and its entries in the indexes.
-const leasedKeyBytes = deletedKeyBytes + 256
+// endingBytes returns the memory of a lease's keys while it ends: that of their deletion, and of their
+// entries in the key index and the lease table.
+func endingBytes(keys, keyBytes int64) int64 {
+	const indexedBytesEach, indexedCopies = 256, 2
+	return mvcc.DeletionBytes(keys, keyBytes) + indexedBytesEach*keys + indexedCopies*keyBytes
+}
 
 // checkLeaseSize returns ResourceExhausted if a put would make its lease too large to end within the
 // memory limit. An expiry cannot be refused, and would kill every member.
@@ -25,8 +30,8 @@ func (p *parser) checkLeaseSize(put *pb.PutRequest) error {
 		return err
 	}
 	defer view.Release()
-	keysMax := int(fit.Largest(p.backend.Memory) / leasedKeyBytes)
-	if !view.Leases.HasKeys(id, keysMax) {
+	keys, keyBytes := view.Leases.KeySizes(id)
+	if endingBytes(keys, keyBytes) < fit.Largest(p.backend.Memory) {
 		return nil
 	}
 	key := string(put.GetKey())
@@ -34,7 +39,7 @@ func (p *parser) checkLeaseSize(put *pb.PutRequest) error {
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted, "holdfast: the expiry of a lease with more than %d keys "+
-		"does not fit into the server's memory limit: use another lease", keysMax)
+		"does not fit into the server's memory limit: use another lease", keys)
 }
 
 // checkLeaseSizes is checkLeaseSize for each put in either branch of a transaction.

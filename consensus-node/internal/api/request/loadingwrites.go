@@ -17,8 +17,6 @@ const (
 	// loadedCopies is how often the node holds such a key-value: decoded, in the response, and in the message
 	// to the proxy.
 	loadedCopies = 3
-	// deletedKeyBytes is the memory for the tombstone and the event of a deleted key, on every member.
-	deletedKeyBytes = 512
 	// inlineKeys is the number of keys from which a write is measured on its own goroutine.
 	inlineKeys = 128
 )
@@ -108,8 +106,8 @@ func (a *arrival) withhold(call *consensusv1.Call, size mvcc.Size) bool {
 
 // loadedBytes returns the memory that the node needs for a write of the given size.
 func loadedBytes(size mvcc.Size) int64 {
-	return loadedCopies*size.Bytes + mvcc.DecodedKeyBytes*size.Keys + deletedKeyBytes*size.Deleted +
-		builtKeyBytes*size.Collected + size.SortedBytes
+	return loadedCopies*size.Bytes + mvcc.DecodedKeyBytes*size.Keys + builtKeyBytes*size.Collected +
+		size.SortedBytes + mvcc.DeletionBytes(size.Deleted, size.DeletedKeyBytes)
 }
 
 // releasing returns a copy of the arrival that calls release when it has answered.

@@ -22,18 +22,18 @@ func keys(names ...string) [][]byte {
 	return out
 }
 
-func TestHasKeysCountsOneLease(t *testing.T) {
+func TestKeySizesOfOneLease(t *testing.T) {
 	table := lease.New()
 	sizes := map[int64]int{-1: 70, 1: 3, 2: 0, 3: 200}
 	for id, size := range sizes {
 		for n := range size {
-			table.Attach(id, []byte(strconv.Itoa(n)))
+			table.Attach(id, []byte(strconv.Itoa(1000+n)))
 		}
 	}
 	for id, size := range sizes {
-		for n := 1; n < 300; n++ {
-			require.Equal(t, n <= size, table.View().HasKeys(id, n), "lease %d, %d keys", id, n)
-		}
+		keys, bytes := table.View().KeySizes(id)
+		require.EqualValues(t, size, keys, id)
+		require.EqualValues(t, 4*size, bytes, id)
 	}
 }
 

@@ -104,17 +104,21 @@ func (s *state) KeysUpTo(id int64, most int) (n int) {
 	return n
 }
 
-// HasKeys reports whether a lease has at least n keys, without visiting them. n must be positive.
-func (s *state) HasKeys(id int64, n int) bool {
-	if s.keys.Len() < n {
-		return false
-	}
-	first := sort.Search(s.keys.Len(), func(i int) bool {
+// KeySizes returns the number of a lease's keys, and their total length as estimated from a sample.
+func (s *state) KeySizes(id int64) (keys, bytes int64) {
+	at := func(i int) attachment {
 		a, _ := s.keys.GetAt(i)
-		return a.lease >= uint64(id)
-	})
-	last, ok := s.keys.GetAt(first + n - 1)
-	return ok && last.lease == uint64(id)
+		return a
+	}
+	first := sort.Search(s.keys.Len(), func(i int) bool { return at(i).lease >= uint64(id) })
+	n := sort.Search(s.keys.Len()-first, func(i int) bool { return at(first+i).lease != uint64(id) })
+	const samplesMax = 16
+	samples := min(n, samplesMax)
+	for i := range samples {
+		middle := (2*i + 1) * n / (2 * samples)
+		bytes += int64(len(at(first + middle).key))
+	}
+	return int64(n), bytes * int64(n) / int64(max(samples, 1))
 }
 
 // Owner returns the lease-service instance that owns a lease ID under the current membership, whether or not

@@ -19,8 +19,15 @@ type Size struct {
 	// Collected is the number of keys that are held to find them, and SortedBytes the memory of the values that
 	// are loaded to sort them.
 	Collected, SortedBytes int64
-	// Deleted is the number of keys in the ranges that it deletes.
-	Deleted int64
+	// Deleted is the number of keys in the ranges that it deletes, and DeletedKeyBytes their total length.
+	Deleted, DeletedKeyBytes int64
+}
+
+// DeletionBytes returns about how much memory each member needs to delete keys of the given total length,
+// until they are committed. A key is twice in its event, and also in messages and in partly filled pages.
+func DeletionBytes(keys, keyBytes int64) int64 {
+	const bytesEach, keyCopies = 512, 5
+	return bytesEach*keys + keyCopies*keyBytes
 }
 
 // DecodedKeyBytes is the memory of a decoded key-value beside its encoding.
@@ -30,7 +37,7 @@ func (s Size) combine(o Size, f func(a, b int64) int64) Size {
 	return Size{
 		Keys: f(s.Keys, o.Keys), Bytes: f(s.Bytes, o.Bytes), Largest: max(s.Largest, o.Largest),
 		Collected: f(s.Collected, o.Collected), SortedBytes: f(s.SortedBytes, o.SortedBytes),
-		Deleted: f(s.Deleted, o.Deleted),
+		Deleted: f(s.Deleted, o.Deleted), DeletedKeyBytes: f(s.DeletedKeyBytes, o.DeletedKeyBytes),
 	}
 }
 
@@ -115,7 +122,13 @@ func (m *txnMeasure) op(op *pb.RequestOp) Size {
 	size := m.view.MeasureRange(req, m.vals)
 	keys := span{req.GetKey(), req.GetRangeEnd()}
 	if op.GetRequestDeleteRange() != nil {
-		size.Deleted = m.view.count(keys, m.view.rev)
+		m.view.scan(keys, func(e entry, h *history) bool {
+			if _, ok := h.at(m.view.rev); ok {
+				size.Deleted++
+				size.DeletedKeyBytes += int64(len(e.key))
+			}
+			return true
+		})
 	}
 	for _, put := range m.puts {
 		if !req.GetCountOnly() && req.GetRevision() <= 0 && keys.covers(put.GetKey()) {

@@ -50,5 +50,6 @@ func TestMeasureTxn(t *testing.T) {
 		require.True(t, tc.values == 0 || LoadsKeys(tc.txn), name)
 	}
 	require.False(t, LoadsKeys(&pb.TxnRequest{Success: put(first, false)}))
-	require.Equal(t, Size{Deleted: keys}, s.View().MeasureTxn(&pb.TxnRequest{Success: remove(false)}, b))
+	require.Equal(t, Size{Deleted: keys, DeletedKeyBytes: keys * int64(len(first))},
+		s.View().MeasureTxn(&pb.TxnRequest{Success: remove(false)}, b))
 }
