@@ -38,7 +38,7 @@ func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc)
 		return err
 	}
 	if s.node.FeedBufferBytes == feedBuffer { // the default shrinks with the budget
-		s.node.FeedBufferBytes = uint(p.Memory.Scale(feedBuffer))
+		s.node.FeedBufferBytes = max(uint(p.Memory.Scale(feedBuffer)), hub.WatchBufferBytesMin)
 	}
 	a := &assembly{Process: p, settings: s, ready: ready, inProcess: direct.New(program), buffers: &buffers.Pool{}}
 	parts, err := a.assemble(ctx)

@@ -233,7 +233,8 @@ func feedRevision(rev int64, events []mvcc.Event) *feedv1.Revision {
 	revision := &feedv1.Revision{Revision: rev, Events: make([]*feedv1.Event, len(events))}
 	for i, event := range events {
 		revision.Events[i] = &feedv1.Event{
-			Key: event.Kv.GetKey(), Deleted: event.Type == mvccpb.Event_DELETE, Kv: dbformat.Encode(event.Kv),
+			Key:     bytes.Clone(event.Kv.GetKey()), // the original shares its memory with the value
+			Deleted: event.Type == mvccpb.Event_DELETE, Kv: dbformat.Encode(event.Kv),
 			PreviousModRevision: event.Prev.Main,
 		}
 	}
