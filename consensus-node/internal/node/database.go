@@ -42,6 +42,8 @@ type Reader interface {
 	VisitIndex(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error)
 	// Stored yields keys and values in their uncompressed on-disk encoding.
 	Stored(err *error) iter.Seq2[[]byte, []byte]
+	// Readahead returns a function to call before each use of a row that Row has returned a while ago.
+	Readahead() func(row []byte)
 	// Generation counts the commits, snapshot installs and defragmentations before the Reader was opened.
 	Generation() uint64
 	Close()

@@ -259,6 +259,8 @@ func (r *pictureReader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 	return r.p.revs[i].kv, nil
 }
 
+func (*pictureReader) Readahead() func([]byte) { return func([]byte) {} }
+
 func (*pictureReader) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
 
 func (r *pictureReader) Row(rev mvcc.Revision) ([]byte, error) {

@@ -82,8 +82,11 @@ func (d *Dispatcher) encodeKeys(
 	}
 	if encoder.BytesMax = bytesMax; turn != nil {
 		keys, encoder.Ended, encoder.Send = keys.Paced(turn.Step), turn.Step, send
+		if send != nil { // the response may displace its own rows from the page cache
+			encoder.Copying = view.Values.Readahead()
+		}
 		defer func() {
-			encoder.Ended, encoder.Send = nil, nil
+			encoder.Ended, encoder.Send, encoder.Copying = nil, nil, nil
 			if stopped := turn.Err(); stopped != nil { // a scan may have ended early
 				data, err = nil, stopped
 			}

@@ -46,6 +46,8 @@ type Encoder struct {
 	Send func(part []byte, total int) error
 	// Fits, if set, returns an error if a response that is not sent in parts cannot have the given memory.
 	Fits func(bytes int64) error
+	// Copying, if set, is called with each row before it is copied.
+	Copying func(row []byte)
 
 	bytes  int // size of stored, expanded
 	found  []found
@@ -158,6 +160,9 @@ func (e *Encoder) writeFound(out *output, f found, vals Rows) {
 	for _, data := range e.stored[f.from:f.to] {
 		if out.err == nil && e.Ended != nil {
 			out.err = e.Ended()
+		}
+		if e.Copying != nil {
+			e.Copying(data)
 		}
 		if out.err == nil && compressed.Is(data) { // only now, so that a response in parts needs no memory for the whole
 			e.plain, out.err = vals.Expand(e.plain[:0], data)

@@ -87,8 +87,8 @@ func (b *base) sizeInUse() int64 {
 type lookup struct {
 	finder
 	decoder compressed.Decoder
-	// run follows one reader, because the pool usually returns the lookup that the goroutine put back last.
-	run runDetector
+	// ahead follows one reader, because the pool usually returns the lookup that the goroutine put back last.
+	ahead prefetcher
 }
 
 // lookup returns a lookup, which the caller puts back into b.lookups.
@@ -121,7 +121,7 @@ func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	if !bytes.HasPrefix(found, key) {
 		return nil, fmt.Errorf("%w: %d_%d", ErrNoRevision, rev.Main, rev.Sub)
 	}
-	b.file.readAhead(&l.run, data)
+	b.file.prefetchAround(&l.ahead, data)
 	return data, nil
 }
 
