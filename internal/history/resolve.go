@@ -50,16 +50,18 @@ func (c *Cluster) resolve(ctx context.Context, at When) (Point, error) {
 	asked := FormatTime(point.Time)
 	now := time.UnixMilli(r.GetNowUnixMs())
 	start := time.Unix(0, int64(r.GetGeneration()))
+	const chooseLater = `; pass a later time, or a revision from "holdfast history"`
 	switch empty := r.GetMaxRevision() == 1; {
 	case point.Time.After(now):
 		err = fmt.Errorf("%s is in the future: the cluster's clock shows %s", asked, FormatTime(now))
 	case r.GetMaxRevision() < r.GetCompactRevision():
 		err = fmt.Errorf("%s is too long ago: %w", asked, &CutError{Oldest: r.GetCompactRevision()})
 	case empty && r.GetGeneration() == 0:
-		err = fmt.Errorf("%w: %s is before the cluster's first write, and may be before its start", ErrBeforeStart,
-			asked)
+		err = fmt.Errorf("%w: %s is before the cluster's first write, and may be before its start"+chooseLater,
+			ErrBeforeStart, asked)
 	case empty && end.Before(start):
-		err = fmt.Errorf("%w: %s is before the cluster's start at %s", ErrBeforeStart, asked, FormatTime(start))
+		err = fmt.Errorf("%w: %s is before the cluster's start at %s"+chooseLater,
+			ErrBeforeStart, asked, FormatTime(start))
 	case r.GetUncertain():
 		err = &UncertainError{Time: point.Time, Lowest: r.GetRevision(), Highest: r.GetMaxRevision()}
 	}
