@@ -262,7 +262,10 @@ func TestLargeLeasesEndWithinTheMemoryLimit(t *testing.T) {
 			kv := pb.NewKVClient(c.conn)
 			_, err := kv.Put(bounded(t), &pb.PutRequest{Key: []byte("k000001" + c.keySuffix), Lease: 1})
 			require.NoError(t, err, "the lease already has this key")
-			_, err = kv.Put(bounded(t), &pb.PutRequest{Key: []byte("another"), Lease: 1})
+			for n := 0; n < 125 && err == nil; n++ { // it had no room for one more transaction
+				key := fmt.Appendf(nil, "j%06d%s", n, c.keySuffix)
+				_, err = kv.Put(bounded(t), &pb.PutRequest{Key: key, Lease: 1})
+			}
 			require.ErrorContains(t, err, "use another lease")
 			c.try(t, deleteCall, everyKey(nil), false)
 			c.within(t, "revoke all", func(t *testing.T) {

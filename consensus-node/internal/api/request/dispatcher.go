@@ -59,6 +59,7 @@ type Dispatcher struct {
 	encoders sync.Pool // of *mvcc.Encoder
 	round    readRound
 	lag      lag
+	leases   leaseSizes
 	// spare and spareLong limit the stages that are sent unasked. Short calls cannot use up the latter.
 	spare, spareLong spareStages
 	long             Cancels       // cancels the calls of the proxy in this process
@@ -79,6 +80,7 @@ func New(cfg Config) *Dispatcher {
 		checker:  authorize.Checker{Tokens: cfg.Auth.Tokens},
 		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{Fits: fits} }},
 		lag:      lag{backend: cfg.Backend},
+		leases:   leaseSizes{backend: cfg.Backend, pending: leaseGrowth{}},
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
 	}
 	d.LongReads = longread.New(cfg.Backend.Memory, runtime.GOMAXPROCS(0), d.otherWork)

@@ -150,6 +150,8 @@ type work struct {
 	exclusive bool
 	cost      int64 // of the write, in bytes as the quota counts them
 	full      error // why the write exceeds the quota; see overQuota
+	// leased lists the keys that the write may attach to leases; see leaseSizes.
+	leased []leasedKey
 	// returns, if set, loads the same keys and values as the write; see submitLoading.
 	returns *pb.TxnRequest
 	// after, if set, runs after apply with the write's error, and returns the error for the client.

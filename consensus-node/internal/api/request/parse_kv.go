@@ -60,10 +60,8 @@ func (p *parser) put(call *consensusv1.Call) (work, error) {
 	if err := mvcc.CheckPut(request); err != nil {
 		return work{}, err
 	}
-	if err := p.checkLeaseSize(request); err != nil {
-		return work{}, err
-	}
 	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}, false, cost)
+	w.leased = p.appendLeased(nil, request)
 	if request.GetPrevKv() || request.GetIgnoreValue() {
 		w.returns = alone(&pb.RequestOp{Request: &pb.RequestOp_RequestRange{
 			RequestRange: &pb.RangeRequest{Key: request.GetKey()},
@@ -110,11 +108,9 @@ func (p *parser) txn(call *consensusv1.Call) (work, error) {
 	if mvcc.IsTxnReadOnly(request) {
 		return work{keys: keyRead{txn: request}, linear: !mvcc.IsTxnSerializable(request)}, nil
 	}
-	if err := p.checkLeaseSizes(request); err != nil {
-		return work{}, err
-	}
 	exclusive := countOps(request) > opsPackedMax
 	w, err := p.write(call, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: call.GetRequest()}}, exclusive, cost)
+	w.leased = p.appendAllLeased(nil, request)
 	if mvcc.LoadsKeys(request) {
 		w.returns = request
 	}

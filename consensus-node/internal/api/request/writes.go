@@ -19,6 +19,11 @@ const largeWrite = 4 << 10
 
 // submit queues a write and answers it when its outcome is known.
 func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
+	growth, err := d.leases.reserve(w.leased)
+	if err != nil {
+		a.answer(call, d.backend.Failed(a.ctx, call, err))
+		return
+	}
 	a.progress.write.Call = a.progress
 	a.progress.submitted.Pass(stage.Now())
 	write := propose.Write{Command: w.write, Exclusive: w.exclusive, Progress: &a.progress.write}
@@ -34,6 +39,7 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 		w.write.SpanContext = backend.EncodeSpan(span)
 	}
 	write.Done = func(outcome propose.Outcome) {
+		d.leases.release(growth)
 		if large {
 			a.long.Cancel(call.GetId())
 		}
