@@ -21,10 +21,14 @@ func Largest(memory *fair.Budget) int64 { return memory.Limit() / 4 * 3 }
 // Ever returns ResourceExhausted if bytes exceed Largest. It suits a call that has yet to wait for its turn.
 func Ever(memory *fair.Budget, bytes int64) error {
 	if bytes > Largest(memory) {
-		return refusal(bytes)
+		return refusal(bytes, ": request less data at a time")
 	}
 	return nil
 }
+
+// excessMax is how far one call may take the runtime beyond its limit, which is below the container's.
+// About half of that is counted but not needed: metadata that is not resident, and the call's first parts.
+const excessMax = 6 << 20
 
 // Now is like Ever for a call whose turn has come. It also refuses one that exceeds every queue and has
 // no room beside the live heap, of which the budget does not know the key index. It may collect garbage.
@@ -34,10 +38,11 @@ func Now(memory *fair.Budget, bytes int64) error {
 	if err := Ever(memory, bytes); err != nil || bytes <= limit/8 || !ownsHeap() {
 		return err
 	}
+	room := limit - bytes + min(limit/8, excessMax)
 	const collectionsMax = 2 // the second one empties the pools
-	for collections := 0; usedBytes() > limit-bytes; collections++ {
+	for collections := 0; usedBytes() > room; collections++ {
 		if collections == collectionsMax {
-			return refusal(bytes)
+			return refusal(bytes, " beside what it holds now: retry later, or request less data at a time")
 		}
 		runtime.GC()
 	}
@@ -55,7 +60,7 @@ func usedBytes() int64 {
 	return int64(samples[0].Value.Uint64() - samples[1].Value.Uint64() - samples[2].Value.Uint64())
 }
 
-func refusal(bytes int64) error {
+func refusal(bytes int64, advice string) error {
 	return status.Errorf(codes.ResourceExhausted, "holdfast: a call that needs %d bytes "+
-		"does not fit into the server's memory limit: request less data at a time", bytes)
+		"does not fit into the server's memory limit%s", bytes, advice)
 }
