@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -67,11 +68,10 @@ func (l *leaseSizes) reserve(keys []leasedKey) (leaseGrowth, error) {
 	}
 	l.mu.Lock() // before taking the view, so that every write is pending or in the view
 	defer l.mu.Unlock()
-	view, err := l.backend.Node.Current()
-	if err != nil {
-		return nil, err
+	view := l.backend.Node.State()
+	if view == nil {
+		return nil, rpctypes.ErrGRPCStopped
 	}
-	defer view.Release()
 	growth = leaseGrowth{}
 	for _, k := range keys {
 		if next, ok := view.Leases.NextKey(k.lease, k.key); !ok || next != k.key {
