@@ -16,7 +16,7 @@ import (
 )
 
 // defaultLimits is the default of -limits.
-const defaultLimits = "32,48,64,96,128,192,256,384,512,768,1024,1536,2048,3072,4096"
+const defaultLimits = "32,48,52,64,96,128,192,256,384,512,768,1024,1536,2048,3072,4096"
 
 // parseLimits returns the limits of a comma-separated list in rising order.
 func parseLimits(list string) (limits []int, _ error) {
