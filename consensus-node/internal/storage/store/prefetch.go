@@ -21,7 +21,7 @@ const (
 // Each page that is not cached would otherwise cost a wait of its own.
 //
 // Keys that were written together are close in the file, but concurrent writers leave them out of order.
-// So the prefetcher looks for dense regions and not for a sequence. Scattered reads cause no extra I/O.
+// So the prefetcher looks for dense regions and not for a sequence.
 type prefetcher struct {
 	recent [64]region // indexed by the region's number, modulo the length
 }
