@@ -35,9 +35,10 @@ func TestRestoredClusterFitsTheSourcesQuota(t *testing.T) {
 			put(t, client, "deleted", "")
 			ok(client.Delete(bounded(t), "deleted"))(t)
 			var compacted int64
-			for range 18 {
-				compacted = put(t, client, "large", rand.Text()+strings.Repeat("v", 500_000))
-				put(t, client, "large", rand.Text()+strings.Repeat("v", 500_000))
+			// The history is twice the quota. Each round is small, because the source reuses freed pages late.
+			for range 72 {
+				compacted = put(t, client, "large", rand.Text()+strings.Repeat("v", 125_000))
+				put(t, client, "large", rand.Text()+strings.Repeat("v", 125_000))
 				backup.catchUp(t)
 				ok(client.Compact(bounded(t), compacted, clientv3.WithCompactPhysical()))(t)
 			}
