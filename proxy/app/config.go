@@ -26,6 +26,7 @@ type Config struct {
 	ListenClientURLs *config.URLs
 	HTTP             HTTPConfig
 	console          consoleConfig
+	proxyProtocol    proxyProtocolConfig
 	// AdvertiseClientURLs are logged when the proxy is ready.
 	AdvertiseClientURLs *config.URLs
 	// ConsensusEndpoints lists peer URLs of consensus nodes, in order of preference for
@@ -140,6 +141,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 		f.StringVar(&c.TrustedForwarders, "trusted-forwarders", "",
 			"Comma-separated addresses or CIDR networks of load balancers. "+
 				"Their X-Forwarded-For header gives the client address for the audit log, traces and holdfast top.")
+		c.proxyProtocol.declare(f)
 		c.traceKeys = config.NewChoice(string(spans.FullKeys), string(spans.KeyPrefixes), string(spans.NoKeys))
 		f.Var(c.traceKeys, "trace-keys",
 			"How much of a key traces show: up to 256 bytes, its first two segments, or nothing.")
@@ -191,6 +193,9 @@ func (c *Config) Finish() (err error) {
 		}
 	}
 	if err := c.console.check(); err != nil {
+		return err
+	}
+	if err := c.proxyProtocol.finish(); err != nil {
 		return err
 	}
 	if c.forwarders, err = edge.ParseForwarders(c.TrustedForwarders); err != nil {

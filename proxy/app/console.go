@@ -51,6 +51,11 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 	if err != nil {
 		return err
 	}
+	proxied, err := p.listenProxied(ctx, deps, p.config.proxyProtocol.consoleURLs, c.urls)
+	if err != nil {
+		return err
+	}
+	listeners = append(listeners, proxied...)
 	hosts := strings.Fields(strings.ReplaceAll(c.hosts, ",", " "))
 	for _, own := range p.config.AdvertiseClientURLs.List() {
 		hosts = append(hosts, own.Hostname())

@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -115,6 +116,7 @@ type Proxy struct {
 	server   *grpcserver.Server
 	local    *inprocess.Conn
 	ready    chan struct{}
+	hasNode  chan struct{} // see awaitNode
 	// httpServer is nil unless HTTP has its own URLs.
 	httpServer *grpcserver.Server
 	console    *grpcserver.Server // nil if it is off
@@ -139,7 +141,12 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		return nil, err
 	}
 	deps.Run = cmp.Or(deps.Run, uint64(host.Now().UnixNano()))
-	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{})}
+	p := &Proxy{config: config, log: deps.Logger, ready: make(chan struct{}), hasNode: make(chan struct{})}
+	proxied, err := p.listenProxied(ctx, deps, config.proxyProtocol.clientURLs, config.ListenClientURLs)
+	if err != nil {
+		return nil, err
+	}
+	listeners = slices.Concat(listeners, proxied)
 	p.wire(deps, listeners) //nolint:contextcheck // each stream has its own context
 	sent, received := p.metrics.Bytes()
 	codec, requestBytesMax := wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received), int(config.RequestBytesMax)+requestOverhead
@@ -354,6 +361,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy watch freshness", Run: endless(p.fresh.Run)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
 		{Name: "proxy load reports", Run: endless(p.usage.Run)},
+		{Name: "proxy PROXY protocol ports", Run: endless(p.awaitNode)},
 		{Name: "proxy readiness", Run: endless(p.readiness)},
 		{Name: "proxy in-process clients", Stop: closing(p.local.Close)},
 	}...)

@@ -44,8 +44,12 @@ func newMux(logger *slog.Logger, under net.Listener) *mux {
 	m.rejections, m.evictions = logging.Limiter{Interval: warnEvery, Keys: rejectionsMax}, rate.Sometimes{Interval: warnEvery}
 	m.open, m.cancel = context.WithCancel(context.Background())
 	m.quit = m.open.Done()
-	if secure, ok := under.(interface{ Unwrap() net.Listener }); ok {
-		under = secure.Unwrap()
+	for {
+		wrapper, ok := under.(interface{ Unwrap() net.Listener })
+		if !ok {
+			break
+		}
+		under = wrapper.Unwrap()
 	}
 	if l, ok := under.(*listener); ok { // silent connections may hold at most half of the slots
 		m.sniffsMax = min(sniffsMax, max((cap(l.own)+cap(l.shared))/2, 1))

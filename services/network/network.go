@@ -89,6 +89,24 @@ func (n *Network) Listen(ctx context.Context, urls *config.URLs) ([]net.Listener
 	return n.listen(ctx, urls, n.files.Listen, n.client, false)
 }
 
+// ListenWith is like Listen, for a protocol below TLS. For each address, it uses the listener that wrap makes
+// with bind. That listener may call bind again later.
+func (n *Network) ListenWith(
+	ctx context.Context, urls *config.URLs, wrap func(bind func() (net.Listener, error)) (net.Listener, error),
+) ([]net.Listener, error) {
+	n.client.warnPlaintext(urls)
+	return n.listen(ctx, urls, func(ctx context.Context, address ...string) ([]net.Listener, error) {
+		wrapped, err := wrap(func() (net.Listener, error) {
+			bound, err := n.files.Listen(context.WithoutCancel(ctx), address...)
+			if err != nil {
+				return nil, err
+			}
+			return bound[0], nil
+		})
+		return []net.Listener{wrapped}, err
+	}, n.client, false)
+}
+
 // ListenMetrics is like Listen, for monitoring. As in etcd, a caller's certificate must also match
 // the caller's address.
 func (n *Network) ListenMetrics(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {

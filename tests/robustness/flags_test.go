@@ -53,7 +53,7 @@ func unvaried() map[string]string {
 			"*-cert-allowed-* *-crl-file *client-cert-file *client-key-file *skip-client-san-verification peer-server-name " +
 			"nats-creds-file nats-nkey-file",
 		"it concerns a port that the clients here do not use": "bus-* console-* listen-console-urls listen-client-http-urls " +
-			"enable-grpc-gateway cors host-whitelist",
+			"enable-grpc-gateway cors host-whitelist *proxy-protocol-*",
 		"it limits requests far above the workload's": "max-request-bytes max-txn-ops max-concurrent-streams",
 		"it only paces work inside one process, which tests of that process cover": "backend-batch-* compaction-batch-limit " +
 			"compaction-sleep-interval memory-mlock socket-reuse-port",

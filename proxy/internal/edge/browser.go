@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/proxied"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -25,6 +26,8 @@ import (
 func AsHTTPClient(certAuth bool) func(context.Context, *http.Request) context.Context {
 	return func(ctx context.Context, r *http.Request) context.Context {
 		conn := &connection{Addr: &net.UnixAddr{Net: "direct", Name: "http"}, remote: r.RemoteAddr, unrecorded: true}
+		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+		conn.proxied = proxied.Accepted(local)
 		client := &peer.Peer{Addr: conn.Addr, LocalAddr: conn}
 		if r.TLS != nil {
 			client.AuthInfo = credentials.TLSInfo{State: *r.TLS}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/holdfastdb/holdfast/internal/proxied"
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/services/access"
@@ -26,6 +27,8 @@ type connection struct {
 	commonName []byte
 	// remote is the client's address, or empty if the connection is shared.
 	remote string
+	// proxied is set if the PROXY protocol has named the client, which can then forge X-Forwarded-For.
+	proxied bool
 	// unrecorded keeps the calls out of the load statistics.
 	unrecorded bool
 	// gated is set if the connection began before the proxy had joined its cluster.
@@ -114,8 +117,10 @@ func connectionOf(ctx context.Context) *connection {
 // HTTP clients often open a connection per call, so all of them form one group.
 func HTTPConnections() func(context.Context, net.Conn) context.Context {
 	group := &connection{}
-	return func(ctx context.Context, _ net.Conn) context.Context {
-		return context.WithValue(ctx, httpConnectionKey{}, &connection{Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}, group: group})
+	return func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(ctx, httpConnectionKey{}, &connection{
+			Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}, group: group, proxied: proxied.Accepted(conn.LocalAddr()),
+		})
 	}
 }
 
@@ -150,6 +155,7 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 		return nil, nil, err
 	}
 	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String()}
+	state.proxied = proxied.Accepted(conn.LocalAddr())
 	state.reader.Socket = conn
 	state.reader.HangUp = conn.Close
 	if c.certAuth {

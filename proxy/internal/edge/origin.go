@@ -31,13 +31,15 @@ func (e *Edge) originOf(ctx context.Context) (certificate, address string) {
 	if !ok {
 		return "", ""
 	}
+	mayBeForwarded := len(e.config.Forwarders) > 0
 	if conn, ok := client.LocalAddr.(*connection); ok {
 		certificate, address = string(conn.commonName), conn.remote
+		mayBeForwarded = mayBeForwarded && !conn.proxied
 	}
 	if address == "" && client.Addr != nil {
 		address = client.Addr.String()
 	}
-	if len(e.config.Forwarders) > 0 {
+	if mayBeForwarded {
 		address = forwardedFor(address, metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"), e.config.Forwarders)
 	}
 	return certificate, address
