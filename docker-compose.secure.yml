@@ -99,9 +99,9 @@ services:
       HOLDFAST_LISTEN_CONSOLE_URLS: https://0.0.0.0:2400
       HOLDFAST_CONSOLE_WRITES: "false"
       HOLDFAST_CONSOLE_JAEGER_URL: ""
-      HOLDFAST_TRUSTED_FORWARDERS: "" # HAProxy cannot set a header inside TLS
-      # HAProxy balances connections here, so clients must reconnect to reach a new proxy.
-      HOLDFAST_MAX_CONNECTION_AGE: 5m
+      HOLDFAST_TRUSTED_FORWARDERS: "" # no balancer can set a header inside TLS
+      HOLDFAST_LISTEN_PROXY_PROTOCOL_URLS: https://0.0.0.0:12379
+      HOLDFAST_LISTEN_CONSOLE_PROXY_PROTOCOL_URLS: https://0.0.0.0:12400
     volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/proxy:/tls:ro"]
 
   # Creates the user root, who logs in with the certificate in certs/root, enables authentication
@@ -132,7 +132,6 @@ services:
     depends_on: [proxy]
 
   haproxy:
-    volumes: ["./deploy/haproxy/passthrough.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
     depends_on: [enable-auth]
 
   # A snapshot needs the role root.

@@ -181,8 +181,13 @@ services:
       HOLDFAST_CONSOLE_WRITES: "true"
       TMPDIR: /data
       HOLDFAST_CONSOLE_JAEGER_URL: "http://127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}"
-      # HAProxy names the client. Docker takes its address from one of these networks.
-      HOLDFAST_TRUSTED_FORWARDERS: &forwarders ${HOLDFAST_TRUSTED_FORWARDERS-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
+      # HAProxy names each client on these ports, which no other container may use.
+      HOLDFAST_LISTEN_PROXY_PROTOCOL_URLS: http://0.0.0.0:12379
+      HOLDFAST_LISTEN_CONSOLE_PROXY_PROTOCOL_URLS: http://0.0.0.0:12400
+      HOLDFAST_PROXY_PROTOCOL_FROM: haproxy
+      HOLDFAST_TRUSTED_FORWARDERS: ${HOLDFAST_TRUSTED_FORWARDERS-}
+      # HAProxy balances connections, so a client's calls reach a new proxy when it reconnects.
+      HOLDFAST_MAX_CONNECTION_AGE: 1m
       HOLDFAST_SPREAD_STREAMS: ${HOLDFAST_SPREAD_STREAMS:-true}
       # HAProxy checks health every second.
       HOLDFAST_DRAIN_DELAY: 3s
@@ -220,9 +225,8 @@ services:
     user: "99:99"
     entrypoint: ["haproxy"]
     command: ["-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
-    # haproxy.cfg warns if the proxies trust a version that cannot name the client.
     environment:
-      HOLDFAST_TRUSTED_FORWARDERS: *forwarders
+      PROXY_PROTOCOL: "true"
     # Drop the connection to a proxy that acknowledges no data for 6 s. The default of 15 retries
     # takes about 15 minutes, during which watches on that proxy would receive nothing.
     sysctls:
@@ -268,7 +272,7 @@ services:
     build:
       <<: *build
       target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-nats:2.14.2}"}
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-nats:2.15.2}"}
 
   nats-2:
     <<: *nats

@@ -15,9 +15,18 @@ fail() {
 	exit 1
 }
 
-program=(docker-compose)
-command -v docker-compose >/dev/null || program=(docker compose)
-compose() { "${program[@]}" "$@"; }
+# use_compose PATTERN: selects an installed Compose whose version matches, if there is one.
+use_compose() {
+	local candidate
+	for candidate in 'docker compose' docker-compose; do
+		if [[ $($candidate version --short 2>/dev/null) =~ $1 ]]; then
+			program=$candidate
+			return
+		fi
+	done
+	return 1
+}
+compose() { $program "$@"; }
 
 inspect() { docker inspect --format "$2" "$1"; }
 label() { inspect "$1" "{{index .Config.Labels \"$2\"}}"; }
@@ -113,21 +122,66 @@ update_voters() {
 	done
 }
 
+# keep VARIABLE VALUE: gives a variable the value that it had at the start, unless the environment or .env sets it.
+keep() {
+	[ -z "${!1+set}" ] && ! grep -qsE "^(export )?$1=" .env || return 0
+	say "keeping $1=$2"
+	export "$1=$2"
+}
+
+# outdated BALANCER: succeeds if the container is that of version 0.6 or earlier, or is older than a file that it mounts.
+outdated() {
+	local created file newer=
+	[[ $(inspect "$1" '{{.Config.Env}}') = *PROXY_PROTOCOL=* ]] || return 0
+	created=$(mktemp)
+	touch -d "$(inspect "$1" '{{.Created}}')" "$created"
+	while read -r file; do
+		[[ ! -f $file || ! $file -nt $created ]] || newer=$file
+	done <<<"$(inspect "$1" '{{range .Mounts}}{{println .Source}}{{end}}')"
+	rm "$created"
+	[ -n "$newer" ]
+}
+
+# update_balancer: replaces the load balancer only if that is needed, because it closes every client's connection.
+update_balancer() {
+	local balancer port published image arguments check=-c output
+	balancer=$(containers haproxy)
+	[ -n "$balancer" ] && outdated "$balancer" || return 0
+	for port in CLIENT:2379 HTTP1:2378 CONSOLE:2400 BALANCER:8404; do
+		published=$(inspect "$balancer" "{{range index .HostConfig.PortBindings \"${port#*:}/tcp\"}}{{println .HostIp .HostPort}}{{end}}" |
+			awk '$1 == "127.0.0.1" && !seen++ {print $2}')
+		[ -z "$published" ] || keep "HOLDFAST_${port%:*}_PORT" "$published"
+	done
+	# The balancer's image is not rebuilt, so a new HOLDFAST_TAG must also name the running one.
+	image=$(inspect "$balancer" '{{.Config.Image}}')
+	image=${image%:*}:$(inspect "$(containers proxy | sed -n 1p)" '{{.Config.Image}}' | sed 's/.*://')
+	[[ $image != holdfast/* ]] || docker image inspect "$image" >/dev/null 2>&1 ||
+		docker tag "$(inspect "$balancer" '{{.Image}}')" "$image"
+
+	IFS='|' read -ra arguments <<<"$(inspect "$balancer" '{{join .Config.Cmd "|"}}')"
+	[ "$(inspect "$balancer" '{{.Path}}')" != nginx ] || check=-t
+	output=$(compose run --rm --no-deps -T haproxy "${arguments[@]}" "$check" 2>&1 </dev/null) ||
+		fail "stopped, because the load balancer refuses its new configuration. The old one keeps running: $output"
+	say "replacing the load balancer, whose configuration has changed; its clients will reconnect"
+	recreate haproxy
+}
+
 [[ $timeout =~ ^[1-9][0-9]*$ ]] || fail "HEALTH_TIMEOUT is \"$timeout\": set it to a number of seconds"
+use_compose . || fail "Compose is not installed"
 sample=$(compose ps --quiet proxy | sed -n 1p)
-[ -n "$sample" ] || fail "found no running system: start one with \`${program[*]} up\`, or set COMPOSE_PROJECT_NAME"
+[ -n "$sample" ] || fail "found no running system: start one with \`$program up\`, or set COMPOSE_PROJECT_NAME"
 project=$(label "$sample" com.docker.compose.project)
+# Compose 1 and 2 name and label containers differently.
+version=$(label "$sample" com.docker.compose.version)
+use_compose "^v?$version" || use_compose "^v?${version%%.*}\." || use_compose '^v?[2-9]' ||
+	fail "Compose $version started this system, and only Compose 1 is installed"
 # Without its override files, a secure system would come back with no TLS and empty volumes.
 COMPOSE_FILE=${COMPOSE_FILE:-$(label "$sample" com.docker.compose.project.config_files | tr , :)}
 export COMPOSE_FILE
-say "updating the project $project from $COMPOSE_FILE"
+say "updating the project $project from $COMPOSE_FILE, with $program"
 
-# A variable keeps the value that it had at the start, unless the environment or .env sets it.
 while IFS='=' read -r variable value; do
-	[[ $variable =~ ^HOLDFAST_[A-Z_]+$ && $value != unset && -z ${!variable+set} ]] || continue
-	! grep -qsE "^(export )?$variable=" .env || continue
-	say "keeping $variable=$value"
-	export "$variable=$value"
+	[[ ! $variable =~ ^HOLDFAST_[A-Z_]+$ || $value = unset ]] || keep "$variable" "$value"
 done <<<"$(inspect "$sample" '{{range $name, $value := .Config.Labels}}{{$name}}={{println $value}}{{end}}')"
 
 # Docker's names are unique, so a container that never starts serves as a lock.
@@ -151,5 +205,6 @@ esac || fail "the build failed, and no container was replaced"
 update_voters
 for service in $(services 'replica-[0-9]+'); do recreate "$service"; done
 for service in watch-hub lease-service proxy; do roll "$service"; done
+update_balancer # after the proxies, because it may need their new ports
 for service in $(services backup); do recreate "$service"; done
 say "all Holdfast containers are replaced and healthy"

@@ -68,7 +68,6 @@ LABEL org.opencontainers.image.title="holdfast ${SERVICE}" \
 FROM ${BASE_IMAGE} AS third-party
 COPY --from=build /out/health /health
 
-# HAProxy 2.6 with Debian's security fixes, on a BASE_IMAGE of Debian 12. deploy/haproxy/haproxy.cfg
-# explains why only this version balances single calls.
+# HAProxy with Debian's security fixes, on a BASE_IMAGE of Debian.
 FROM third-party AS haproxy
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy && rm -rf /var/lib/apt/lists/*

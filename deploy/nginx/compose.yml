@@ -21,6 +21,9 @@ services:
 
   proxy:
     environment:
+      # nginx names the client in a header. Docker takes nginx's address from one of these networks.
+      HOLDFAST_TRUSTED_FORWARDERS: ${HOLDFAST_TRUSTED_FORWARDERS-10.0.0.0/8,172.16.0.0/12,192.168.0.0/16}
+      HOLDFAST_MAX_CONNECTION_AGE: "0"
       # These pings show nginx that the proxy of an idle stream is running.
       ETCD_GRPC_KEEPALIVE_INTERVAL: 1s
       # nginx answers none while its client is slow to read.

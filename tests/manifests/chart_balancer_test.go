@@ -17,8 +17,10 @@ import (
 )
 
 const (
-	balanced = "balancer: {enabled: true}\n"
-	standby  = "balancer: {enabled: true, standby: true}\n"
+	balanced         = "balancer: {enabled: true}\n"
+	standby          = "balancer: {enabled: true, standby: true}\n"
+	addressed        = "balancer: {enabled: true, proxyProtocolFrom: [10.1.0.0/16, 10.2.0.0/16]}\n"
+	addressedStandby = "balancer: {enabled: true, standby: true, proxyProtocolFrom: [10.1.0.0/16]}\n"
 )
 
 func TestServiceLeadsToTheBalancer(t *testing.T) {
@@ -31,18 +33,24 @@ func TestServiceLeadsToTheBalancer(t *testing.T) {
 	}
 }
 
-// TestBalancerFindsTheProxies checks the variables that the chart passes to passthrough.cfg.
+// TestBalancerFindsTheProxies checks the variables that the chart passes to haproxy.cfg.
 func TestBalancerFindsTheProxies(t *testing.T) {
 	list := install(t, `{balancer: {enabled: true, clusterDomain: example.org, dnsCacheSeconds: 0, disruptionBudget: {enabled: false}},
   proxy: {autoscaling: {maxReplicas: 50}}}`)
 	env := environment(workloads(list)["db-balancer"])
-	want := map[string]string{"PROXY_HOST": "db-proxies.prod.svc.example.org", "PROXY_SLOTS": "150", "DNS_LAG": "5s", "POD_IP": ""}
+	want := map[string]string{
+		"PROXY_HOST": "db-proxies.prod.svc.example.org", "PROXY_SLOTS": "150", "DNS_LAG": "5s", "POD_IP": "",
+		"PROXY_PROTOCOL": "false",
+	}
 	if !maps.Equal(env, want) {
 		t.Errorf("the balancer gets %v, want %v", env, want)
 	}
 	read := map[string]bool{}
-	for _, match := range regexp.MustCompile(`\$\{(\w+)`).FindAllStringSubmatch(byName[*corev1.ConfigMap](list)["db-balancer"].Data["haproxy.cfg"], -1) {
-		read[match[1]] = true
+	config := byName[*corev1.ConfigMap](list)["db-balancer"].Data["haproxy.cfg"]
+	for _, match := range regexp.MustCompile(`\$\{(\w+)`).FindAllStringSubmatch(config, -1) {
+		if !strings.Contains(config, "setenv "+match[1]+" ") {
+			read[match[1]] = true
+		}
 	}
 	if got := slices.Sorted(maps.Keys(read)); !slices.Equal(got, slices.Sorted(maps.Keys(env))) {
 		t.Errorf("the configuration reads %v", got)
@@ -53,6 +61,18 @@ func TestBalancerFindsTheProxies(t *testing.T) {
 	}
 	if byName[*policyv1.PodDisruptionBudget](list)["db-balancer"] != nil {
 		t.Error("a default has replaced the value false")
+	}
+}
+
+func TestBalancerPassesOnAddresses(t *testing.T) {
+	all := workloads(install(t, addressed))
+	proxy := environment(all["db-proxy"])
+	got := []string{
+		environment(all["db-balancer"])["PROXY_PROTOCOL"],
+		proxy["HOLDFAST_LISTEN_PROXY_PROTOCOL_URLS"], proxy["HOLDFAST_PROXY_PROTOCOL_FROM"],
+	}
+	if want := []string{"true", "https://0.0.0.0:12379", "10.1.0.0/16,10.2.0.0/16"}; !slices.Equal(got, want) {
+		t.Errorf("got the settings %q, want %q", got, want)
 	}
 }
 
@@ -102,6 +122,11 @@ func TestClientsMoveOnlyToReadyBalancers(t *testing.T) {
 		{standby, balanced, 1, false},
 		{balanced, balanced, 0, false}, // an upgrade may be the repair
 		{balanced, "", 0, false},
+		{balanced, addressed, 1, true},
+		{addressed, balanced, 1, true},
+		{standby, addressed, 1, true},
+		{balanced, addressedStandby, 1, false},
+		{addressedStandby, addressed, 1, false},
 	} {
 		list := install(t, c.from)
 		if balancers := byName[*appsv1.Deployment](list)["db-balancer"]; balancers != nil {

@@ -131,3 +131,19 @@ func TestPrometheusMissesMembers(t *testing.T) {
 		t.Errorf("prometheus.yml has no %s", want)
 	}
 }
+
+// TestNATSIsTheTestedVersion checks that Compose and the chart name the version that the other suites run.
+func TestNATSIsTheTestedVersion(t *testing.T) {
+	module, err := os.ReadFile("../../tools/nats-server/go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, image := range []string{
+		*compose(t).Services["nats"].Build.Args["BASE_IMAGE"],
+		workloads(install(t, ""))["db-nats"].template.Spec.Containers[0].Image,
+	} {
+		if !strings.Contains(string(module), "nats-server/v2 v"+strings.TrimPrefix(image, "nats:")+" ") {
+			t.Errorf("tools/nats-server does not build %s", image)
+		}
+	}
+}

@@ -160,7 +160,7 @@ func byName[T metav1.Object](list []runtime.Object) map[string]T {
 func TestGeneratedFiles(t *testing.T) {
 	for target, source := range map[string]string{
 		chartDir + "/files/nats.conf": "nats/nats.conf", chartDir + "/files/secure.conf": "nats/secure.conf",
-		folder + "/nats.conf": "nats/secure.conf", chartDir + "/files/passthrough.cfg": "haproxy/passthrough.cfg",
+		folder + "/nats.conf": "nats/secure.conf", chartDir + "/files/haproxy.cfg": "haproxy/haproxy.cfg",
 	} {
 		text, err := os.ReadFile("../../deploy/" + source)
 		if err != nil {

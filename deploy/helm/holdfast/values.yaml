@@ -117,12 +117,15 @@ readReplicas:
   replicas: 0
 
 # HAProxy between the Service for clients and the proxies. It closes the connections to a frozen or
-# disconnected proxy in time for a lease of 10 s. The proxies then see its address instead of the client's.
+# disconnected proxy in time for a lease of 10 s.
 balancer:
   enabled: false
   # Run the balancers, but send clients directly to the proxies. To turn the balancer on or off in a
   # running release, first upgrade with standby: true.
   standby: false
+  # The networks of the balancers' pods, such as [10.244.0.0/16]. If this is empty, the proxies see a
+  # balancer's address instead of the client's. In a running release, set or clear it with standby: true.
+  proxyProtocolFrom: []
   image: haproxy:2.6 # or later
   replicas: 2
   # The balancers find the proxies through the cluster's DNS.
@@ -164,7 +167,7 @@ leaseService:
 # Without NATS, watch-hubs and lease-services stream changes directly from a consensus node.
 nats:
   enabled: true
-  image: nats:2.14.2 # must have the program at /nats-server, which the alpine variants do not
+  image: nats:2.15.2 # must have the program at /nats-server, which the alpine variants do not
   replicas: 3
   resources:
     requests: {cpu: 100m, memory: 64Mi}

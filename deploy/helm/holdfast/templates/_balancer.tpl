@@ -10,6 +10,11 @@
 {{ if and (include "holdfast.hasBalancer" .) (not .Values.balancer.standby) }}true{{ end }}
 {{- end }}
 
+{{/* The senders from which the proxies take the PROXY protocol, or nothing if it is off. */}}
+{{- define "holdfast.balancer.senders" -}}
+{{ if include "holdfast.hasBalancer" . }}{{ join "," .Values.balancer.proxyProtocolFrom }}{{ end }}
+{{- end }}
+
 {{/* The section balancer as JSON. The defaults repeat values.yaml for --reuse-values; see _upgrade.tpl. */}}
 {{- define "holdfast.balancer.values" }}
 {{- $defaults := fromYaml `
@@ -33,12 +38,21 @@ disruptionBudget: {enabled: true, maxUnavailable: 1}
 {{ add (include "holdfast.balancer.values" . | fromJson).dnsCacheSeconds 5 }}
 {{- end }}
 
-{{/* Fails if the upgrade would move the clients of a running release to balancers that are not ready. */}}
+{{/* Fails if the upgrade would move the clients of a running release to balancers that are not ready, or
+that would not reach the proxies. */}}
 {{- define "holdfast.balancer.check" }}
 {{- $service := lookup "v1" "Service" .Release.Namespace (include "holdfast.service" .) }}
 {{- $balancers := lookup "apps/v1" "Deployment" .Release.Namespace (include "holdfast.name" (list . "balancer")) }}
 {{- $moves := and (include "holdfast.balancer.serves" .) (eq (dig "spec" "selector" "app" "" $service) "proxy") }}
 {{- if and $moves (not (dig "status" "readyReplicas" 0 $balancers)) }}
 {{- fail "no balancer is ready yet, so clients could not connect. Upgrade with balancer.standby=true and --wait first, and then with balancer.standby=false" }}
+{{- end }}
+{{- $sent := false }}
+{{- range dig "spec" "template" "spec" "containers" list $balancers }}
+{{- range .env }}{{ if eq .name "PROXY_PROTOCOL" }}{{ $sent = eq .value "true" }}{{ end }}{{ end }}
+{{- end }}
+{{- $sends := not (empty (include "holdfast.balancer.senders" .)) }}
+{{- if and $balancers (include "holdfast.balancer.serves" .) (ne $sent $sends) }}
+{{- fail "balancers and proxies would use different ports during this upgrade. Set or clear balancer.proxyProtocolFrom with balancer.standby=true and --wait first, and then upgrade with balancer.standby=false" }}
 {{- end }}
 {{- end }}

@@ -1,13 +1,14 @@
 {{- if include "holdfast.hasBalancer" . }}
 {{- include "holdfast.balancer.check" . }}
 {{- $values := include "holdfast.balancer.values" . | fromJson }}
-{{- $config := .Files.Get "files/passthrough.cfg" }}
+{{- $config := .Files.Get "files/haproxy.cfg" }}
 {{- $w := dict "root" $ "app" "balancer" "values" $values "annotations" (dict "checksum/config" (sha256sum $config)) }}
 {{- $proxies := max .Values.proxy.replicas (.Values.proxy.autoscaling).maxReplicas }}
 {{- /* During a rolling update, the slots also hold new proxies and former ones. */}}
 {{- $env := dict
   "PROXY_HOST" (printf "%s.%s.svc.%s" (include "holdfast.name" (list $ "proxies")) .Release.Namespace $values.clusterDomain)
   "PROXY_SLOTS" (max 64 (mul 3 $proxies) | toString)
+  "PROXY_PROTOCOL" (include "holdfast.balancer.senders" . | empty | not | toString)
   "DNS_LAG" (print (include "holdfast.balancer.dnsLag" .) "s")
 -}}
 # Lists the proxies for the balancers. A proxy stays listed while it drains, because a balancer closes

@@ -59,6 +59,9 @@ spec:
 {{- $metrics }}
 {{- if include "holdfast.hasBalancer" . }}
 {{- include "holdfast.network.own" (list $ 2379 "balancer") }}
+{{- if include "holdfast.balancer.senders" . }}
+{{- include "holdfast.network.own" (list $ 12379 "balancer") }}
+{{- end }}
 {{- include "holdfast.network.own" (list $ 9100 "balancer") }}
 
 {{- include "holdfast.network.policy" (list $ "balancer") }}

@@ -16,6 +16,10 @@
   "HOLDFAST_SPREAD_STREAMS" "true"
   "HOLDFAST_CONSENSUS_ENDPOINTS" (include "holdfast.peerURLs" (list $ false))
 }}
+{{- with include "holdfast.balancer.senders" . }}
+{{- $url := print (include "holdfast.scheme" $) "://0.0.0.0:12379" }}
+{{- $env = merge (dict "HOLDFAST_LISTEN_PROXY_PROTOCOL_URLS" $url "HOLDFAST_PROXY_PROTOCOL_FROM" .) $env }}
+{{- end }}
 {{- if include "holdfast.balancer.serves" . }}
 {{- /* A proxy fails the balancers' checks before it stops. The age must be below their preStop sleep. */}}
 {{- $env = merge (dict "HOLDFAST_DRAIN_DELAY" "3s" "HOLDFAST_MAX_CONNECTION_AGE" "1m") $env }}
@@ -38,6 +42,9 @@
           {{- include "holdfast.env" (list $w $env 88) | nindent 10 }}
           ports:
             - {name: clients, containerPort: 2379}
+            {{- if include "holdfast.balancer.senders" . }}
+            - {name: proxy-protocol, containerPort: 12379}
+            {{- end }}
             - {name: metrics, containerPort: 9100}
             {{- if include "holdfast.hasConsole" $w }}
             - {name: console, containerPort: 2400}
