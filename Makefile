@@ -21,7 +21,7 @@ RELEASE_LIST := tests/framework/releases.txt
 RELEASES := $(shell awk '/^[0-9]/ {print "bin/" $$4}' $(RELEASE_LIST) 2>/dev/null)
 LATEST_RELEASE := $(lastword $(shell awk '/^[0-9]/ {print $$3}' $(RELEASE_LIST) 2>/dev/null))
 # The other programs that the tests run.
-TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd $(RELEASES)
+TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(RELEASES)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
 SIMULATION_FLAGS := -tags=simulation -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
@@ -106,6 +106,9 @@ $(eval $(call tool,kube-controller-manager,kubernetes,$(KUBERNETES_VERSION) k8s.
 $(eval $(call tool,kube-scheduler,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-scheduler))
 $(eval $(call tool,helm,kubernetes,helm.sh/helm/v4/cmd/helm))
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
+
+bin/haproxy bin/nginx:
+	@tools/debian-program.sh $@ || $(call skip,$(@F) is not available)
 
 $(RELEASES): COMMIT = $(shell awk '$$4 == "$(@F)" {print $$3}' $(RELEASE_LIST))
 $(RELEASES):
@@ -446,7 +449,7 @@ tidy:
 
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
-bench: build bin/cluster bin/nats-server bin/etcd $(RELEASES)
+bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASES)
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
 ## recording: Record a real Kubernetes control plane's writes for the replay rows of bench; RECORD_FLAGS='-seed=2' adds flags
@@ -470,17 +473,19 @@ test-compose: images bin/certs
 	@$(THIRD_PARTY_IMAGES) nats jaeger haproxy
 	cd tests && go test -count=1 -v -timeout 20m ./compose -compose -skip 'Balancers|Update' $(COMPOSE_TEST_FLAGS)
 
-BALANCERS ?= haproxy passthrough nginx
+BALANCERS ?= haproxy nginx
 
-## test-balancers: Scale, stop, kill and freeze proxies behind each of BALANCERS; needs Docker
+## test-balancers: Compare nginx's responses with etcd's; scale, kill and freeze proxies behind BALANCERS; needs Docker
 .PHONY: test-balancers
-test-balancers: images
+test-balancers: images test-programs bin/nginx
+	TESTS_BALANCER=nginx $(GO_TEST) $(GO_TEST_FLAGS) -count=1 -run 'TestBalanced|TestMatrixWithTokens/balanced' \
+	./tests/differential ./tests/e2e ./tests/auth
 	@$(THIRD_PARTY_IMAGES) nats haproxy nginx
 	cd tests && go test -count=1 -v -timeout 1h ./compose -compose -jaeger=false -run Balancers -balancers '$(BALANCERS)'
 
 ## test-compose-update: Test compose-update under clients, with both Compose files; needs Docker
 .PHONY: test-compose-update
-test-compose-update: images bin/certs
+test-compose-update: images bin/certs $(lastword $(RELEASES))
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tests && go test -count=1 -v -timeout 30m ./compose -compose -jaeger=false -run Update
 

@@ -142,6 +142,10 @@ func compareWithEtcd(t *testing.T, options framework.Options, callers []identity
 			check(t, s, s.AdminURL(follower), true)
 		})
 	})
+	t.Run("balanced", func(t *testing.T) {
+		s := startMatrix(t, framework.Balanced, options)
+		check(t, s, s.Endpoints()[0], false)
+	})
 }
 
 // expectedOutcome applies the intended differences to etcd's outcome. admin selects a follower's admin port.

@@ -20,7 +20,7 @@ const (
 // chart returns an SVG of each system's median CPU time per operation, relative to etcd's in the same
 // row. Rows without etcd and builds of -against are left out.
 func chart(results []result) string {
-	colors := map[string]string{etcd: "#8c959f", standalone: "#0969da", split: "#1a7f37"}
+	colors := map[string]string{etcd: "#8c959f", standalone: "#0969da", split: "#1a7f37", compose: "#8250df"}
 	median := func(results []result) float64 {
 		var cpu []float64
 		for _, r := range results {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"net"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/balancer"
 	"github.com/holdfastdb/holdfast/tests/internal/impair"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
@@ -47,6 +50,7 @@ type rig struct {
 	disks     map[string]*impair.Disk
 	network   *relay.Network
 	collector *grpc.Server // of traces; may be nil
+	dns       io.Closer    // of the load balancer; may be nil
 }
 
 // layOut returns the system's layout with the relays and disks that the row needs. The caller closes the rig,
@@ -72,9 +76,18 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 	}
 	layout := sys.layout(s, r, data, ports)
 	if r.traced && !slices.Contains(s.against, s.bin) {
-		return layout, g.collect(ctx, layout)
+		if err := g.collect(ctx, layout); err != nil {
+			return layout, err
+		}
 	}
-	return layout, nil
+	if !sys.balanced {
+		return layout, nil
+	}
+	root, err := framework.Root()
+	if err == nil {
+		g.dns, err = balancer.Config{Kind: balancer.HAProxy, Root: root, Data: data}.Attach(ctx, &layout)
+	}
+	return layout, err
 }
 
 // relay starts a relay before each process that others dial, and adds its port to via.
@@ -111,6 +124,9 @@ func (g *rig) wrap(layout runner.Layout) {
 }
 
 func (g *rig) close() (err error) {
+	if g.dns != nil {
+		err = g.dns.Close()
+	}
 	if g.collector != nil {
 		g.collector.Stop()
 	}

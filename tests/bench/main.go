@@ -90,7 +90,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 		return s, err
 	}
 	row := set.String("row", "", "regular expression that must match a row's whole name (default all rows)")
-	systems := set.String("systems", strings.Join(append(systemNames(), floor), ","), "comma-separated systems to measure, on the rows that support them")
+	systems := set.String("systems", strings.Join(allSystems(), ","),
+		"comma-separated systems to measure, on the rows that support them")
 	without := set.String("without", "", "split-system processes to leave out, such as hub1,hub2; for diagnosis only")
 	against := set.String("against", "", "directories with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
 	limits := set.String("limits", defaultLimits, "comma-separated memory limits in MiB, among which the limit rows search")

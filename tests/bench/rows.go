@@ -33,6 +33,7 @@ type row struct {
 	threeOnly   bool                      // has no single-node variant
 	freshPeak   bool                      // reset peak memory when measurement starts
 	starts      bool                      // the load signals when its setup is done
+	compose     bool                      // also run behind Compose's load balancer
 	floor       bool                      // also run on the bare gRPC server
 	onRequest   bool                      // takes too long to run with all rows
 	recorded    bool                      // needs -recording
@@ -61,10 +62,13 @@ func rows() []row {
 			place: atLeader, tmpfs: true, load: puts,
 		},
 		{name: "put-100", about: "puts of 256 bytes, 100 clients", clients: 100, connections: 20, load: puts},
-		{name: "put-1000", about: "puts of 256 bytes, 1000 clients", clients: 1000, connections: 100, load: puts},
+		{
+			name: "put-1000", about: "puts of 256 bytes, 1000 clients", clients: 1000, connections: 100,
+			load: puts, compose: true,
+		},
 		{
 			name: "range-1000", about: "linearizable reads of single keys, 1000 clients", clients: 1000, connections: 20,
-			prepare: fill, load: closedLoop(rangeAnyKey(false)),
+			prepare: fill, load: closedLoop(rangeAnyKey(false)), compose: true,
 		},
 		{
 			name: "range-serializable-1000", about: "serializable reads of single keys, 1000 clients", clients: 1000, connections: 20,
@@ -151,6 +155,9 @@ func trials(chosen []row, systems []string, runs int) []trial {
 		for run := 1; run <= runs; run++ {
 			for _, system := range family[0].systems(systems) {
 				for _, r := range family {
+					if system == compose && !r.compose || system == etcd && r.traced {
+						continue
+					}
 					if system != etcd || !r.sameOnEtcd || family[0].name != r.base {
 						all = append(all, trial{r, system, run})
 					}
@@ -161,8 +168,7 @@ func trials(chosen []row, systems []string, runs int) []trial {
 	return all
 }
 
-// families groups each base row with the rows that refer to it. Rows in a group run on the same
-// systems.
+// families groups each base row with the rows that refer to it.
 func families(rows []row) [][]row {
 	var all [][]row
 	place := map[string]int{}
@@ -179,6 +185,9 @@ func families(rows []row) [][]row {
 // systems returns those of the named systems that can run the row, in the order of systemNames.
 func (r row) systems(named []string) []string {
 	names := systemNames()
+	if r.compose {
+		names = append(names, compose)
+	}
 	if r.floor {
 		names = append(names, floor)
 	}

@@ -17,9 +17,14 @@ const (
 	etcd       = "etcd"
 	standalone = "standalone"
 	split      = "split"
+	// compose is the split system behind HAProxy, with the proxies' settings from docker-compose.yml.
+	compose = "compose"
 )
 
 func systemNames() []string { return []string{etcd, standalone, split} }
+
+// allSystems also has the systems that run only some rows.
+func allSystems() []string { return append(systemNames(), compose, floor) }
 
 const host = "127.0.0.1"
 
@@ -35,6 +40,8 @@ type system struct {
 	owner string
 	// direct is true if each node has its own endpoint, in the order of the node names.
 	direct bool
+	// balanced is true if the clients connect through HAProxy.
+	balanced bool
 }
 
 func systemNamed(name string) (system, error) {
@@ -47,16 +54,16 @@ func systemNamed(name string) (system, error) {
 		return system{
 			programs: []string{"holdfast"}, nodes: []int{1, 3}, layout: members("holdfast"), installed: "snapshot installed", direct: true,
 		}, nil
-	case split:
+	case split, compose:
 		return system{
 			programs: []string{"nats-server", "consensus-node", "watch-hub", "lease-service", "proxy"},
-			nodes:    []int{3}, layout: splitLayout, installed: "snapshot installed", owner: "lease1",
+			nodes:    []int{3}, layout: splitLayout, installed: "snapshot installed", owner: "lease1", balanced: name == compose,
 		}, nil
 	case floor:
 		self, err := os.Executable()
 		return floorSystem(self), err
 	default:
-		return system{}, fmt.Errorf("unknown system %q: choose from %s", name, strings.Join(append(systemNames(), floor), ", "))
+		return system{}, fmt.Errorf("unknown system %q: choose from %s", name, strings.Join(allSystems(), ", "))
 	}
 }
 

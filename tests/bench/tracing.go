@@ -15,7 +15,7 @@ import (
 func tracingRows() []row {
 	const about = ", with tracing at a sample ratio of 0.01"
 	ratio := func(string) []string { return []string{"--otlp-sample-ratio=0.01"} }
-	return []row{
+	rows := []row{
 		{
 			name: "put-traced", base: "put-1000", about: "put-1000" + about, clients: 1000, connections: 100,
 			load: closedLoop(putAnyKey), proxyArgs: ratio, traced: true, oursOnly: true, threeOnly: true,
@@ -25,6 +25,14 @@ func tracingRows() []row {
 			load: closedLoop(rangeAnyKey(false)), proxyArgs: ratio, traced: true, oursOnly: true, threeOnly: true,
 		},
 	}
+	for _, r := range slices.Clone(rows) {
+		r.name += "-all"
+		r.about = r.base + ", with tracing at a sample ratio of 1, as in Compose"
+		r.proxyArgs = func(string) []string { return []string{"--otlp-sample-ratio=1"} }
+		r.compose = true
+		rows = append(rows, r)
+	}
+	return rows
 }
 
 // discardSpans is a trace collector that keeps nothing.

@@ -12,9 +12,14 @@ import (
 // Random auth changes, and requests by random users, get the same responses as from etcd.
 func TestAuth(t *testing.T) {
 	t.Parallel()
+	compareAuth(t, *systemFlag)
+}
+
+func compareAuth(t *testing.T, system string) {
+	t.Helper()
 	const requestsMin = 2000 // enough to enable auth and use it, however slow the machine is
 	generator := differential.NewAuthGenerator(seed(t))
-	ours, etcd := systems(t, "--bcrypt-cost=4")
+	ours, etcd := systems(t, system, "--bcrypt-cost=4")
 	pair := differential.NewPair(ours.Conn(t, ours.Endpoints()[0]), etcd.Conn(t, etcd.Endpoints()[0]))
 	found := 0
 	for i, end := 0, time.Now().Add(*durationFlag); found < *moreFlag && (i < requestsMin || time.Now().Before(end)); i++ {

@@ -24,7 +24,7 @@ import (
 var (
 	seedFlag     = flag.Uint64("seed", 0, "seed of the requests; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
 	durationFlag = flag.Duration("duration", 4*time.Second, "how long each comparison goes on")
-	systemFlag   = flag.String("system", "standalone", "what is compared with etcd: standalone, split, or etcd to check the comparison itself")
+	systemFlag   = flag.String("system", "standalone", "what is compared with etcd: standalone, split, balanced or etcd")
 	shrinkFlag   = flag.Int("shrink", 60, "maximum attempts to shrink a failing sequence; each restarts both systems")
 	withoutFlag  = flag.String("without", "", "methods that are left out, for example LeaseKeepAlive,HashKV")
 	restartFlag  = flag.Duration("restart", 2*time.Second, "how often both systems end and begin again between requests; 0: never")
@@ -42,27 +42,29 @@ func seed(t *testing.T) uint64 {
 }
 
 // systems starts the system of ours that is tested, and an etcd.
-func systems(t *testing.T, nodeFlags ...string) (ours, etcd *framework.Cluster) {
+func systems(t *testing.T, system string, nodeFlags ...string) (ours, etcd *framework.Cluster) {
 	t.Helper()
 	extra := map[string][]string{"s1": nodeFlags, "n1": nodeFlags, "n2": nodeFlags, "n3": nodeFlags}
 	etcd = framework.Etcd(t, framework.Options{Args: []string{"--unsafe-no-fsync"}, Extra: extra})
-	switch *systemFlag {
+	switch system {
 	case "standalone":
 		return framework.Standalone(t, framework.Options{Extra: extra}), etcd
 	case "split":
 		return framework.Split(t, framework.Options{Extra: extra}), etcd
+	case "balanced":
+		return framework.Balanced(t, framework.Options{Extra: extra}), etcd
 	case "etcd": // proves the comparison itself
 		return framework.Etcd(t, framework.Options{Args: []string{"--unsafe-no-fsync"}, Extra: extra}), etcd
 	case "kv":
 		return framework.Split(t, framework.Options{Without: []string{"hub1", "hub2", "lease1", "lease2"}, Extra: extra}), etcd
 	}
-	t.Fatalf("no system is called %q", *systemFlag)
+	t.Fatalf("no system is called %q", system)
 	return nil, nil
 }
 
-func newPair(t *testing.T) (*differential.Pair, *framework.Cluster) {
+func newPair(t *testing.T, system string) (*differential.Pair, *framework.Cluster) {
 	t.Helper()
-	ours, etcd := systems(t)
+	ours, etcd := systems(t, system)
 	pair := differential.NewPair(ours.Conn(t, ours.Endpoints()[0]), etcd.Conn(t, etcd.Endpoints()[0]))
 	pair.Restart = func(crash bool) {
 		signal := syscall.SIGTERM
@@ -104,24 +106,27 @@ func ended(t *testing.T, etcd *framework.Cluster) bool {
 }
 
 // The same requests in the same order get the same answers, field by field.
-func TestRequests(t *testing.T) {
+func TestRequests(t *testing.T) { compareRequests(t, *systemFlag, *restartFlag) }
+
+func compareRequests(t *testing.T, system string, restartEvery time.Duration) {
+	t.Helper()
 	s := seed(t)
-	pair, etcd := newPair(t)
+	pair, etcd := newPair(t, system)
 	generator := differential.NewGenerator(s)
 	var ops []differential.Op
 	var found []*differential.Difference
 	const least = 50 // requests that say anything, however long a busy machine takes for them
 	asked, ends := 0, 0
-	restart := time.Now().Add(*restartFlag)
+	restart := time.Now().Add(restartEvery)
 	for end := time.Now().Add(*durationFlag); time.Now().Before(end) || asked < least; {
 		var op differential.Op
-		if *restartFlag > 0 && time.Now().After(restart) {
+		if restartEvery > 0 && time.Now().After(restart) {
 			op = generator.Restart()
-			restart = time.Now().Add(*restartFlag)
+			restart = time.Now().Add(restartEvery)
 		} else {
 			op = generator.Next()
 		}
-		if leftOut(op.Method) {
+		if leftOut(system, op.Method) {
 			continue
 		}
 		answer, d := pair.Do(t.Context(), op)
@@ -133,7 +138,7 @@ func TestRequests(t *testing.T) {
 				t.Fatalf("seed %d: etcd ends again and again, at last at %s", s, op)
 			}
 			s++
-			pair, etcd = newPair(t)
+			pair, etcd = newPair(t, system)
 			generator, ops = differential.NewGenerator(s), nil
 			continue
 		}
@@ -151,13 +156,13 @@ func TestRequests(t *testing.T) {
 		t.Log("what etcd answered to what, and how often:\n" + pair.Covered())
 	}
 	if len(found) > 0 && *shrinkFlag > 0 {
-		shrink(t, ops[:found[0].At+1])
+		shrink(t, system, ops[:found[0].At+1])
 	}
 }
 
-func leftOut(method string) bool {
+func leftOut(system, method string) bool {
 	about := strings.HasPrefix(method, "/etcdserverpb.Cluster/") || strings.HasSuffix(method, "/MoveLeader")
-	if about && (*systemFlag == "split" || *systemFlag == "kv") {
+	if about && system != "standalone" && system != "etcd" {
 		return true // it has three members, etcd one
 	}
 	for name := range strings.SplitSeq(*withoutFlag, ",") {
@@ -169,12 +174,12 @@ func leftOut(method string) bool {
 }
 
 // shrink prints a shorter sequence that fails too.
-func shrink(t *testing.T, ops []differential.Op) {
+func shrink(t *testing.T, system string, ops []differential.Op) {
 	t.Helper()
 	short := differential.Shrink(ops, *shrinkFlag, func(ops []differential.Op) bool {
 		failed := false
 		t.Run("shrink", func(t *testing.T) {
-			pair, etcd := newPair(t)
+			pair, etcd := newPair(t, system)
 			failed = pair.Replay(t.Context(), ops) != nil && len(etcd.Running()) > 0
 		})
 		return failed
@@ -187,24 +192,27 @@ func shrink(t *testing.T, ops []differential.Op) {
 }
 
 // Given the same watches and writes, both systems deliver the same responses.
-func TestWatches(t *testing.T) {
+func TestWatches(t *testing.T) { compareWatches(t, *systemFlag, *restartFlag) }
+
+func compareWatches(t *testing.T, system string, restartEvery time.Duration) {
+	t.Helper()
 	s := seed(t)
-	pair, etcd := newPair(t)
+	pair, etcd := newPair(t, system)
 	generator := differential.NewGenerator(s)
 	rounds, ends := 0, 0
 	const steps = 60
-	restart := time.Now().Add(*restartFlag)
+	restart := time.Now().Add(restartEvery)
 	for end := time.Now().Add(*durationFlag); time.Now().Before(end); rounds++ {
-		if *restartFlag > 0 && time.Now().After(restart) {
+		if restartEvery > 0 && time.Now().After(restart) {
 			_, d := pair.Do(t.Context(), generator.Restart())
 			require.Nil(t, d)
-			restart = time.Now().Add(*restartFlag)
+			restart = time.Now().Add(restartEvery)
 		}
 		found, asked, err := differential.RunWatchRound(t.Context(), pair, generator, steps)
 		if (len(found) > 0 || err != nil) && ends < endsMax && ended(t, etcd) {
 			ends++
 			s++
-			pair, etcd = newPair(t)
+			pair, etcd = newPair(t, system)
 			generator = differential.NewGenerator(s)
 			continue
 		}
@@ -216,11 +224,18 @@ func TestWatches(t *testing.T) {
 	require.Positive(t, rounds)
 }
 
+// The load balancer of the Compose files changes no response. Restarts of its ten processes would take all the time.
+func TestBalanced(t *testing.T) {
+	t.Run("requests", func(t *testing.T) { compareRequests(t, "balanced", 0) })
+	t.Run("watches", func(t *testing.T) { compareWatches(t, "balanced", 0) })
+	t.Run("auth", func(t *testing.T) { compareAuth(t, "balanced") })
+}
+
 // Without a leader, every call that requires one fails at once.
 func TestWithoutALeader(t *testing.T) {
 	t.Parallel()
 	s := seed(t)
-	pair, _ := newPair(t)
+	pair, _ := newPair(t, *systemFlag)
 	do := func(method string, request proto.Message) differential.Outcome {
 		answer, d := pair.Do(t.Context(), differential.Op{Method: method, Request: request, Leader: rpctypes.MetadataHasLeader})
 		require.Nil(t, d)

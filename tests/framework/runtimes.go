@@ -30,6 +30,12 @@ func freePorts(tb testing.TB) runner.PortPlan {
 // proxies.
 func Split(tb testing.TB, options Options) *Cluster {
 	tb.Helper()
+	return start(tb, newSplit(tb, options))
+}
+
+// newSplit returns a split system that has not started.
+func newSplit(tb testing.TB, options Options) *Cluster {
+	tb.Helper()
 	ports, data, credentials := freePorts(tb), options.data(tb), options.credentials(tb)
 	extra := map[string][]string{}
 	for name, args := range options.Extra {
@@ -57,7 +63,9 @@ func Split(tb testing.TB, options Options) *Cluster {
 		}
 	}
 	options.prepare(tb, layout)
-	return start(tb, &Cluster{Name: "split", Data: data, Ports: ports, Credentials: credentials, layout: layout, via: options.via, reached: via})
+	return &Cluster{
+		Name: "split", Data: data, Ports: ports, Credentials: credentials, layout: layout, via: options.via, reached: via,
+	}
 }
 
 // Standalone starts one bin/holdfast, named s1.
