@@ -140,17 +140,13 @@ func (c *Cluster) agree(
 	reached := min(at, max(t.Last, revision))
 	err = t.View(ctx, When{Revision: reached}, keys, func(theirs State) error {
 		for d, err := range Compare(theirs.Scan(ctx), ours.Scan(ctx)) {
-			created := d.Now.GetCreateRevision()
-			writtenLater := created > reached ||
-				d.Now.GetModRevision() > reached && created == d.Then.GetCreateRevision()
 			switch {
 			case err != nil:
 				return err
-			case writtenLater, d.Now == nil && at > reached: // changed after the timeline's end
-			case !d.None() || d.Then.GetModRevision() != d.Now.GetModRevision():
+			case !CanFollow(VersionOf(d.Then), reached, VersionOf(d.Now), at):
 				const reason = "the cluster was restored or is another one, because %q differs at revision %d"
 				return &ForeignError{revision, fmt.Sprintf(reason, d.Key(), reached)}
-			default:
+			case d.Now.GetModRevision() <= reached:
 				shared = max(shared, d.Now.GetModRevision())
 			}
 		}

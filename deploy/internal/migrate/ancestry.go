@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/history"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -122,20 +122,12 @@ func (m *migrator) sameHash(ctx context.Context, revision int64) bool {
 	return group.Wait() == nil && hashes[0] == hashes[1]
 }
 
-// keyVersion identifies one version of a key.
-type keyVersion struct {
-	created, modified, version int64
-	valueSum                   uint32
-	leased                     bool
-	// inSnapshot is set on a key of the target once a row of the snapshot has kept, changed or deleted it.
+// copiedKey is a key of the target.
+type copiedKey struct {
+	version history.Version
+	leased  bool
+	// inSnapshot is set once a row of the snapshot has kept, changed or deleted the key.
 	inSnapshot bool
-}
-
-func versionOf(kv *mvccpb.KeyValue) keyVersion {
-	return keyVersion{
-		created: kv.GetCreateRevision(), modified: kv.GetModRevision(), version: kv.GetVersion(),
-		valueSum: crc32.ChecksumIEEE(kv.GetValue()), leased: kv.GetLease() != 0,
-	}
 }
 
 // checkSnapshot checks that the snapshot can follow from the target's keys. It returns the target's keys that the
@@ -151,19 +143,21 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 	// Only the last row of each key counts, because a compaction removes the earlier ones in the background.
 	differing, related := map[string]bool{}, false
 	err = l.snapshot.Scan(0, max(l.head, l.base), func(event *mvccpb.Event, _ int64) error {
-		key, row := string(event.GetKv().GetKey()), versionOf(event.GetKv())
-		if key == "" && row.modified > max(l.head, target.GetState().GetBaseRevision()) {
-			return fmt.Errorf("%w: a restore raised its revision to %d", follow.ErrDiverged, row.modified)
+		key := string(event.GetKv().GetKey())
+		row := history.VersionOf(event.GetKv())
+		if key == "" && row.Modified > max(l.head, target.GetState().GetBaseRevision()) {
+			return fmt.Errorf("%w: a restore raised its revision to %d", follow.ErrDiverged, row.Modified)
 		}
 		copied, exists := keys[key]
-		row.inSnapshot = event.GetType() == mvccpb.Event_PUT || row.modified > l.head
-		copied.inSnapshot = row.inSnapshot
+		copied.inSnapshot = event.GetType() == mvccpb.Event_PUT || row.Modified > l.head
 		if exists {
 			keys[key] = copied
-			related = related || row.created == copied.created
+			related = related || row.Created == copied.version.Created
 		}
 		delete(differing, key)
-		if key != "" && event.GetType() == mvccpb.Event_PUT && !canFollow(row, copied, target) {
+		// An incomplete target lacks the keys whose only remaining versions are above its revision.
+		checked := key != "" && event.GetType() == mvccpb.Event_PUT && (complete(target) || row.Modified <= l.head)
+		if checked && !history.CanFollow(copied.version, l.head, row, max(l.head, l.base)) {
 			differing[key] = true
 		}
 		return ctx.Err()
@@ -179,7 +173,7 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 
 // deletedKeys returns those of the target's keys that the snapshot lacks, if a compaction can explain that.
 // Without a generation, only a common key (related) shows that the source was not wiped.
-func (l loader) deletedKeys(keys map[string]keyVersion, related bool) (deleted []string, _ error) {
+func (l loader) deletedKeys(keys map[string]copiedKey, related bool) (deleted []string, _ error) {
 	lasting := false
 	for key, copied := range keys {
 		lasting = lasting || !copied.leased
@@ -195,17 +189,6 @@ func (l loader) deletedKeys(keys map[string]keyVersion, related bool) (deleted [
 		return nil, fmt.Errorf("%w: it has none of the standby's %d keys, as after a wipe", follow.ErrDiverged, len(keys))
 	}
 	return deleted, nil
-}
-
-// canFollow reports whether a version of a key fits the target's, whose revisions are 0 if the target lacks the key.
-func canFollow(row, copied keyVersion, target *migrationv1.ImportResponse) bool {
-	switch head := target.GetRevision(); {
-	case row.modified <= head:
-		return row == copied
-	case row.created <= head && complete(target):
-		return row.created == copied.created && row.version > copied.version
-	}
-	return true
 }
 
 // checkCounters compares a snapshot's cluster ID, generation, revision and Raft index with those that were copied.
@@ -226,12 +209,12 @@ func checkCounters(snapshot *follow.Snapshot, state *migrationv1.State, copied i
 }
 
 // targetKeys returns the keys that exist on the target at a revision; 0 is the latest.
-func (l loader) targetKeys(ctx context.Context, revision int64) (map[string]keyVersion, error) {
-	keys := map[string]keyVersion{}
+func (l loader) targetKeys(ctx context.Context, revision int64) (map[string]copiedKey, error) {
+	keys := map[string]copiedKey{}
 	err := eachPage(l.log, revision, func(request *pb.RangeRequest) (*pb.RangeResponse, error) {
 		pages, err := l.read(ctx, "target", pb.NewKVClient(l.target), []*pb.RangeRequest{request})
 		for _, kv := range at(pages, 0).GetKvs() {
-			keys[string(kv.GetKey())] = versionOf(kv)
+			keys[string(kv.GetKey())] = copiedKey{version: history.VersionOf(kv), leased: kv.GetLease() != 0}
 		}
 		return at(pages, 0), err
 	})

@@ -10,22 +10,18 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // keyspace is a summary of the keys at one revision. Its hash covers each key's value, version, lease,
 // and create and mod revision. Unlike HashKV it does not depend on compaction.
 type keyspace struct {
-	keys map[keyID]keySummary
+	keys map[keyID]history.Version
 	// hash is the sum of the keys' hashes.
 	hash uint64
 }
 
-type keySummary struct {
-	hash            uint64
-	create, version int64
-}
-
-func newKeyspace() *keyspace { return &keyspace{keys: map[keyID]keySummary{}} }
+func newKeyspace() *keyspace { return &keyspace{keys: map[keyID]history.Version{}} }
 
 // readKeyspace summarizes a snapshot's database as of a revision, which must not be compacted.
 func readKeyspace(file *os.File, revision int64) (*keyspace, error) {
@@ -42,13 +38,14 @@ func readKeyspace(file *os.File, revision int64) (*keyspace, error) {
 	})
 }
 
-// set applies an event and returns the key's previous summary, which is zero for a new key.
-func (k *keyspace) set(event *mvccpb.Event) keySummary {
+// set applies an event and returns the key's previous version, which is zero for a new key.
+func (k *keyspace) set(event *mvccpb.Event) history.Version {
 	kv := event.GetKv()
 	name, value := sha256.Sum256(kv.GetKey()), sha256.Sum256(kv.GetValue())
 	id := keyID(name[:])
 	previous := k.keys[id]
-	if k.hash -= previous.hash; event.GetType() == mvccpb.Event_DELETE {
+	k.hash -= previous.Sum
+	if event.GetType() == mvccpb.Event_DELETE {
 		delete(k.keys, id)
 		return previous
 	}
@@ -57,7 +54,10 @@ func (k *keyspace) set(event *mvccpb.Event) keySummary {
 		fields = binary.BigEndian.AppendUint64(fields, uint64(n))
 	}
 	sum := sha256.Sum256(fields)
-	k.keys[id] = keySummary{binary.BigEndian.Uint64(sum[:]), kv.GetCreateRevision(), kv.GetVersion()}
+	k.keys[id] = history.Version{
+		Created: kv.GetCreateRevision(), Modified: kv.GetModRevision(), Number: kv.GetVersion(),
+		Sum: binary.BigEndian.Uint64(sum[:]),
+	}
 	k.hash += binary.BigEndian.Uint64(sum[:])
 	return previous
 }
@@ -68,12 +68,10 @@ func (k *keyspace) setAll(events []*mvccpb.Event) {
 	}
 }
 
-// descendsFrom reports whether each key that was created by a revision is in the key space of that revision, with
-// the same contents or an earlier version.
+// descendsFrom reports whether each of the keys can follow from the key space at an earlier revision.
 func (k *keyspace) descendsFrom(earlier *keyspace, revision int64) bool {
 	for id, now := range k.keys {
-		then := earlier.keys[id]
-		if now.create <= revision && now != then && (now.create != then.create || now.version <= then.version) {
+		if !history.CanFollow(earlier.keys[id], revision, now, max(revision, now.Modified)) {
 			return false
 		}
 	}
@@ -84,12 +82,12 @@ func (k *keyspace) descendsFrom(earlier *keyspace, revision int64) bool {
 func (k *keyspace) advance(r follow.Record, leases map[int64]int64) error {
 	for i, event := range r.Events {
 		kv, previous := event.GetKv(), k.set(event)
-		if previous.version == 0 {
-			previous.create = r.Revision
+		if previous.Number == 0 {
+			previous.Created = r.Revision
 		}
 		_, granted := leases[kv.GetLease()]
 		switch put := event.GetType() == mvccpb.Event_PUT; {
-		case put && (kv.GetVersion() != previous.version+1 || kv.GetCreateRevision() != previous.create):
+		case put && (kv.GetVersion() != previous.Number+1 || kv.GetCreateRevision() != previous.Created):
 			return fmt.Errorf("event %d of revision %d does not follow the key's previous version", i, r.Revision)
 		case put && kv.GetLease() != 0 && !granted:
 			return fmt.Errorf("event %d of revision %d uses lease %x, which was not granted", i, r.Revision, kv.GetLease())
