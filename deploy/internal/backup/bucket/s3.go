@@ -153,6 +153,13 @@ func (s *s3) Upload(ctx context.Context, name string, file *os.File) error {
 		return err
 	}
 	_, err = s.client.PutObject(ctx, s.bucket, s.prefix+name, io.NewSectionReader(file, 0, info.Size()), info.Size(), putOptions())
+	// If the response to a completion is lost, the library's retry finds the upload gone.
+	if minio.ToErrorResponse(err).Code == "NoSuchUpload" {
+		stored, statErr := s.client.StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
+		if statErr == nil && stored.Size == info.Size() {
+			return nil
+		}
+	}
 	return translate(name, err)
 }
 

@@ -34,6 +34,10 @@ func (s *silenceLimit) RoundTrip(request *http.Request) (*http.Response, error) 
 	if large {
 		limit <<= doublings
 	}
+	// The service may take minutes to join the parts of an upload, and a retry would start that again.
+	if request.Method == http.MethodPost && request.URL.Query().Has("uploadId") {
+		limit = silenceMax << doublingsMax
+	}
 	ctx, cancel := context.WithCancelCause(request.Context())
 	expire := func() { cancel(fmt.Errorf("%w for %v", errSilent, limit)) }
 	silence := time.AfterFunc(limit, expire)
