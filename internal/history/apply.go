@@ -51,6 +51,9 @@ type Outcome struct {
 	lastKey string
 }
 
+// Handled returns the number of planned writes that were made, skipped or found to be unnecessary.
+func (o Outcome) Handled() int64 { return o.Counts.Writes() + o.Counts.Skips() + o.Counts[Unchanged] }
+
 // Grouped reports whether the cluster lists the revisions of an outcome as one change. It is false
 // after an error.
 func (p *Plan) Grouped(ctx context.Context, o Outcome) bool {
@@ -64,9 +67,10 @@ func (p *Plan) Grouped(ctx context.Context, o Outcome) bool {
 // Apply makes the plan's writes, one transaction at a time so that other clients are not held up. The outcome
 // is valid after an error too, although the last transaction may then have taken effect without being counted.
 func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error) {
-	w := &writer{cluster: p.cluster, options: options, opsMax: txnOpsMax, task: silent{}}
+	w := &writer{cluster: p.cluster, options: options, opsMax: txnOpsMax, task: silent{}, planned: p.Counts.Writes()}
 	if p.label.GetReverts() != 0 || p.label.GetReturnsTo() != 0 {
 		w.label = p.label
+		w.label.Progress.SkippedLeased = p.Counts[SkipLeased] > 0
 	}
 	bytesMax := txnBytesMax
 	if p.writeBytes <= wholeBytesMax {
@@ -104,6 +108,8 @@ type writer struct {
 	options ApplyOptions
 	task    Task
 	outcome Outcome
+	// planned is the number of writes in the plan.
+	planned int64
 	// opsMax is the most writes that the cluster may accept in a transaction.
 	opsMax int
 	// label is nil unless the plan is an undo.
@@ -116,6 +122,9 @@ type writer struct {
 // attempt may have taken effect.
 func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, repeated bool, _ error) {
 	txn := transaction(batch)
+	if w.label != nil {
+		w.label.Progress.More = w.outcome.Handled()+int64(len(batch)) < w.planned
+	}
 	label, err := proto.Marshal(&historyv1.TxnLabel{Undo: w.label})
 	if err != nil {
 		return nil, false, err

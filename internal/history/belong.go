@@ -65,6 +65,41 @@ func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revi
 	}
 }
 
+// ProveTime returns an error unless the cluster's history was at a point's revision at the point's time.
+// The point is the timeline's, and has passed [Cluster.Prove]. That is not enough if the history went
+// on elsewhere, as it does after a promotion while the old primary is still backed up.
+func (c *Cluster) ProveTime(ctx context.Context, t Timeline, keys access.Range, at Point) error {
+	unproved := &UnplacedError{Lowest: at.Revision, Text: fmt.Sprintf("the backup was at revision %d at %s, "+
+		"but this cluster's history may have had later changes by then", at.Revision, FormatTime(at.Time))}
+	switch {
+	case at.Time.IsZero(), at.Revision == c.revision:
+		return nil
+	case at.Revision == 1 && c.copy != nil: // the backup may be of a standby before its first copy
+		return unproved
+	case !c.restoredSince(t), c.copy == nil && at.Time.UnixNano() < int64(c.generation):
+		return nil
+	}
+	// The next revision must be later than the time, by the cluster's record or by the backup's.
+	own, err := c.resolve(ctx, When{Time: at.Time, WholeSecond: at.WholeSecond})
+	uncertain, bounded := errors.AsType[*UncertainError](err)
+	if err == nil && own.Revision <= at.Revision || bounded && uncertain.Highest <= at.Revision {
+		return nil
+	}
+	if at.Revision >= t.Last {
+		return unproved
+	}
+	err = c.Prove(ctx, t, keys, at.Revision+1)
+	if _, foreign := errors.AsType[*ForeignError](err); foreign {
+		return unproved
+	}
+	return err
+}
+
+// restoredSince reports whether the timeline is known to be of another cluster or generation.
+func (c *Cluster) restoredSince(t Timeline) bool {
+	return t.ClusterID != c.id || t.Generation != 0 && c.generation != 0 && t.Generation != c.generation
+}
+
 func (c *Cluster) sameGeneration(t Timeline) bool {
 	return t.ClusterID == c.id && t.Generation == c.generation && t.Generation != 0
 }
@@ -116,7 +151,7 @@ func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys access.Ran
 		}
 	}
 	whole := all && t.Last >= oldest
-	restored := t.ClusterID != c.id || t.Generation != 0 && c.generation != 0 && t.Generation != c.generation
+	restored := c.restoredSince(t)
 	switch {
 	case err != nil, shared >= revision, whole && !restored, c.sameGeneration(t) && t.Last <= c.revision:
 		return err

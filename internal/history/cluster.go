@@ -36,7 +36,15 @@ type Cluster struct {
 	id, generation uint64
 	revision       int64
 	holdfast       bool
+	copy           *historyv1.Copy
 }
+
+// Copy returns nil unless the last read has shown that the cluster's history was copied from another.
+func (c *Cluster) Copy() *historyv1.Copy { return c.copy }
+
+// LabelsUndos reports whether the last read came from a release that records the undos that it applies.
+// The same releases report their generation.
+func (c *Cluster) LabelsUndos() bool { return c.generation != 0 }
 
 // ErrReplaced is returned if the cluster is no longer the one that was read.
 var ErrReplaced = errors.New("the cluster was restored meanwhile, or the endpoints belong to different clusters")
@@ -67,6 +75,10 @@ func (c *Cluster) View(ctx context.Context, at When, keys access.Range, use func
 func (c *Cluster) head(ctx context.Context, keys access.Range) (int64, error) {
 	count := &pb.RangeRequest{Key: []byte(keys.Key), CountOnly: true}
 	response, err := call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Range, count)
+	if status.Code(err) == codes.FailedPrecondition { // a fenced primary, whose history has ended
+		count.Serializable = true
+		response, err = call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Range, count)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -76,6 +88,7 @@ func (c *Cluster) head(ctx context.Context, keys access.Range) (int64, error) {
 		return 0, err
 	}
 	c.holdfast = err == nil
+	c.copy = now.GetCopy()
 	header := response.GetHeader()
 	generation := cmp.Or(now.GetGeneration(), c.generation)
 	c.id = cmp.Or(c.id, header.GetClusterId())

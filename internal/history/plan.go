@@ -118,7 +118,7 @@ func NewPlan(c *Cluster, options Options) *Plan {
 	if options.Progress == nil {
 		options.Progress = func(string, int64) Task { return silent{} }
 	}
-	label := &historyv1.UndoLabel{Id: rand.Uint64() | 1}
+	label := &historyv1.UndoLabel{Id: rand.Uint64() | 1, Progress: &historyv1.UndoProgress{}}
 	return &Plan{cluster: c, options: options, label: label, spool: spool{dir: options.TempDir}, task: silent{}}
 }
 

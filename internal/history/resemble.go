@@ -61,6 +61,22 @@ func (p Part) ResemblesUndo(ctx context.Context, source Source) (bool, error) {
 	return found, err
 }
 
+// MayBeUndo reports whether nothing rules out that an undo wrote a part. Only a source that would have its
+// label does that, or keys that are not in the order of [Plan.Apply].
+func (p Part) MayBeUndo(ctx context.Context, source Source) (bool, error) {
+	if p.Change.UndoKnown {
+		return p.Change.Undo != nil, nil
+	}
+	var previous []byte
+	for event, err := range p.Events(ctx, source) {
+		if err != nil || previous != nil && bytes.Compare(event.GetKv().GetKey(), previous) > 0 {
+			return false, err
+		}
+		previous = event.GetKv().GetKey()
+	}
+	return true, nil
+}
+
 // followsFullBatch reports whether the change before the part had no label, and as many keys as an undo
 // puts into a transaction.
 func (p Part) followsFullBatch(ctx context.Context, source Source) (bool, error) {

@@ -26,6 +26,14 @@ func (e *UncertainError) Error() string {
 		`choose one with "holdfast history" and pass it instead`, FormatTime(e.Time), e.Lowest, e.Highest)
 }
 
+// UnplacedError says that a backup knows only a lower bound of the revision at a time.
+type UnplacedError struct {
+	Lowest int64
+	Text   string
+}
+
+func (e *UnplacedError) Error() string { return e.Text }
+
 // resolve returns the revision that the cluster had at a time.
 func (c *Cluster) resolve(ctx context.Context, at When) (Point, error) {
 	request := &historyv1.ResolveTimeRequest{

@@ -100,7 +100,8 @@ func (p Part) Events(ctx context.Context, source Source) iter.Seq2[*mvccpb.Event
 }
 
 // AddRevert adds the steps that take back a part of a change, which source has listed. It skips each
-// key that is no longer as the change left it.
+// key that is no longer as the change left it. If source is a [Timeline], it also skips a key that was
+// deleted again, and returns a *GapError if it cannot tell.
 func (p *Plan) AddRevert(ctx context.Context, source Source, part Part) error {
 	defer p.endProgress()
 	change := part.Change
@@ -109,9 +110,15 @@ func (p *Plan) AddRevert(ctx context.Context, source Source, part Part) error {
 			`so it cannot be taken back whole: use "holdfast undo --prefix" with --since`, change.Revision)
 	}
 	p.label.Reverts = max(p.label.GetReverts(), change.Revision)
+	p.label.Progress.Selection ^= part.selection()
 	return source.View(ctx, When{Revision: change.Revisions()[0] - 1}, part.narrowed(), func(then State) error {
 		return p.cluster.View(ctx, When{}, part.narrowed(), func(now State) error {
 			r := &reverter{plan: p, keys: part.narrowed(), then: then, now: now}
+			if t, ok := source.(Timeline); ok && change.Deleted > 0 {
+				if err := r.later.read(ctx, p.cluster, t, part, now.Point().Revision); err != nil {
+					return err
+				}
+			}
 			return r.run(ctx, part.Events(ctx, source))
 		})
 	})
@@ -123,6 +130,7 @@ type reverter struct {
 	plan      *Plan
 	keys      access.Range
 	then, now State
+	later     laterWrites
 }
 
 func (r *reverter) run(ctx context.Context, events iter.Seq2[*mvccpb.Event, error]) error {
@@ -170,8 +178,11 @@ func (r *reverter) addPage(ctx context.Context, events []*mvccpb.Event) (read in
 	for i, event := range events {
 		d := Difference{Then: then[i], Now: now[i]}
 		action := r.plan.options.Leases.Decide(d)
-		if action != Unchanged && !(Difference{After(event), d.Now}).None() {
+		if action != Unchanged && (!(Difference{After(event), d.Now}).None() || r.later.byClient(keys[i])) {
 			action = SkipChanged
+		}
+		if action == Recreate && r.later.gap != nil {
+			return 0, r.later.gap
 		}
 		if err := r.plan.add(action, d, r.then); err != nil {
 			return 0, err

@@ -37,8 +37,8 @@ type Source interface {
 	// Changes summarizes the selected revisions, newest first. If the source no longer has all of them,
 	// a *CutError follows those that it has.
 	Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
-	// Events returns the events of the selected revisions, oldest first, or a *CutError. The query's
-	// Until must be a revision that changed one of its keys.
+	// Events returns the events of the selected revisions, oldest first, or a *CutError. For a cluster,
+	// the query's Until must be a revision that changed one of its keys.
 	Events(ctx context.Context, q Query) iter.Seq2[*mvccpb.Event, error]
 }
 

@@ -73,7 +73,8 @@ func TestRandomUndosMatchAModel(t *testing.T) {
 		})
 		end, from := m.head(), m.with("--from", bucket)
 		for range 3 {
-			m.undo(from, m.between(1, gapStart), !m.groups)
+			early := m.between(1, gapStart)
+			m.undo(from, early, !m.groups || m.deletes(early)) // the gap may hide a second deletion
 			m.refuses(from, m.between(gapStart+1, gapEnd))
 			m.undo(from, m.between(gapEnd, end), false)
 		}
@@ -207,7 +208,7 @@ func (m *model) operation(depth int) clientv3.Op {
 
 // predict returns the arguments of a random undo that takes back a revision, with the state and the exit
 // code that it must give.
-func (m *model) predict(target int64) (args []any, want map[string]entry, code int) {
+func (m *model) predict(target int64, fromBackup bool) (args []any, want map[string]entry, code int) {
 	now, leased := m.past[m.head()].state, m.IntN(2) == 0
 	args = []any{"undo", "--yes", fmt.Sprint("--include-leased=", leased)}
 	want = maps.Clone(now)
@@ -233,16 +234,37 @@ func (m *model) predict(target int64) (args []any, want map[string]entry, code i
 	for i, r := range m.past {
 		if int64(i) == target || r.undo > m.oldest && r.undo == m.past[target].undo {
 			for _, key := range r.changed {
-				revert(key, r.state[key], m.past[i-1].state[key])
+				before := m.past[i-1].state[key]
+				if fromBackup && before != now[key] && m.deletedAgain(key, target) {
+					code = skipped
+					continue
+				}
+				revert(key, r.state[key], before)
 			}
 		}
 	}
 	return append(args, target), want, code
 }
 
+// deletes reports whether a revision has deleted a key.
+func (m *model) deletes(revision int64) bool {
+	r := m.past[revision]
+	return slices.ContainsFunc(r.changed, func(key string) bool { return r.state[key] == entry{} })
+}
+
+// deletedAgain reports whether a key is missing now, and its last change is after a revision and no known undo.
+func (m *model) deletedAgain(key string, after int64) bool {
+	for i := m.head(); i > after; i-- {
+		if r := m.past[i]; slices.Contains(r.changed, key) {
+			return r.state[key] == entry{} && (r.undo == 0 || i <= m.oldest)
+		}
+	}
+	return false
+}
+
 // undo has one operator, or two at once, take back a revision. mayLackProof allows a refusal.
 func (m *model) undo(s store, target int64, mayLackProof bool) {
-	args, want, wantCode := m.predict(target)
+	args, want, wantCode := m.predict(target, slices.Contains(s.flags, "--from"))
 	before, group := m.head(), m.head()+1
 	var second sync.WaitGroup
 	if !mayLackProof && m.IntN(4) == 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
@@ -70,8 +71,12 @@ func (d *Dispatcher) pageOfChanges(view *node.View, turn *longread.Read, request
 		if sample := int64(len(s.Puts)); sample < s.Created+s.Updated {
 			size = size * (s.Created + s.Updated) / sample
 		}
+		written := times.TimeOf(s.Revision)
+		if migration.Active(view.Import) || s.Revision <= view.Import.GetFinished().GetRevision() {
+			written.EarliestUnixMs = 0 // it bounds only when the revision was copied
+		}
 		page.Changes = append(page.Changes, &historyv1.Change{
-			Revision: s.Revision, Time: times.TimeOf(s.Revision), Created: s.Created, Updated: s.Updated, Deleted: s.Deleted,
+			Revision: s.Revision, Time: written, Created: s.Created, Updated: s.Updated, Deleted: s.Deleted,
 			Key: []byte(s.Prefix), ValueBytes: size, Undo: s.undo,
 		})
 		keyBytes, valueBytes = keyBytes+int64(len(s.Prefix)), valueBytes+size
@@ -108,6 +113,12 @@ func (p *parser) resolveTime(_ *consensusv1.Call, request *historyv1.ResolveTime
 		}
 		if _, relative := request.GetTime().(*historyv1.ResolveTimeRequest_AgoMs); relative {
 			response.UnixMs = times.NowMs() - request.GetAgoMs()
+		}
+		if view.Import != nil {
+			response.Copy = &historyv1.Copy{Active: migration.Active(view.Import)}
+			if standby := p.backend.Node.Standby(); standby != nil {
+				response.Copy.LagMs = standby.LagMs
+			}
 		}
 		var certain bool
 		response.Revision, response.MaxRevision, certain = times.RevisionAt(response.GetUnixMs(), view.KV.Revision())

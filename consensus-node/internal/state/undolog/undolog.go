@@ -105,7 +105,7 @@ func (l *Log) Trim(compact int64, batch *dbformat.Batch) {
 }
 
 // Undos maps each revision after compact that an undo wrote to that undo, with all its revisions.
-// The caller owns the result.
+// The caller owns the result, except for each Progress.
 func (l *Log) Undos(compact int64) map[int64]*historyv1.Undo {
 	byRevision := map[int64]*historyv1.Undo{}
 	byID := map[uint64]*historyv1.Undo{}
@@ -124,6 +124,7 @@ func (l *Log) Undos(compact int64) map[int64]*historyv1.Undo {
 			undo.Incomplete = true
 		}
 		undo.Revisions = append(undo.Revisions, p.revision)
+		undo.Progress = p.label.GetProgress()
 		byRevision[p.revision] = undo
 	}
 	return byRevision

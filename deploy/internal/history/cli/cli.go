@@ -161,6 +161,7 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		}
 		s.client = client
 		s.cluster = client.History(c.Logger, o.timeout)
+		defer s.noteLag()
 	}
 	err := use(s)
 	if errors.Is(err, replay.ErrEmpty) {
@@ -177,12 +178,29 @@ func (s session) source(ctx context.Context, at history.When) (history.Source, e
 	return s.backup.Open(ctx, at)
 }
 
-// prove returns a *history.ForeignError unless a revision of a source belongs to the cluster's history.
-func (s session) prove(ctx context.Context, source history.Source, keys access.Range, revision int64) error {
-	if timeline, ok := source.(history.Timeline); ok {
-		return s.cluster.Prove(ctx, timeline, keys, revision)
+// prove returns an error unless a point of a source belongs to the cluster's history.
+func (s session) prove(ctx context.Context, source history.Source, keys access.Range, at history.Point) error {
+	timeline, ok := source.(history.Timeline)
+	if !ok {
+		return nil
 	}
-	return nil
+	if err := s.cluster.Prove(ctx, timeline, keys, at.Revision); err != nil {
+		return err
+	}
+	return s.cluster.ProveTime(ctx, timeline, keys, at)
+}
+
+// noteLag says if the cluster that was read may lack changes, because it copies another one.
+func (s session) noteLag() {
+	switch copied := s.cluster.Copy(); {
+	case !copied.GetActive():
+	case copied.LagMs == nil:
+		fmt.Fprintln(s.Stderr, "This cluster is still copying another one, and its lag is unknown. It may lack changes.")
+	default:
+		lag := time.Duration(copied.GetLagMs()) * time.Millisecond
+		fmt.Fprintf(s.Stderr, "This standby is %.1f s behind its primary, and may lack the changes within that lag.\n",
+			lag.Seconds())
+	}
 }
 
 // explainRevision prints the time of a point that is a revision, if that is known, because 10 may be a mistyped
@@ -234,6 +252,13 @@ func advise(err error) error {
 	if foreign, ok := errors.AsType[*history.ForeignError](err); ok {
 		return fmt.Errorf(`nothing was changed: %w; to copy keys from it all the same, `+
 			`use "holdfast backup restore --prefix"`, foreign)
+	}
+	if gap, ok := errors.AsType[*history.GapError](err); ok {
+		return fmt.Errorf("nothing was changed: %w; to restore them all the same, pass a key or --prefix with "+
+			"--since %d in place of the revision, which also reverts every later change there", gap, gap.Revision-1)
+	}
+	if _, ok := errors.AsType[*history.UnplacedError](err); ok {
+		return fmt.Errorf(`%w; choose a revision with "holdfast history" and pass it instead`, err)
 	}
 	switch {
 	case errors.Is(err, history.ErrSpool):

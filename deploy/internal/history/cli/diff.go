@@ -78,7 +78,7 @@ func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
 					return errUntilBeforeSince
 				}
 				if withPresent {
-					if err := s.prove(ctx, source, keys, then.Point().Revision); err != nil {
+					if err := s.prove(ctx, source, keys, then.Point()); err != nil {
 						fmt.Fprintf(c.Stderr, "Warning: %v.\n", plain(err))
 					}
 				}

@@ -101,6 +101,11 @@ func (s session) listAfter(ctx context.Context, at history.When, q history.Query
 			uncertain.Lowest+1, uncertain.Highest)
 		return uncertain.Lowest, nil
 	}
+	if unplaced, ok := errors.AsType[*history.UnplacedError](err); ok {
+		fmt.Fprintf(s.Stderr, "The times after revision %d are uncertain, so some may be older than --since.\n",
+			unplaced.Lowest)
+		return unplaced.Lowest, nil
+	}
 	if errors.Is(err, history.ErrBeforeStart) {
 		fmt.Fprintf(s.Stderr, "Listing from the start, because %v.\n", err)
 		return 0, nil

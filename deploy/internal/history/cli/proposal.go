@@ -33,9 +33,15 @@ type proposal struct {
 	repeat string
 	// needs is the revision whose state the undo reads. A compaction beyond it discards the old values.
 	needs int64
+	// resumes is set if "last" has turned out to mean the revision of an unfinished undo.
+	resumes bool
 }
 
 func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
+	if p.cluster.Copy().GetActive() && !dryRun {
+		return errors.New("nothing was changed: this cluster is a standby or the target of a migration; " +
+			"run the undo on the cluster that it copies")
+	}
 	if err := p.preview(dryRun); err != nil {
 		return err
 	}
@@ -99,12 +105,15 @@ func (p *proposal) preview(all bool) error {
 	case counts.Writes() > 0:
 		fmt.Fprintf(out, "The undo %s %s.\n", verb, enumerate(term{"restore", counts[history.Recreate]}, term{"revert", counts[history.Revert]},
 			term{"delete", counts[history.Delete]}, term{"skip", counts.Skips()}))
+	case counts == history.Counts{}:
+		fmt.Fprintln(out, "No key matches, either then or now. Check the key or --prefix.")
 	case counts.Skips() == 0:
 		fmt.Fprintln(out, "There is nothing to undo: the keys are already in that state.")
 	}
 	if leased := counts[history.SkipLeased]; leased > 0 {
 		fmt.Fprintf(out, "A key with a lease may be a lock, an election or a registration. "+
-			"To change %s all the same, add --include-leased.\n", count(leased, "such key"))
+			"To change %s all the same, run the command again %s and add --include-leased.\n",
+			count(leased, "such key"), p.repeat)
 	}
 	if p.plan.Held > 0 {
 		fmt.Fprintf(out, "Warning: the undo changes %s with a live lease. "+
@@ -213,6 +222,6 @@ func (p *proposal) stopped(o history.Outcome, cause error) error {
 	default: // the last transaction may have taken effect
 		changed = "at least " + changed
 	}
-	left := p.plan.Counts.Writes() - o.Counts.Writes() - o.Counts.Skips() - o.Counts[history.Unchanged]
+	left := p.plan.Counts.Writes() - o.Handled()
 	return fmt.Errorf("%s; the undo has changed %s, and has at most %s left; to finish it, %s", reason, changed, count(left, "key"), advice)
 }

@@ -13,10 +13,10 @@ import (
 // planRevert plans the undo of a revision or, for 0, of the last change.
 func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int64) error {
 	ranges := access.Ranges{history.Prefix(u.prefix)}
-	source, parts, err := p.find(ctx, ranges, revision)
+	source, parts, err := u.choose(ctx, p, ranges, revision)
 	if denied(err) && u.prefix == "" {
 		if ranges, err = p.cluster.Readable(ctx, p.client.User()); err == nil {
-			source, parts, err = p.find(ctx, ranges, revision)
+			source, parts, err = u.choose(ctx, p, ranges, revision)
 			p.heading = append(p.heading, "Only the keys that this user may read are considered.")
 		}
 	}
@@ -41,7 +41,7 @@ func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int6
 		p.needs = min(p.needs, change.Revisions()[0]-1)
 		p.noteOtherRuns(ctx, part)
 	}
-	if revision == 0 {
+	if revision == 0 && !p.resumes {
 		return u.checkLast(ctx, p, source, parts)
 	}
 	return nil
@@ -80,33 +80,6 @@ func (u *undoCommand) notFound(revision int64) error {
 		return fmt.Errorf("no revision has changed a key %s", scope)
 	}
 	return fmt.Errorf("revision %d changed no key %s", revision, scope)
-}
-
-// checkLast keeps a second "undo last" from repeating the mistake that the first one has repaired. An
-// undo is taken back only if all its revisions are known and the user has seen what it is.
-func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history.Source, parts []history.Part) error {
-	last := history.Newest(parts)
-	switch {
-	case last.Undo != nil && u.yes:
-		// Only its own command can finish that undo, because the label does not say which keys it selected.
-		return fmt.Errorf("nothing was changed: the last change is already an %s; "+
-			`only if that undo was a mistake, take it back with %d in place of "last"`, undoName(last), last.Revision)
-	case last.Undo != nil:
-		p.heading = append(p.heading,
-			"Warning: that change is itself an undo. Taking it back repeats what it has undone.")
-		return nil
-	case p.plan.Counts.Writes() == 0:
-		return nil
-	}
-	for _, part := range parts {
-		if resembles, err := part.ResemblesUndo(ctx, source); err != nil {
-			return err
-		} else if resembles {
-			return fmt.Errorf("nothing was changed: the last revision, %d, looks like an undo or a part of one; "+
-				`check "holdfast history" and pass the revision that you mean`, last.Revision)
-		}
-	}
-	return nil
 }
 
 // find is history.Find, and also returns the source of the parts. A change in a backup must belong to
@@ -150,6 +123,10 @@ func (s session) find(
 		err = fmt.Errorf(refusal, found, fmt.Sprintf("revision %d in the cluster", history.Newest(own).Revision))
 	case own[0].Change.Undo != nil: // only the cluster knows its other revisions
 		return s.cluster, own, nil
+	default:
+		for i := range parts {
+			parts[i].Change.UndoKnown = own[0].Change.UndoKnown
+		}
 	}
 	return source, parts, err
 }

@@ -38,6 +38,13 @@ func declareUndo(f *pflag.FlagSet) subcommand.Action {
 	return u.run
 }
 
+func (u *undoCommand) leases() history.Leases {
+	if u.includeLeased {
+		return history.IncludeLeases
+	}
+	return history.SkipLeases
+}
+
 // check validates the flags. It returns the revision to revert, which is 0 for the last one and with --since.
 func (u *undoCommand) check() (revision int64, _ error) {
 	argument, hasArgument := u.set.Arg(0), u.set.NArg() > 0
@@ -72,10 +79,7 @@ func (u *undoCommand) run(ctx context.Context, c subcommand.Console) error {
 		return err
 	}
 	return u.open(ctx, c, true, func(s session) error {
-		options := history.Options{TempDir: u.tempDir, Progress: c.Reporter.StartKeys}
-		if u.includeLeased {
-			options.Leases = history.IncludeLeases
-		}
+		options := history.Options{Leases: u.leases(), TempDir: u.tempDir, Progress: c.Reporter.StartKeys}
 		p := &proposal{session: s, plan: history.NewPlan(s.cluster, options)}
 		defer p.plan.Close()
 		if u.set.Changed("since") {
@@ -103,7 +107,7 @@ func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys access.
 		p.needs = then.Point().Revision
 		p.heading = []string{fmt.Sprintf("Returning %s to revision %d.", subject, p.needs)}
 		p.repeat = fmt.Sprint("with --since ", p.needs)
-		if err := p.prove(ctx, source, keys, p.needs); err != nil {
+		if err := p.prove(ctx, source, keys, then.Point()); err != nil {
 			return err
 		}
 		if _, err := p.plan.AddRestore(ctx, then, history.Restore{Prefix: name, To: name, OneKey: oneKey}); err != nil {

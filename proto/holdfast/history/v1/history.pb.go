@@ -319,7 +319,9 @@ type Undo struct {
 	Reverts   int64 `protobuf:"varint,3,opt,name=reverts,proto3" json:"reverts,omitempty"`
 	ReturnsTo int64 `protobuf:"varint,4,opt,name=returns_to,json=returnsTo,proto3" json:"returns_to,omitempty"`
 	// It had further revisions, which are compacted or which the member has not recorded.
-	Incomplete    bool `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// From the label of its last part. Holdfast 0.6 omits it.
+	Progress      *UndoProgress `protobuf:"bytes,6,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -389,6 +391,13 @@ func (x *Undo) GetIncomplete() bool {
 	return false
 }
 
+func (x *Undo) GetProgress() *UndoProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 // TxnLabel is appended to the encoding of etcd's TxnRequest. To etcd and to earlier releases it is an
 // unknown field, which they ignore.
 type TxnLabel struct {
@@ -444,8 +453,9 @@ type UndoLabel struct {
 	// The number of parts that are known to have been committed before this one.
 	EarlierParts int64 `protobuf:"varint,2,opt,name=earlier_parts,json=earlierParts,proto3" json:"earlier_parts,omitempty"`
 	// Either the revision that the undo reverts, or the one to whose state it returns keys.
-	Reverts       int64 `protobuf:"varint,3,opt,name=reverts,proto3" json:"reverts,omitempty"`
-	ReturnsTo     int64 `protobuf:"varint,4,opt,name=returns_to,json=returnsTo,proto3" json:"returns_to,omitempty"`
+	Reverts       int64         `protobuf:"varint,3,opt,name=reverts,proto3" json:"reverts,omitempty"`
+	ReturnsTo     int64         `protobuf:"varint,4,opt,name=returns_to,json=returnsTo,proto3" json:"returns_to,omitempty"`
+	Progress      *UndoProgress `protobuf:"bytes,5,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +518,77 @@ func (x *UndoLabel) GetReturnsTo() int64 {
 	return 0
 }
 
+func (x *UndoLabel) GetProgress() *UndoProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// UndoProgress says what an undo has left to do after one of its parts.
+type UndoProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A checksum of the keys that the undo has selected. Another run of the same undo has the same one.
+	Selection uint32 `protobuf:"fixed32,1,opt,name=selection,proto3" json:"selection,omitempty"`
+	// Further parts were planned.
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// The undo has skipped keys that --include-leased would change.
+	SkippedLeased bool `protobuf:"varint,3,opt,name=skipped_leased,json=skippedLeased,proto3" json:"skipped_leased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndoProgress) Reset() {
+	*x = UndoProgress{}
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndoProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndoProgress) ProtoMessage() {}
+
+func (x *UndoProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndoProgress.ProtoReflect.Descriptor instead.
+func (*UndoProgress) Descriptor() ([]byte, []int) {
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *UndoProgress) GetSelection() uint32 {
+	if x != nil {
+		return x.Selection
+	}
+	return 0
+}
+
+func (x *UndoProgress) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *UndoProgress) GetSkippedLeased() bool {
+	if x != nil {
+		return x.SkippedLeased
+	}
+	return false
+}
+
 // Time says when a revision was written. All times are Unix times in milliseconds.
 type Time struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -524,7 +605,7 @@ type Time struct {
 
 func (x *Time) Reset() {
 	*x = Time{}
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[6]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +617,7 @@ func (x *Time) String() string {
 func (*Time) ProtoMessage() {}
 
 func (x *Time) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[6]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +630,7 @@ func (x *Time) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Time.ProtoReflect.Descriptor instead.
 func (*Time) Descriptor() ([]byte, []int) {
-	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Time) GetUnixMs() int64 {
@@ -593,7 +674,7 @@ type ResolveTimeRequest struct {
 
 func (x *ResolveTimeRequest) Reset() {
 	*x = ResolveTimeRequest{}
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[7]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -605,7 +686,7 @@ func (x *ResolveTimeRequest) String() string {
 func (*ResolveTimeRequest) ProtoMessage() {}
 
 func (x *ResolveTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[7]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -618,7 +699,7 @@ func (x *ResolveTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTimeRequest.ProtoReflect.Descriptor instead.
 func (*ResolveTimeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResolveTimeRequest) GetTime() isResolveTimeRequest_Time {
@@ -678,14 +759,16 @@ type ResolveTimeResponse struct {
 	CompactRevision int64 `protobuf:"varint,6,opt,name=compact_revision,json=compactRevision,proto3" json:"compact_revision,omitempty"`
 	// The cluster's generation: the Unix time in nanoseconds at which it was bootstrapped, restored or
 	// recreated. It is 0 if it is unknown.
-	Generation    uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Set if the cluster is or was a standby, or the target of a migration. Holdfast 0.6 omits it.
+	Copy          *Copy `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResolveTimeResponse) Reset() {
 	*x = ResolveTimeResponse{}
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[8]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +780,7 @@ func (x *ResolveTimeResponse) String() string {
 func (*ResolveTimeResponse) ProtoMessage() {}
 
 func (x *ResolveTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_history_v1_history_proto_msgTypes[8]
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +793,7 @@ func (x *ResolveTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveTimeResponse.ProtoReflect.Descriptor instead.
 func (*ResolveTimeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ResolveTimeResponse) GetUnixMs() int64 {
@@ -762,6 +845,68 @@ func (x *ResolveTimeResponse) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *ResolveTimeResponse) GetCopy() *Copy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+// Copy describes a cluster whose history was copied from another one.
+type Copy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster still copies, so it may lack the other one's latest changes.
+	Active bool `protobuf:"varint,1,opt,name=active,proto3" json:"active,omitempty"`
+	// As in holdfast.status.v1.Standby.
+	LagMs         *uint64 `protobuf:"varint,2,opt,name=lag_ms,json=lagMs,proto3,oneof" json:"lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Copy) Reset() {
+	*x = Copy{}
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Copy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Copy) ProtoMessage() {}
+
+func (x *Copy) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_history_v1_history_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Copy.ProtoReflect.Descriptor instead.
+func (*Copy) Descriptor() ([]byte, []int) {
+	return file_holdfast_history_v1_history_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Copy) GetActive() bool {
+	if x != nil {
+		return x.Active
+	}
+	return false
+}
+
+func (x *Copy) GetLagMs() uint64 {
+	if x != nil && x.LagMs != nil {
+		return *x.LagMs
+	}
+	return 0
+}
+
 var File_holdfast_history_v1_history_proto protoreflect.FileDescriptor
 
 const file_holdfast_history_v1_history_proto_rawDesc = "" +
@@ -791,7 +936,7 @@ const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"\x03key\x18\x06 \x01(\fR\x03key\x12\x1f\n" +
 	"\vvalue_bytes\x18\a \x01(\x03R\n" +
 	"valueBytes\x12-\n" +
-	"\x04undo\x18\b \x01(\v2\x19.holdfast.history.v1.UndoR\x04undo\"\xa4\x01\n" +
+	"\x04undo\x18\b \x01(\v2\x19.holdfast.history.v1.UndoR\x04undo\"\xe3\x01\n" +
 	"\x04Undo\x12%\n" +
 	"\x0efirst_revision\x18\x01 \x01(\x03R\rfirstRevision\x12\x1c\n" +
 	"\trevisions\x18\x02 \x03(\x03R\trevisions\x12\x18\n" +
@@ -800,15 +945,21 @@ const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"returns_to\x18\x04 \x01(\x03R\treturnsTo\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x05 \x01(\bR\n" +
-	"incomplete\"@\n" +
+	"incomplete\x12=\n" +
+	"\bprogress\x18\x06 \x01(\v2!.holdfast.history.v1.UndoProgressR\bprogress\"@\n" +
 	"\bTxnLabel\x124\n" +
-	"\x04undo\x18Ɛ\x01 \x01(\v2\x1e.holdfast.history.v1.UndoLabelR\x04undo\"y\n" +
+	"\x04undo\x18Ɛ\x01 \x01(\v2\x1e.holdfast.history.v1.UndoLabelR\x04undo\"\xb8\x01\n" +
 	"\tUndoLabel\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12#\n" +
 	"\rearlier_parts\x18\x02 \x01(\x03R\fearlierParts\x12\x18\n" +
 	"\areverts\x18\x03 \x01(\x03R\areverts\x12\x1d\n" +
 	"\n" +
-	"returns_to\x18\x04 \x01(\x03R\treturnsTo\"\x8d\x01\n" +
+	"returns_to\x18\x04 \x01(\x03R\treturnsTo\x12=\n" +
+	"\bprogress\x18\x05 \x01(\v2!.holdfast.history.v1.UndoProgressR\bprogress\"g\n" +
+	"\fUndoProgress\x12\x1c\n" +
+	"\tselection\x18\x01 \x01(\aR\tselection\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12%\n" +
+	"\x0eskipped_leased\x18\x03 \x01(\bR\rskippedLeased\"\x8d\x01\n" +
 	"\x04Time\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x1c\n" +
 	"\tuncertain\x18\x02 \x01(\bR\tuncertain\x12(\n" +
@@ -817,7 +968,7 @@ const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"\x12ResolveTimeRequest\x12\x19\n" +
 	"\aunix_ms\x18\x01 \x01(\x03H\x00R\x06unixMs\x12\x17\n" +
 	"\x06ago_ms\x18\x02 \x01(\x03H\x00R\x05agoMsB\x06\n" +
-	"\x04time\"\xf6\x01\n" +
+	"\x04time\"\xa5\x02\n" +
 	"\x13ResolveTimeResponse\x12\x17\n" +
 	"\aunix_ms\x18\x01 \x01(\x03R\x06unixMs\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x02 \x01(\x03R\tnowUnixMs\x12\x1a\n" +
@@ -827,7 +978,12 @@ const file_holdfast_history_v1_history_proto_rawDesc = "" +
 	"\x10compact_revision\x18\x06 \x01(\x03R\x0fcompactRevision\x12\x1e\n" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
-	"generation2\xcd\x01\n" +
+	"generation\x12-\n" +
+	"\x04copy\x18\b \x01(\v2\x19.holdfast.history.v1.CopyR\x04copy\"E\n" +
+	"\x04Copy\x12\x16\n" +
+	"\x06active\x18\x01 \x01(\bR\x06active\x12\x1a\n" +
+	"\x06lag_ms\x18\x02 \x01(\x04H\x00R\x05lagMs\x88\x01\x01B\t\n" +
+	"\a_lag_ms2\xcd\x01\n" +
 	"\aHistory\x12`\n" +
 	"\vListChanges\x12'.holdfast.history.v1.ListChangesRequest\x1a(.holdfast.history.v1.ListChangesResponse\x12`\n" +
 	"\vResolveTime\x12'.holdfast.history.v1.ResolveTimeRequest\x1a(.holdfast.history.v1.ResolveTimeResponseBDZBgithub.com/holdfastdb/holdfast/proto/holdfast/history/v1;historyv1b\x06proto3"
@@ -844,7 +1000,7 @@ func file_holdfast_history_v1_history_proto_rawDescGZIP() []byte {
 	return file_holdfast_history_v1_history_proto_rawDescData
 }
 
-var file_holdfast_history_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_holdfast_history_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_holdfast_history_v1_history_proto_goTypes = []any{
 	(*ListChangesRequest)(nil),  // 0: holdfast.history.v1.ListChangesRequest
 	(*ListChangesResponse)(nil), // 1: holdfast.history.v1.ListChangesResponse
@@ -852,24 +1008,29 @@ var file_holdfast_history_v1_history_proto_goTypes = []any{
 	(*Undo)(nil),                // 3: holdfast.history.v1.Undo
 	(*TxnLabel)(nil),            // 4: holdfast.history.v1.TxnLabel
 	(*UndoLabel)(nil),           // 5: holdfast.history.v1.UndoLabel
-	(*Time)(nil),                // 6: holdfast.history.v1.Time
-	(*ResolveTimeRequest)(nil),  // 7: holdfast.history.v1.ResolveTimeRequest
-	(*ResolveTimeResponse)(nil), // 8: holdfast.history.v1.ResolveTimeResponse
+	(*UndoProgress)(nil),        // 6: holdfast.history.v1.UndoProgress
+	(*Time)(nil),                // 7: holdfast.history.v1.Time
+	(*ResolveTimeRequest)(nil),  // 8: holdfast.history.v1.ResolveTimeRequest
+	(*ResolveTimeResponse)(nil), // 9: holdfast.history.v1.ResolveTimeResponse
+	(*Copy)(nil),                // 10: holdfast.history.v1.Copy
 }
 var file_holdfast_history_v1_history_proto_depIdxs = []int32{
-	2, // 0: holdfast.history.v1.ListChangesResponse.changes:type_name -> holdfast.history.v1.Change
-	6, // 1: holdfast.history.v1.Change.time:type_name -> holdfast.history.v1.Time
-	3, // 2: holdfast.history.v1.Change.undo:type_name -> holdfast.history.v1.Undo
-	5, // 3: holdfast.history.v1.TxnLabel.undo:type_name -> holdfast.history.v1.UndoLabel
-	0, // 4: holdfast.history.v1.History.ListChanges:input_type -> holdfast.history.v1.ListChangesRequest
-	7, // 5: holdfast.history.v1.History.ResolveTime:input_type -> holdfast.history.v1.ResolveTimeRequest
-	1, // 6: holdfast.history.v1.History.ListChanges:output_type -> holdfast.history.v1.ListChangesResponse
-	8, // 7: holdfast.history.v1.History.ResolveTime:output_type -> holdfast.history.v1.ResolveTimeResponse
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	2,  // 0: holdfast.history.v1.ListChangesResponse.changes:type_name -> holdfast.history.v1.Change
+	7,  // 1: holdfast.history.v1.Change.time:type_name -> holdfast.history.v1.Time
+	3,  // 2: holdfast.history.v1.Change.undo:type_name -> holdfast.history.v1.Undo
+	6,  // 3: holdfast.history.v1.Undo.progress:type_name -> holdfast.history.v1.UndoProgress
+	5,  // 4: holdfast.history.v1.TxnLabel.undo:type_name -> holdfast.history.v1.UndoLabel
+	6,  // 5: holdfast.history.v1.UndoLabel.progress:type_name -> holdfast.history.v1.UndoProgress
+	10, // 6: holdfast.history.v1.ResolveTimeResponse.copy:type_name -> holdfast.history.v1.Copy
+	0,  // 7: holdfast.history.v1.History.ListChanges:input_type -> holdfast.history.v1.ListChangesRequest
+	8,  // 8: holdfast.history.v1.History.ResolveTime:input_type -> holdfast.history.v1.ResolveTimeRequest
+	1,  // 9: holdfast.history.v1.History.ListChanges:output_type -> holdfast.history.v1.ListChangesResponse
+	9,  // 10: holdfast.history.v1.History.ResolveTime:output_type -> holdfast.history.v1.ResolveTimeResponse
+	9,  // [9:11] is the sub-list for method output_type
+	7,  // [7:9] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_history_v1_history_proto_init() }
@@ -877,17 +1038,18 @@ func file_holdfast_history_v1_history_proto_init() {
 	if File_holdfast_history_v1_history_proto != nil {
 		return
 	}
-	file_holdfast_history_v1_history_proto_msgTypes[7].OneofWrappers = []any{
+	file_holdfast_history_v1_history_proto_msgTypes[8].OneofWrappers = []any{
 		(*ResolveTimeRequest_UnixMs)(nil),
 		(*ResolveTimeRequest_AgoMs)(nil),
 	}
+	file_holdfast_history_v1_history_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_history_v1_history_proto_rawDesc), len(file_holdfast_history_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
