@@ -126,9 +126,34 @@ func TestAnotherClusterWaitsForTheBucket(t *testing.T) {
 	require.Len(t, list(t, bucket), 1)
 	require.Contains(t, fails(t, "verify", "--from", bucket, endpoints(second)), "at revision 2 the cluster has 1 keys with the hash")
 
-	startBackup(t, second, bucket, "--takeover-timeout=200ms").stop(t)
-	require.Contains(t, fileState(t, restore(t, bucket, "--timeline=2")).Keys, "second")
-	require.Contains(t, fileState(t, restore(t, bucket, "--timeline=1")).Keys, "first")
+	before := segments(t, bucket)
+	require.Contains(t, fails(t, "run", "--to", bucket, endpoints(second), "--flush-interval=50ms", quickTakeover),
+		"pass another bucket or prefix")
+	require.Equal(t, before, segments(t, bucket))
+	require.Contains(t, fileState(t, restore(t, bucket)).Keys, "first")
+}
+
+// A restore with a new token or address changes the cluster ID. The backup's last state has no key left.
+func TestRestoredClusterWithANewIDKeepsTheBucket(t *testing.T) {
+	t.Parallel()
+	for name, flags := range map[string][]string{"plain": nil, "bumped": {"--bump-revision=1000", "--mark-compacted"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := startMember(t, false)
+			bucket := t.TempDir()
+			backup := startBackup(t, m.Cluster, bucket)
+			backup.catchUp(t)
+			put(t, m.client, "a", "first")
+			good := put(t, m.client, "a", "good")
+			ok(m.client.Delete(bounded(t), "a"))(t)
+			backup.stop(t)
+
+			restored := framework.Standalone(t, restoredBy("holdfast", restore(t, bucket, atRevision(good)), flags...))
+			put(t, restored.Client(t), "a", "new")
+			startBackup(t, restored, bucket, quickTakeover).stop(t)
+			require.Equal(t, "new", fileState(t, restore(t, bucket, "--timeline=2")).Keys["a"].Value)
+		})
+	}
 }
 
 func TestOutageOfTheStoreShowsInMetrics(t *testing.T) {

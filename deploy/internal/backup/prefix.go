@@ -51,6 +51,12 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if err != nil {
 		return err
 	}
+	if err := listSkipped(c.Stdout, plan); err != nil {
+		return err
+	}
+	if plan.Counts == (history.Counts{}) {
+		fmt.Fprintf(c.Stderr, "Warning: no key matches --prefix %q, in the backup or in the cluster.\n", r.prefix)
+	}
 	return r.summarize(c.Stdout, result, plan.Counts)
 }
 
@@ -80,6 +86,25 @@ func listWrites(w io.Writer, plan *history.Plan) error {
 			} else if verbs[step.Action] == verb {
 				fmt.Fprintf(out, "%s %q\n", verb, step.Key)
 			}
+		}
+	}
+	return out.Flush()
+}
+
+// listSkipped writes a line for each key that the plan skips because of a lease.
+func listSkipped(w io.Writer, plan *history.Plan) error {
+	if plan.Counts.Skips() == 0 {
+		return nil
+	}
+	out := bufio.NewWriter(w)
+	for step, err := range plan.Steps() {
+		switch {
+		case err != nil:
+			return err
+		case step.Action == history.SkipLease:
+			fmt.Fprintf(out, "skip %q (it has a new lease)\n", step.Key)
+		case step.Action == history.SkipLeased:
+			fmt.Fprintf(out, "skip %q (it has or had a lease)\n", step.Key)
 		}
 	}
 	return out.Flush()

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -79,14 +80,22 @@ func (r *restoreFlags) run(ctx context.Context, c subcommand.Console) error {
 		return err
 	}
 	if r.prefix != "" {
-		return r.putBack(ctx, c, replayer)
+		return adviseRevision(r.putBack(ctx, c, replayer))
 	}
 	result, err := replayer.Restore(ctx, r.target, r.output)
 	if err != nil {
-		return err
+		return adviseRevision(err)
 	}
 	r.explain(c, result)
 	_, err = fmt.Fprintf(c.Stdout, "Restored %s to %s: %d revisions replayed, %s.\n", describe(result), r.output, result.Replayed, contents(result))
+	return err
+}
+
+// adviseRevision adds the remedy to the error for a time that cannot be placed.
+func adviseRevision(err error) error {
+	if _, unplaced := errors.AsType[*history.UnplacedError](err); unplaced {
+		return fmt.Errorf("%w; pass --revision in place of --time", err)
+	}
 	return err
 }
 

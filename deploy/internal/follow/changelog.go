@@ -34,6 +34,9 @@ type merger struct {
 	// mismatch is set if the follower's lease count or auth version differs from the source's, as it may
 	// after the source was restored.
 	mismatch bool
+	// imported is valid once importRead is set.
+	imported   Import
+	importRead bool
 }
 
 // errNoChangelog means that the source is etcd, or an earlier release of Holdfast.
@@ -82,6 +85,10 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 	if _, err := SameGeneration(m.generation, response.Lineage); err != nil {
 		return false, err
 	}
+	before := m.imported
+	if err := m.readImport(ctx); err != nil {
+		return false, err
+	}
 	m.source.compresses.Store(response.GetCompresses())
 	m.marksLate = response.Lineage != nil
 	m.times, m.ttls = response.GetTimes(), map[int64]int64{}
@@ -112,7 +119,7 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 	if m.mismatch {
 		return true, nil
 	}
-	return false, m.emit(Record{Kind: KindProgress, Time: began, Index: response.GetIndex()})
+	return false, m.deliverProgress(Record{Kind: KindProgress, Time: began, Index: response.GetIndex()}, before)
 }
 
 // deliverChange delivers a lease or auth change after the revisions that precede it. It skips a change that
@@ -133,7 +140,7 @@ func (m *merger) deliverChange(ctx context.Context, change *changelogv1.Change) 
 	default:
 		return nil
 	}
-	return m.emitTimed(r, m.marksLate && !change.GetLate())
+	return m.emitTimed(r, m.prompt(m.state.Revision, change.GetLate()))
 }
 
 // advance delivers the revisions up to last. revokes is set if a lease revocation caused revision last.
@@ -153,7 +160,8 @@ func (m *merger) advance(ctx context.Context, last int64, revokes bool) error {
 		}
 		prompt := false
 		if len(m.times) > 0 {
-			r.Time, prompt = time.Unix(0, m.times[0].GetUnixNs()), m.marksLate && !m.times[0].GetLate()
+			r.Time = time.Unix(0, m.times[0].GetUnixNs())
+			prompt = m.prompt(r.Revision, m.times[0].GetLate())
 		}
 		if err := m.grantUsed(r, m.ttls); err != nil {
 			return err

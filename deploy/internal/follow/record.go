@@ -24,7 +24,8 @@ const (
 	// KindAuth replaces all users, roles and the auth setting with Auth.
 	KindAuth Kind = 4
 	// KindProgress says that every revision committed before Time has been delivered.
-	// One follows each poll.
+	// One follows each poll. If it has Earliest, the source is a copy of another cluster, whose
+	// revisions have been delivered only up to that time.
 	KindProgress Kind = 5
 )
 
@@ -47,6 +48,14 @@ type Record struct {
 	Auth    *Auth
 	// Index, in a progress record, is the new State.Index.
 	Index uint64
+}
+
+// Complete returns a time before which every change precedes the record.
+func (r Record) Complete() time.Time {
+	if r.Earliest.IsZero() {
+		return r.Time
+	}
+	return r.Earliest
 }
 
 // Lease is a lease with its granted TTL in seconds.

@@ -93,6 +93,25 @@ func (e *Exporter) compare(ctx context.Context, c replay.Comparison) (result err
 	return cmp.Or(err, result)
 }
 
+// checkOwner returns an error if a snapshot must not begin a timeline, because the bucket belongs to an
+// unrelated cluster. Retention would delete that cluster's backup.
+func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error {
+	if s.log.at.broken == segment.First || first.ClusterID == s.log.at.header.ClusterID {
+		return nil
+	}
+	replayer := &replay.Replayer{Archive: s.Archive, Logger: s.Logger, Reporter: s.Reporter}
+	var owner uint64
+	err := s.retry(ctx, "compare the backup with a snapshot", false, func(ctx context.Context) (err error) {
+		owner, err = replayer.UnrelatedOwner(ctx, first, s.Source.TempDir)
+		return err
+	})
+	if err != nil || owner == 0 {
+		return err
+	}
+	return fmt.Errorf("the bucket holds the backup of cluster %x, and nothing shows that cluster %x was restored or "+
+		"copied from it: check --endpoints, or pass another bucket or prefix as --to", owner, first.ClusterID)
+}
+
 // errUnreadable means that a missing or damaged object prevents a comparison.
 var errUnreadable = errors.New("the backup cannot be replayed")
 

@@ -29,6 +29,8 @@ type segmentLog struct {
 	// then includes any suspension of the machine.
 	appended   time.Time
 	sinceState int
+	// polled is the time of the last progress record that a segment has covered.
+	polled time.Time
 	// compactionTimeout limits readCompaction.
 	compactionTimeout connect.AdaptiveTimeout
 	// stateDue asks for a segment with a state, even if nothing has changed.
@@ -86,14 +88,19 @@ func (l *segmentLog) awaitState(ctx context.Context) (segment.Header, error) {
 	}
 }
 
-// begin stores the first segment of a timeline, which holds the snapshot's leases and users.
-func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot) error {
+// begin stores the first segment of a timeline, which holds the snapshot's leases and users. imported
+// was read before the snapshot.
+func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot, imported follow.Import) error {
+	complete := from.Time
+	if imported.Active() {
+		complete = imported.Complete
+	}
 	last := l.at.header
 	l.at.state = from.State
 	return l.store(ctx, &segment.Segment{State: &from.State, Header: segment.Header{
 		Sequence: last.Sequence + 1, StateSequence: last.Sequence + 1, Timeline: last.Timeline + 1, Reason: l.at.broken,
 		ClusterID: from.ClusterID, Writer: last.Writer, AfterRevision: from.Revision, LastRevision: from.Revision,
-		Index: from.Index, Time: from.Time.UnixNano(),
+		Index: from.Index, Time: complete.UnixNano(),
 	}}, 0)
 }
 
@@ -105,10 +112,13 @@ func (l *segmentLog) append(ctx context.Context, c changes) error {
 		s.StateSequence, s.State, l.sinceState = s.Sequence, &l.at.state, 0
 	}
 	if c.progress.Kind == follow.KindProgress {
-		s.Index, s.Time = c.progress.Index, max(s.Time, c.progress.Time.UnixNano())
+		s.Index = c.progress.Index
+		s.Time = max(s.Time, c.progress.Complete().UnixNano())
+		l.polled = c.progress.Time
 	}
 	for _, r := range c.records {
-		s.LastRevision, s.Time = r.Revision, max(s.Time, r.Time.UnixNano())
+		s.LastRevision = r.Revision
+		s.Time = max(s.Time, r.Complete().UnixNano())
 	}
 	l.readCompaction(ctx, s.LastRevision)
 	if err := l.store(ctx, s, c.bytes); err != nil {

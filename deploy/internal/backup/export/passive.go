@@ -18,7 +18,9 @@ type passive struct {
 	timeline uint32
 	// due is the source's revision when progress last counted. The log must reach it to count again, so
 	// that the empty segments of an idle clone do not pass for progress.
-	due    int64
+	due int64
+	// dueAt is when due was read.
+	dueAt  time.Time
 	warned bool
 }
 
@@ -62,14 +64,26 @@ func (s *passive) observe(ctx context.Context, known uint64) (uint64, error) {
 	if err == nil {
 		err = s.readEnd(ctx, header)
 	}
+	reached := s.dueAt
 	if err == nil && header.Timeline == newest.Timeline && s.matchesSource(ctx) {
 		s.Metrics.snapshotStored(newest.Time)
-		s.Metrics.covered(header.LastRevision, time.Unix(0, header.Time))
+		if !s.sourceImports(ctx) { // otherwise the header's time includes the lag of the source itself
+			reached = time.Unix(0, header.Time)
+		}
+		s.Metrics.covered(header.LastRevision, reached)
 	}
 	if archive.IsFault(err) {
 		err = nil
 	}
 	return last, err
+}
+
+// sourceImports reports whether the source is known to be a standby or the target of a migration.
+func (s *passive) sourceImports(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, s.Source.Client.Wait(checkTimeout))
+	defer cancel()
+	imported, err := s.Source.Import(ctx)
+	return err == nil && imported.Active()
 }
 
 // readEnd advances s.end to the segment. The digest is not in the header, which is never encrypted.
@@ -89,6 +103,7 @@ func (s *passive) matchesSource(ctx context.Context) bool {
 	if s.end.Revision < s.due {
 		return false
 	}
+	began := time.Now()
 	head, err := s.check(ctx, s.end)
 	if err == nil && s.end.Generation != nil {
 		limited, cancel := context.WithTimeout(ctx, s.Source.Client.Wait(checkTimeout))
@@ -97,6 +112,7 @@ func (s *passive) matchesSource(ctx context.Context) bool {
 	}
 	if err == nil {
 		s.due = head
+		s.dueAt = began
 	} else if !s.warned && ctx.Err() == nil {
 		s.Logger.WarnContext(ctx, "not counting the progress in the bucket, which cannot be matched with this cluster", "error", err)
 	}

@@ -93,14 +93,21 @@ func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
 		}
 		return nil, nil
 	}
+	imported, err := s.Source.Import(ctx)
+	if err != nil {
+		return nil, err
+	}
 	first, err := s.Source.Download(ctx, s.Reporter)
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkOwner(ctx, first); err != nil {
+		return nil, errors.Join(err, first.File.Close())
+	}
 	if reason == segment.Compacted && first.Bumped && first.CompactRevision > at.header.LastRevision {
 		reason, at.broken = segment.Diverged, segment.Diverged
 	}
-	if err := s.log.begin(ctx, first); err != nil {
+	if err := s.log.begin(ctx, first, imported); err != nil {
 		return nil, errors.Join(err, first.File.Close())
 	}
 	if reason != segment.First {
@@ -133,7 +140,7 @@ func (s *session) flush(ctx context.Context, last bool) error {
 	c := s.pending.take()
 	// An empty segment shows that this instance is alive and that nothing changed until its time. It needs
 	// a fresh progress record, so an instance that has lost the source lets a passive instance take over.
-	heartbeat := c.progress.Time.After(time.Unix(0, s.log.at.header.Time)) &&
+	heartbeat := c.progress.Time.After(s.log.polled) &&
 		(last || s.log.stateDue.Load() || time.Since(s.log.appended) >= s.TakeoverTimeout/heartbeatsPerTimeout)
 	if len(c.records) > 0 || heartbeat {
 		if err := s.log.append(ctx, c); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // Replayer reads an archive. It may be used while a backup is writing to that archive.
@@ -71,8 +72,9 @@ func (t Target) checkBefore(r follow.Record, revision int64) error {
 	if r.Kind != follow.KindRevision {
 		next = fmt.Sprintf("a change of leases or users before revision %d", revision+1)
 	}
-	return fmt.Errorf("the backup cannot place %s among the changes: revision %d was committed before it, and %s at an unknown time "+
-		"between %s and %s; pass --revision, or a time outside that interval", t, revision, next, FormatTime(r.Earliest), FormatTime(r.Time))
+	return &history.UnplacedError{Lowest: revision, Text: fmt.Sprintf("the backup cannot place %s among the changes: "+
+		"revision %d was committed before it, and %s at an unknown time between %s and %s",
+		t, revision, next, FormatTime(r.Earliest), FormatTime(r.Time))}
 }
 
 // bases returns the snapshots from which to replay, best first.

@@ -1,0 +1,75 @@
+package undo
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+)
+
+func TestUndoLastCanBeRepeatedWithLeasedKeys(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		s.put("/app/plain", "1")
+		s.put("/app/leased", "1", clientv3.WithLease(s.grant(900)))
+		want := s.contents()
+		s.put("/other", "1")
+		deleted := s.deletePrefix("/")
+		app := s.with("--prefix=/app/", "--yes")
+		require.Contains(t, app.run(skipped, "undo", "last"),
+			fmt.Sprintf("with revision %d and add --include-leased", deleted))
+		app.run(failed, "undo", "last")
+		s.run(failed, "undo", "last", "--include-leased", "--yes") // it selects more keys than the first run
+		app.run(success, "undo", "last", "--include-leased")
+		app.run(failed, "undo", "last", "--include-leased")
+		require.Equal(t, want, s.contents())
+	})
+}
+
+func TestUndoLastFinishesAfterInterruptions(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		s.fill("/app/", 2000, 10)
+		want := s.contents()
+		deleted := s.deletePrefix("/app/")
+		for _, key := range []string{"/app/0200", "/app/1000"} {
+			written := s.client.Watch(s.ctx(), key, clientv3.WithRev(deleted+1))
+			undo := launch.Start(t, s.command("undo", "last", "--yes"), timeout)
+			require.NotEmpty(t, (<-written).Events, undo.Output())
+			require.NoError(t, undo.Signal(syscall.SIGINT))
+			require.Equal(t, failed, undo.ExitCode(t))
+		}
+		s.put("/other", "kept")
+		want["/other"] = "kept"
+		require.Contains(t, s.run(failed, "undo", "last", "--yes"), fmt.Sprintf("with revision %d to finish", deleted))
+		s.run(success, "undo", "last", "--prefix=/app/", "--yes")
+		require.Contains(t, s.run(failed, "undo", "last", "--yes"), "already an undo")
+		require.Equal(t, want, s.contents())
+	})
+}
+
+func TestKeysThatAreLeftOutAreReported(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		bucket := t.TempDir()
+		lease := s.grant(900)
+		lock := fmt.Sprintf("/app/lock/%x", lease)
+		s.backUp(bucket, func() {
+			s.put(lock, "", clientv3.WithLease(lease))
+			s.put("/app/moved", "", clientv3.WithLease(lease))
+		})
+		s.deletePrefix("/app/")
+		s.put("/app/moved", "", clientv3.WithLease(s.grant(900)))
+		require.Contains(t, s.run(success, "backup", "restore", "--from", bucket, "--prefix=/app/"),
+			fmt.Sprintf("skip %q (it has or had a lease)\nskip %q (it has a new lease)\n", lock, "/app/moved"))
+
+		require.Contains(t, s.run(success, "backup", "restore", "--from", bucket, "--prefix=/typo/"), "no key matches")
+		require.Contains(t, s.run(success, "undo", "--prefix=/typo/", "--since=2", "--yes"), "No key matches")
+		require.Contains(t, s.run(success, "undo", "--prefix=/app/", "--since", s.revision()), "already in that state")
+	})
+}
