@@ -47,6 +47,9 @@ func (s store) snapshot(c *framework.Cluster) (restore func()) {
 			"--data-dir", dir, "--name", member, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", member+"="+peer, "--initial-cluster-token", "holdfast-tests")
 		require.NoError(t, err, output)
+		if program == "holdfast" {
+			require.Contains(t, output, "can miss events")
+		}
 		c.Start(t, member)
 		s.revision() // the client reconnects
 	}

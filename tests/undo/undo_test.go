@@ -44,13 +44,22 @@ func TestAnInterruptedUndoCanBeRepeated(t *testing.T) {
 
 func TestAnUndoThatFillsTheQuota(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
-		s := standalone(t, "--quota-backend-bytes=3500000")
+		c := framework.Standalone(t, framework.Options{Args: []string{"--quota-backend-bytes=3500000"}})
+		s := newStore(t, c)
 		s.fill("/app/", 2000, 1000)
 		deleted := s.deletePrefix("/app/")
 		time.Sleep(time.Second) // simulated; Status counts only what is committed to the file
 		keep := fmt.Sprintf("do NOT compact beyond revision %d,", deleted-1)
 		require.Regexp(t, "Warning: the undo may need .*"+keep, s.run(success, "undo", deleted, "--dry-run"))
 		require.Regexp(t, "database space exceeded; .* alarm disarm.*"+keep, s.run(failed, "undo", deleted, "--yes"))
+
+		require.Regexp(t, "only if no `holdfast undo` is unfinished.* for good.* raise --quota", s.run(failed, "status"))
+		c.Kill(t, member, syscall.SIGTERM)
+		c.Wait(t, member)
+		c.Restart(t, member, "--quota-backend-bytes=35000000")
+		s.must(s.client.AlarmDisarm(s.ctx(), &clientv3.AlarmMember{}))
+		s.run(success, "undo", "last", "--yes")
+		require.Len(t, s.contents(), 2000)
 	})
 }
 
@@ -187,7 +196,7 @@ func TestFromABackup(t *testing.T) {
 		require.Contains(t, from.run(differs, "diff", "--prefix=/app/", "--since", before.Format(time.RFC3339)), "-1\n+2\n")
 		require.Contains(t, from.run(failed, "undo", last+1, "--yes"), "is not in the backup")
 		require.Contains(t, from.run(skipped, "undo", deleted, "--yes", "--include-leased"),
-			"will restore 2 keys and skip 1 key.")
+			"will restore 1 key and skip 2 keys.", "/app/old was deleted again")
 		ttl, err := s.client.TimeToLive(s.ctx(), lease, clientv3.WithAttachedKeys())
 		require.NoError(t, err)
 		require.Equal(t, []any{int64(900), 1}, []any{ttl.GrantedTTL, len(ttl.Keys)})

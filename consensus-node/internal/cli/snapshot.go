@@ -141,6 +141,11 @@ func restoreSnapshot(ctx context.Context, program string, args []string, stdout,
 	if plan.SkipHash {
 		logger.Warn("the hash was not checked; a copy of a member's database lacks the writes that were only in that member's log")
 	}
+	if plan.BumpRevision == 0 {
+		logger.Warn("watchers that have seen later revisions than the snapshot's can miss events without an error: " +
+			"restart those clients, or restore every member into a new --data-dir with " +
+			"--bump-revision 1000000000 --mark-compacted before you start any")
+	}
 	if plan.QuotaBytes == 0 && result.QuotaNeeded > quota.DefaultBytes {
 		logger.Warn("the database exceeds the default quota: start the members with a higher --quota-backend-bytes", "quota_needed_bytes", result.QuotaNeeded)
 	}

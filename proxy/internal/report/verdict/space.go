@@ -69,12 +69,20 @@ func (c cluster) freeSpace(m Instance) string {
 	if flags := c.betterSettings(m); flags != "" {
 		return "Restart " + label(m.Instance) + " with " + flags + ", and run `holdfast ctl defrag --cluster`; or remove that member."
 	}
+	if c.current().GetImporting() { // it refuses deletions and compactions
+		return "Restart the members with a higher --quota-backend-bytes. " +
+			"This cluster copies another one, so its keys and history shrink only when those of the other do."
+	}
 	revision := "REVISION"
 	if known := m.Status.GetHeader().GetRevision(); known > 0 {
 		revision = strconv.FormatInt(known, 10)
 	}
-	compact, noHistory := "the history with `holdfast ctl compact "+revision+"`.", m.Description.GetNoHistory()
-	const deleteOrRaise = "delete keys and compact to the new revision, or raise --quota-backend-bytes."
+	noHistory := m.Description.GetNoHistory()
+	// An undo that the quota has stopped may have written nothing, so the members cannot know of it.
+	compact := "the history only if no `holdfast undo` is unfinished or still needed: `holdfast ctl compact " +
+		revision + "` discards all earlier values for good. To keep them, raise --quota-backend-bytes instead."
+	const deleteKeys = "delete keys and compact to the new revision, which no undo can take back"
+	const deleteOrRaise = deleteKeys + ", or raise --quota-backend-bytes."
 	if m.defragmentationFrees() {
 		verb := "Compress"
 		if !m.Description.GetCompression().GetActive() {
@@ -89,7 +97,7 @@ func (c cluster) freeSpace(m Instance) string {
 	if noHistory {
 		return "The current keys use the space, so " + deleteOrRaise
 	}
-	return "Drop " + compact + " If that frees too little, " + deleteOrRaise
+	return "Drop " + compact + " If a compaction frees too little, " + deleteKeys + "."
 }
 
 // nearQuota warns of the fullest voter or, if the voters have room, of a learner that would stop writes once it votes.
@@ -127,7 +135,11 @@ func (c cluster) uncompacted() *statusv1.Finding {
 	if periodsLeft > growthHorizon {
 		return nil
 	}
-	return finding(warning, "Set --auto-compaction-retention, for example to 1h, unless a client compacts.",
+	step := "Set --auto-compaction-retention, for example to 1h, unless a client compacts."
+	if c.current().GetImporting() {
+		step = "Set --auto-compaction-retention, for example to 1h, on the cluster that this one copies."
+	}
+	return finding(warning, step+" An undo of older changes then needs a backup.",
 		"The history grows without compaction: at %s per hour, the quota is full in about %s",
 		size(int64(float64(growth.GetBytes())/period.Hours())), roughly(time.Duration(periodsLeft*float64(period))))
 }

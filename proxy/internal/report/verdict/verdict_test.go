@@ -214,6 +214,22 @@ func TestTheQuotaStepCompactsAfterDeleting(t *testing.T) {
 	require.Regexp(t, "compact 13`.*delete.*compact to the new revision.*alarm disarm", c.verdict().GetFindings()[0].GetNextStep())
 }
 
+func TestAStandbyIsAdvisedToRaiseItsQuota(t *testing.T) {
+	t.Parallel()
+	for _, inUse := range []int64{19e6, 21e6} {
+		c := split()
+		for _, m := range c.voters() {
+			m.Status.DbSizeInUse = inUse
+			m.Description.Importing = true
+			m.Description.Standby = &statusv1.Standby{LagMs: new(uint64(1))}
+		}
+		verdict := c.verdict().String()
+		require.Contains(t, verdict, "a higher --quota-backend-bytes")
+		require.NotRegexp(t, "delete keys|ctl compact", verdict)
+		require.Equal(t, inUse > 20e6, c.verdict().GetFindings()[0].GetSeverity() == failed)
+	}
+}
+
 func TestOnlyStepsThatCanWorkAreAdvised(t *testing.T) {
 	t.Parallel()
 	c := split()
