@@ -156,6 +156,20 @@ func TestRestoredClusterWithANewIDKeepsTheBucket(t *testing.T) {
 	}
 }
 
+func TestRunningBackupFollowsAReplacementWithANewID(t *testing.T) {
+	t.Parallel()
+	m := startMember(t, false)
+	bucket := t.TempDir()
+	put(t, m.client, "a", "1")
+	backup := startBackup(t, m.Cluster, bucket, quickTakeover)
+	backup.catchUp(t)
+	m.Kill(t, "s1", syscall.SIGKILL)
+	require.NoError(t, os.RemoveAll(filepath.Join(m.Data, "s1")))
+	m.Restart(t, "s1", "--initial-cluster-token=replaced")
+	backup.await(t, "it started a timeline", func() bool { return len(list(t, bucket)) == 2 })
+	backup.stop(t)
+}
+
 func TestOutageOfTheStoreShowsInMetrics(t *testing.T) {
 	t.Parallel()
 	c, store := framework.Standalone(t, framework.Options{}), newS3(t)

@@ -94,9 +94,10 @@ func (e *Exporter) compare(ctx context.Context, c replay.Comparison) (result err
 }
 
 // checkOwner returns an error if a snapshot must not begin a timeline, because the bucket belongs to an
-// unrelated cluster. Retention would delete that cluster's backup.
+// unrelated cluster. Retention would delete that cluster's backup. The active instance takes over
+// nothing: the cluster at its endpoints was replaced.
 func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error {
-	if s.log.at.broken == segment.First || first.ClusterID == s.log.at.header.ClusterID {
+	if s.log.at.own || s.log.at.broken == segment.First || first.ClusterID == s.log.at.header.ClusterID {
 		return nil
 	}
 	replayer := &replay.Replayer{Archive: s.Archive, Logger: s.Logger, Reporter: s.Reporter}

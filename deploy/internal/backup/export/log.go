@@ -165,6 +165,7 @@ func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.at.header, l.at.sum, l.at.broken = s.Header, segment.SumOf(data), 0
+	l.at.own = true
 	l.sinceSnapshot += int64(changedBytes)
 	return nil
 }

@@ -17,6 +17,8 @@ type position struct {
 	// broken, if set, is why the next segment must begin a timeline. Only the header's Sequence,
 	// Timeline and Writer are then used.
 	broken segment.Reason
+	// own is set if this instance has stored the last segment.
+	own bool
 	// snapshot is the newest one, which may belong to an earlier timeline.
 	snapshot archive.Snapshot
 }
