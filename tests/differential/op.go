@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // Op is one request.
@@ -218,7 +220,9 @@ func (verbatim) Marshal(v any) ([]byte, error) {
 	return proto.Marshal(v.(proto.Message))
 }
 
-func (verbatim) Unmarshal(data []byte, v any) error { return proto.Unmarshal(data, v.(proto.Message)) }
+func (verbatim) Unmarshal(data []byte, v any) error {
+	return strict.Unmarshal(data, v.(proto.Message))
+}
 
 // exchange sends the request on a new bidirectional stream and receives one response.
 func (o Op) exchange(ctx context.Context, conn grpc.ClientConnInterface, answer proto.Message) error {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 const (
@@ -55,7 +56,7 @@ func reconnectSoon() grpc.DialOption {
 func newClient(tb testing.TB, config clientv3.Config) *clientv3.Client {
 	tb.Helper()
 	config.DialTimeout, config.Logger = dialTimeout, zap.NewNop()
-	config.DialOptions = append([]grpc.DialOption{reconnectSoon(), dial.Option()}, config.DialOptions...)
+	config.DialOptions = append([]grpc.DialOption{reconnectSoon(), dial.Option(), strict.Watches()}, config.DialOptions...)
 	client, err := clientv3.New(config)
 	if err != nil {
 		tb.Fatal(err)
@@ -81,7 +82,7 @@ func connect(tb testing.TB, hostPort string, transport credentials.TransportCred
 	tb.Helper()
 	const responseBytesMax = 64 << 20
 	conn, err := grpc.NewClient(dial.Target(hostPort), grpc.WithTransportCredentials(transport), reconnectSoon(), dial.Option(),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)))
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)), strict.Watches())
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // Release is a released commit.
@@ -41,6 +42,7 @@ var building sync.Mutex
 // if necessary.
 func (r Release) Program(tb testing.TB, name string) string {
 	tb.Helper()
+	strict.AllowReleases()
 	root, err := Root()
 	if err != nil {
 		tb.Fatal(err)

@@ -74,6 +74,14 @@ func TestClientsAvoidAProcessThatHasNotJoined(t *testing.T) {
 			requireClientUndisturbed(t, client)
 			if test.looksDown {
 				time.Sleep(30 * time.Second) // until then, calls that clientv3 does not repeat wait for the others to start
+			} else {
+				promptly(t, "serializable Range", 40, func(ctx context.Context) error {
+					got, err := client.Get(ctx, "k", clientv3.WithSerializable())
+					if err == nil {
+						assert.Len(t, got.Kvs, 1)
+					}
+					return err
+				})
 			}
 			requirePlainGRPCUndisturbed(t, r.Cluster)
 			promptly(t, "RangeStream", 40, func(ctx context.Context) error {
@@ -90,7 +98,7 @@ func TestClientsAvoidAProcessThatHasNotJoined(t *testing.T) {
 				})
 			}
 			if r.Name != "split" {
-				requireOwnStateServed(t, r.Cluster, url)
+				requireOwnStateServed(t, r.Cluster, url, test.looksDown)
 			}
 		})
 	}
@@ -193,7 +201,8 @@ func postJSON(ctx context.Context, t *testing.T, c *framework.Cluster, url strin
 }
 
 // requireOwnStateServed makes the calls that need no other member, within the usual timeout of a probe.
-func requireOwnStateServed(t *testing.T, c *framework.Cluster, url string) {
+// Keys and snapshots are among them only if the others look stopped.
+func requireOwnStateServed(t *testing.T, c *framework.Cluster, url string, othersStopped bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -203,14 +212,16 @@ func requireOwnStateServed(t *testing.T, c *framework.Cluster, url string) {
 	health, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	require.NoError(t, err)
 	require.Equal(t, healthpb.HealthCheckResponse_NOT_SERVING, health.Status)
-	got, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("before"), Serializable: true})
-	require.NoError(t, err)
-	require.Len(t, got.Kvs, 1)
 	_, err = pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 	require.NoError(t, err)
 	_, err = pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{})
 	require.NoError(t, err)
-	require.NoError(t, harness.SaveSnapshot(ctx, conn, filepath.Join(t.TempDir(), "snapshot")))
+	if othersStopped {
+		got, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("before"), Serializable: true})
+		require.NoError(t, err)
+		require.Len(t, got.Kvs, 1)
+		require.NoError(t, harness.SaveSnapshot(ctx, conn, filepath.Join(t.TempDir(), "snapshot")))
+	}
 	_, err = pb.NewMaintenanceClient(conn).Defragment(bounded(t), &pb.DefragmentRequest{})
 	require.NoError(t, err)
 }

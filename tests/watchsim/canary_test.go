@@ -13,6 +13,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // staleMax is how long a watch that requires a leader may miss a write and stay open.
@@ -41,7 +43,7 @@ func (s *sim) canary(ctx context.Context, rng *rand.Rand) {
 func (s *sim) watchStrictly(ctx context.Context, proxy *proxyProcess) error {
 	ctx, cancel := context.WithCancelCause(clientv3.WithRequireLeader(ctx))
 	defer cancel(nil)
-	conn, err := grpc.NewClient("passthrough:///proxy", grpc.WithContextDialer(proxy.listener.dial),
+	conn, err := grpc.NewClient("passthrough:///proxy", grpc.WithContextDialer(proxy.listener.dial), strict.Watches(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)))
 	if err != nil {
 		return err

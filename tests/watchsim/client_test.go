@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // client keeps some watches alive on one stream after the other.
@@ -101,7 +103,7 @@ func (c *client) newWatch() *watch {
 func (c *client) once(ctx context.Context, proxy *proxyProcess) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	conn, err := grpc.NewClient("passthrough:///proxy", grpc.WithContextDialer(proxy.listener.dial),
+	conn, err := grpc.NewClient("passthrough:///proxy", grpc.WithContextDialer(proxy.listener.dial), strict.Watches(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		// Fixed windows, so that a client that does not read is felt.
 		grpc.WithInitialWindowSize(64<<10), grpc.WithInitialConnWindowSize(64<<10),

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // EnableAuth adds the user root with the password, and enables authentication.
@@ -34,7 +35,7 @@ func Login(tb testing.TB, user, password string, endpoints ...string) *clientv3.
 	tb.Helper()
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: endpoints, Username: user, Password: password,
-		DialTimeout: timeout, DialOptions: []grpc.DialOption{dial.Option()}, Logger: zap.NewNop(),
+		DialTimeout: timeout, DialOptions: []grpc.DialOption{dial.Option(), strict.Watches()}, Logger: zap.NewNop(),
 	})
 	require.NoError(tb, err)
 	tb.Cleanup(func() { _ = client.Close() })
