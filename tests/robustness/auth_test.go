@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -76,6 +77,7 @@ func (s *system) refusesStrangers(t *testing.T) {
 func (s *system) workerClient(t *testing.T, name string, options []grpc.DialOption, endpoints ...string) *clientv3.Client {
 	t.Helper()
 	commonName, options := worker().Name, append(options, dial.Option(), grpc.WithPerRPCCredentials(latestToken{s, worker().Name}))
+	options = append(options, strict.Watches())
 	if s.token != nil && crc32.ChecksumIEEE([]byte(name))%2 == 0 {
 		commonName, options = "", append(options, s.token)
 	}

@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -33,7 +32,11 @@ func (e *Edge) statusWithUnreachable(ctx context.Context, call *calls.Call) (*co
 	if unreachable == nil {
 		return answer, nil
 	}
-	// Concatenating protobuf messages appends their repeated fields.
-	more, err := proto.Marshal(&pb.StatusResponse{Errors: unreachable})
-	return &consensusv1.Answer{Response: slices.Concat(answer.GetResponse(), more), Revision: answer.GetRevision()}, err
+	response := &pb.StatusResponse{}
+	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
+		return nil, fmt.Errorf("edge: cannot decode a member's status: %w", err)
+	}
+	response.Errors = append(response.Errors, unreachable...)
+	encoded, err := proto.Marshal(response)
+	return &consensusv1.Answer{Response: encoded, Revision: answer.GetRevision()}, err
 }

@@ -90,8 +90,7 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	if err != nil || ttl == -1 {
 		return nil, err
 	}
-	// The last occurrence of a field counts.
-	encoded = protowire.AppendVarint(protowire.AppendTag(encoded, ttlField, protowire.VarintType), uint64(ttl))
+	encoded = wire.SetVarint(encoded, ttlField, uint64(ttl))
 	return &consensusv1.Answer{Response: encoded, Revision: answer.GetRevision()}, nil
 }
 

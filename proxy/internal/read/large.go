@@ -29,7 +29,7 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 		if err != nil {
 			return Reply{}, err
 		}
-		f := fetch{into: response, memory: r.config.Responses.Memory()}
+		f := fetch{into: response, memory: r.config.Responses.Memory(), withCurrentTerm: r.withCurrentTerm}
 		if err = r.fetch(ctx, call, &f); err == nil {
 			return Reply{Revision: f.revision, Charged: response}, nil
 		}
@@ -53,7 +53,7 @@ type fetch struct {
 	memory                    *fair.Budget
 	begun                     bool
 	revision, total, received int64
-	term                      uint64
+	withCurrentTerm           func(response []byte) []byte
 }
 
 func (r *Reader) fetch(ctx context.Context, call *calls.Call, f *fetch) error {
@@ -62,9 +62,6 @@ func (r *Reader) fetch(ctx context.Context, call *calls.Call, f *fetch) error {
 	}
 	if f.received == 0 || f.received != f.total {
 		return status.Errorf(codes.Internal, "holdfast: a node sent %d bytes of a response of %d", f.received, f.total)
-	}
-	if highest := r.config.Topology.RaiseTerm(f.term); highest > f.term {
-		f.into.Append(wire.WithTerm(nil, highest))
 	}
 	return nil
 }
@@ -76,7 +73,9 @@ func (f *fetch) take(part *consensusv1.StreamPart) error {
 		return nil
 	}
 	if f.received == 0 {
-		f.revision, f.total, f.term = part.GetRevision(), part.GetTotalBytes(), wire.ResponseTerm(data)
+		data = f.withCurrentTerm(data)
+		f.revision = part.GetRevision()
+		f.total = part.GetTotalBytes()
 		if f.total > wire.MessageBytesMax {
 			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
 		}
@@ -90,7 +89,7 @@ func (f *fetch) take(part *consensusv1.StreamPart) error {
 			return err
 		}
 	}
-	f.received += int64(len(data))
+	f.received += int64(len(part.GetResponse()))
 	f.into.Append(data)
 	return nil
 }

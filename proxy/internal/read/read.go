@@ -168,13 +168,17 @@ func (r *Reader) claim(ctx context.Context, call *calls.Call, bytes int64) fair.
 	return fair.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)}
 }
 
-// reply returns the response in a node's answer. Its term is never below one that the proxy has seen.
+// reply returns the response in a node's answer.
 func (r *Reader) reply(answer *consensusv1.Answer) Reply {
-	response := answer.GetResponse()
+	return Reply{Revision: answer.GetRevision(), Data: r.withCurrentTerm(answer.GetResponse())}
+}
+
+// withCurrentTerm returns a response, or its first part, with the highest term that the proxy has seen.
+func (r *Reader) withCurrentTerm(response []byte) []byte {
 	if term := wire.ResponseTerm(response); term != 0 {
 		if highest := r.config.Topology.RaiseTerm(term); highest > term { // from a member that lags
-			response = wire.WithTerm(response, highest)
+			return wire.WithTerm(response, highest)
 		}
 	}
-	return Reply{Revision: answer.GetRevision(), Data: response}
+	return response
 }

@@ -1,6 +1,10 @@
 package wire
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
 
 // Field numbers of etcdserverpb.RangeStreamResponse and RangeResponse.
 const (
@@ -13,16 +17,18 @@ const (
 func PageKeys(page []byte) int64 { return occurrences(rangeOfPage(page), rangeKvs) }
 
 // ContinuedPage adapts an encoded RangeStreamResponse for the rest of a range to the whole range, which was
-// begun at revision and has had earlierKeys. Only the last page, which has the header, changes: it gets
-// fields appended that a decoder merges into it.
+// begun at revision and has had earlierKeys. Only the last page, which has the header, changes. Like append,
+// it may overwrite page.
 func ContinuedPage(page []byte, earlierKeys, revision int64) []byte {
 	response := rangeOfPage(page)
-	if occurrences(response, headerField) == 0 {
+	if _, headerEnd := locate(response, headerField); headerEnd == 0 {
 		return page
 	}
-	fields := (&Header{Revision: revision}).append(nil)
-	fields = appendVarint(fields, rangeCount, PeekVarint(response, rangeCount)+uint64(earlierKeys))
-	return protowire.AppendBytes(protowire.AppendTag(page, pageRange, protowire.BytesType), fields)
+	response = page[:copy(page, response)] // without the length, which may change
+	response = SetVarint(response, rangeCount, PeekVarint(response, rangeCount)+uint64(earlierKeys))
+	response = setInHeader(response, revisionField, uint64(revision))
+	tag := protowire.AppendTag(nil, pageRange, protowire.BytesType)
+	return slices.Insert(response, 0, protowire.AppendVarint(tag, uint64(len(response)))...)
 }
 
 func rangeOfPage(page []byte) (response []byte) {

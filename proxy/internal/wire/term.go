@@ -6,11 +6,15 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Every response of etcd's API has its header in field 1, and the header has the term in field 4.
+// Field numbers of the header in every response of etcd's API, and within that header.
 const (
-	headerField protowire.Number = 1
-	termField   protowire.Number = 4
+	headerField   protowire.Number = 1
+	revisionField protowire.Number = 3
+	termField     protowire.Number = 4
 )
+
+// tagBytes is the size of the tag of a field whose number is below 16.
+const tagBytes = 1
 
 // ResponseTerm returns the Raft term in an encoded response that starts with its header, or 0.
 func ResponseTerm(response []byte) (term uint64) {
@@ -32,9 +36,15 @@ func ResponseTerm(response []byte) (term uint64) {
 	return term
 }
 
-// WithTerm returns a copy of an encoded response with another term. A decoder merges the appended header
-// into the first one.
+// WithTerm returns a copy of an encoded response, or of its first part, with another term in its header.
+// Its ResponseTerm must not be 0.
 func WithTerm(response []byte, term uint64) []byte {
-	header := protowire.AppendVarint(protowire.AppendTag(nil, termField, protowire.VarintType), term)
-	return protowire.AppendBytes(protowire.AppendTag(slices.Clip(response), headerField, protowire.BytesType), header)
+	return setInHeader(slices.Clone(response), termField, term)
+}
+
+// setInHeader is SetVarint for the header with which a response begins.
+func setInHeader(response []byte, field protowire.Number, value uint64) []byte {
+	header, size := protowire.ConsumeBytes(response[tagBytes:])
+	header = SetVarint(slices.Clone(header), field, value)
+	return slices.Replace(response, tagBytes, tagBytes+size, protowire.AppendBytes(nil, header)...)
 }

@@ -191,5 +191,10 @@ func (r *rangePages) encode(page mvcc.Page, values mvcc.Rows, last *pb.RangeResp
 	size := len(fields) + page.Bytes
 	data := r.backend.Buffers.Take(protowire.SizeTag(rangeResponse) + protowire.SizeBytes(size))
 	data = protowire.AppendVarint(protowire.AppendTag(data, rangeResponse, protowire.BytesType), uint64(size))
-	return r.listing.Take(append(data, fields...), page, values)
+	headerEnd := proto.Size(&pb.RangeResponse{Header: last.GetHeader()}) // the keys belong after the header
+	data, err = r.listing.Take(append(data, fields[:headerEnd]...), page, values)
+	if err != nil {
+		return nil, err
+	}
+	return append(data, fields[headerEnd:]...), nil
 }

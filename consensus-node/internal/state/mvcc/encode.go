@@ -150,8 +150,6 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Rows) (f found, err e
 
 func (e *Encoder) writeFound(out *output, f found, vals Rows) {
 	var scratch [headMax]byte
-	more := protofield.AppendInt(scratch[:0], responseMore, int64(protowire.EncodeBool(f.more)))
-	out.write(protofield.AppendInt(more, responseCount, f.count))
 	for i := 0; i < len(f.keys) && out.err == nil; i++ {
 		h := &f.keys[i]
 		e.plain = h.appendKeyOnly(beginField(e.plain[:0], responseKvs, h.keyOnlySize()))
@@ -174,10 +172,12 @@ func (e *Encoder) writeFound(out *output, f found, vals Rows) {
 		out.write(beginField(scratch[:0], responseKvs, len(data)))
 		out.write(data)
 	}
+	more := protofield.AppendInt(scratch[:0], responseMore, int64(protowire.EncodeBool(f.more)))
+	out.write(protofield.AppendInt(more, responseCount, f.count))
 }
 
 // Field numbers of etcdserverpb.RangeResponse, TxnResponse, ResponseOp and
-// ResponseHeader. Fields may come in any order. Each tag is one byte.
+// ResponseHeader. Fields are written in this order, as etcd does. Each tag is one byte.
 const (
 	responseHeader protowire.Number = 1
 	responseKvs    protowire.Number = 2
