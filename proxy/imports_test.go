@@ -11,7 +11,9 @@ import (
 )
 
 // layers lists the directories of internal/ from top to bottom, as ARCHITECTURE.md does.
-var layers = [][]string{{"web"}, {"edge"}, {"report"}, {"watch", "lease", "read"}, {"nodes"}, {"wire", "upstream"}}
+var layers = [][]string{
+	{"web"}, {"edge"}, {"report"}, {"watch", "lease", "read"}, {"nodes"}, {"wire", "clients", "upstream"},
+}
 
 func TestLayers(t *testing.T) {
 	entries, err := os.ReadDir("internal")

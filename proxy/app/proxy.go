@@ -24,6 +24,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
@@ -163,6 +164,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		KeepaliveMinTime: config.keepalive.minTime, KeepaliveInterval: config.keepalive.pingInterval(), KeepaliveTimeout: config.keepalive.timeout,
+		ClosesWithRequest: clients.ClosesWithRequest,
 		Options: []grpc.ServerOption{
 			grpc.ForceServerCodecV2(codec),
 			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth(), p.gate)),
@@ -387,7 +389,6 @@ func (p *Proxy) clients() lifecycle.Part {
 		p.http.Drain()
 		p.server.SetServing(false)
 		_ = clock.Pause(ctx, p.config.DrainDelay) // stop runs even if ctx has ended
-		defer p.drainStreams(ctx)()
 		return stop(ctx)
 	}
 	return part

@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"sync"
 
 	"google.golang.org/grpc"
 
@@ -17,19 +16,9 @@ func (p *Proxy) wireSpreader(run uint64) (watches func(fanout.Stream) func(), ke
 	if !p.config.spreadStreams {
 		return nil, nil
 	}
-	p.spreader = spread.New(spread.Config{Cluster: p.topology.Client, Run: run, ConnOf: edge.MovableConn, Log: p.log})
+	p.spreader = spread.New(spread.Config{
+		Cluster: p.topology.Client, Run: run, ConnOf: edge.MovableConn, Barrier: p.barrier, Log: p.log,
+		MayReturn: func(stream context.Context) bool { return p.edge.MayReturn(stream) },
+	})
 	return func(stream fanout.Stream) func() { return p.spreader.Add(spread.Watch, stream) }, p.spreader.KeepAlives
-}
-
-// drainStreams moves the watch and keepalive streams to other proxies until stop is called.
-func (p *Proxy) drainStreams(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var draining sync.WaitGroup
-	if p.spreader != nil {
-		draining.Go(func() { p.spreader.Drain(ctx) })
-	}
-	return func() {
-		cancel()
-		draining.Wait()
-	}
 }

@@ -3,11 +3,9 @@ package grpcserver
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
@@ -17,12 +15,15 @@ const halfCloseWait = 250 * time.Millisecond
 // withoutHalfClose returns the service with its unary methods declared as client streams, for which
 // gRPC passes on a request without waiting for the end of the client's side. Both look the same on
 // the wire.
-func withoutHalfClose(desc *grpc.ServiceDesc) *grpc.ServiceDesc {
+func withoutHalfClose(desc *grpc.ServiceDesc, closesWithRequest func(context.Context) bool) *grpc.ServiceDesc {
 	changed := *desc
 	changed.Methods = nil
 	changed.Streams = slices.Clone(desc.Streams)
 	for _, m := range desc.Methods {
 		handler := func(impl any, stream grpc.ServerStream) error {
+			if closesWithRequest != nil && closesWithRequest(stream.Context()) {
+				return respond(m.Handler, impl, stream, nil)
+			}
 			return serveUnary(m.Handler, impl, stream)
 		}
 		changed.Streams = append(changed.Streams,
@@ -34,31 +35,26 @@ func withoutHalfClose(desc *grpc.ServiceDesc) *grpc.ServiceDesc {
 // serveUnary sends the response at once, but gives the client some time for its half-close before the
 // status. gRPC resets a stream that is still open by then, and HAProxy 2.6 passes that on as a failure.
 func serveUnary(handler grpc.MethodHandler, impl any, stream grpc.ServerStream) error {
-	var onRequest grpc.UnaryServerInterceptor
-	if !closesWithRequest(stream.Context()) {
-		received := false // otherwise the stream may be in the middle of a message
-		onRequest = func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	received := false // otherwise the stream may be in the middle of a message
+	err := respond(handler, impl, stream,
+		func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 			received = true
 			return next(ctx, request)
-		}
-		defer func() {
-			if received {
-				awaitHalfClose(stream)
-			}
-		}()
+		})
+	if received {
+		awaitHalfClose(stream)
 	}
+	return err
+}
+
+func respond(
+	handler grpc.MethodHandler, impl any, stream grpc.ServerStream, onRequest grpc.UnaryServerInterceptor,
+) error {
 	response, err := handler(impl, stream.Context(), stream.RecvMsg, onRequest)
 	if err != nil {
 		return err
 	}
 	return stream.SendMsg(response)
-}
-
-// closesWithRequest reports whether the client sends its half-close in the last frame of its request.
-// Such a call is spared the goroutine of awaitHalfClose.
-func closesWithRequest(ctx context.Context) bool {
-	agent := metadata.ValueFromIncomingContext(ctx, "user-agent")
-	return len(agent) > 0 && strings.Contains(agent[0], "grpc-go/")
 }
 
 func awaitHalfClose(stream grpc.ServerStream) {

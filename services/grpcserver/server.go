@@ -66,6 +66,9 @@ type Config struct {
 	// client never ends its side of the stream. Such calls pass the stream interceptors instead of the
 	// unary ones.
 	IgnoreHalfClose bool
+	// ClosesWithRequest, if set, reports whether the client of a call sends its half-close together with its
+	// request. With IgnoreHalfClose, that saves the call a goroutine.
+	ClosesWithRequest func(context.Context) bool
 	// Workers is the number of goroutines kept for running calls, which avoids growing a new stack
 	// for each call. An idle worker uses 2 KiB. When all are busy, a call gets its own goroutine. 0
 	// keeps none, which suits servers with a few long-lived streams.
@@ -203,7 +206,7 @@ func options(c Config) []grpc.ServerOption {
 // must be called before Serve.
 func (s *Server) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	if s.config.IgnoreHalfClose {
-		desc = withoutHalfClose(desc)
+		desc = withoutHalfClose(desc, s.config.ClosesWithRequest)
 	}
 	s.grpc.RegisterService(desc, impl)
 }

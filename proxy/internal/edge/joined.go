@@ -2,13 +2,9 @@ package edge
 
 import (
 	"context"
-	"path"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -42,7 +38,7 @@ func (e *Edge) passGate(ctx context.Context, conn *connection, call *calls.Call)
 		return nil
 	}
 	gated.Local = e.config.Topology.Table().Own != "" && needsOneMember(call)
-	gated.Retried = retriedByClientv3(ctx)
+	gated.Retried = clients.RepeatsCall(ctx)
 	return e.config.Gate.Admit(ctx, gated)
 }
 
@@ -50,13 +46,4 @@ func (e *Edge) passGate(ctx context.Context, conn *connection, call *calls.Call)
 func needsOneMember(call *calls.Call) bool {
 	return call.Class == routing.Serializable || call.Class == routing.Member ||
 		call.Method == consensusv1.Method_METHOD_SNAPSHOT || call.Method == consensusv1.Method_METHOD_DEFRAGMENT
-}
-
-// retriedByClientv3 reports whether the call comes from clientv3, and is one that it can repeat.
-func retriedByClientv3(ctx context.Context) bool {
-	method, _ := grpc.Method(ctx)
-	if name := path.Base(method); name == "RangeStream" || name == "Observe" {
-		return false
-	}
-	return len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
 }

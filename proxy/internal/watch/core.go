@@ -128,7 +128,10 @@ type Core struct {
 	due   int64
 	// wanted is true if a progress request was deferred because no watch had caught up far enough for a
 	// notification.
-	wanted  bool
+	wanted bool
+	// pinned is true once the client has chosen a watch ID or requested progress. Nothing would repeat such a
+	// request on another stream.
+	pinned  bool
 	effects Effects
 }
 
@@ -191,8 +194,8 @@ type Watch struct {
 	catchesUp bool
 	// An ended watch keeps its ID until the client cancels it, as in etcd.
 	ended, canceled bool
-
-	replay replay
+	// atEvent is true if the last response had events, the last of them at sentRevision.
+	atEvent bool
 }
 
 // NewCore returns the state for a new stream. newID must never return the same ID twice in one

@@ -124,6 +124,8 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	case "reached":
 		return fmt.Sprint(c.Reached(a.int("rev")))
+	case "resumes":
+		return fmt.Sprint(c.ResumesAfter(a.int("after")))
 	case "answer":
 		c.Progress(c.Asked(), a.int("rev"))
 	case "barrier":

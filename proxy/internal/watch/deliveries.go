@@ -49,9 +49,6 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 	if w.reg != reg {
 		return
 	}
-	if w.replay == replayChecking {
-		w.checkReplay(events)
-	}
 	position := w.position()
 	switch {
 	case to <= position:
@@ -95,7 +92,6 @@ func (c *Core) take(w *Watch, events *wire.Events, first int) wire.Incomplete {
 func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 	if w.reg == reg {
 		w.covered, w.feed, w.catchesUp = max(w.position(), liveTo), feed, false
-		w.replayChecked(false)
 		c.settled(w)
 	}
 }
@@ -122,7 +118,6 @@ func (c *Core) Compacted(w *Watch, reg uint64, compactRevision int64) {
 	if w.reg != reg {
 		return
 	}
-	w.replayChecked(true)
 	if w.position()+1 >= compactRevision {
 		// The watch has advanced past the position that the hub referred to.
 		c.again(w)
@@ -143,11 +138,7 @@ func (c *Core) compacted(w *Watch, compactRevision int64) {
 // register requests a new registration that starts after the last revision that the watch has received.
 func (c *Core) register(w *Watch) {
 	w.reg = c.newID()
-	next := w.covered + 1
-	if w.replay == replayChecking {
-		next = w.start - 1
-	}
-	c.effects.Register = append(c.effects.Register, Registration{ID: w.reg, Watch: w, Next: next})
+	c.effects.Register = append(c.effects.Register, Registration{ID: w.reg, Watch: w, Next: w.covered + 1})
 }
 
 // unregister drops the watch's registration and saves the revision that it has reached.

@@ -48,6 +48,7 @@ func (c *Core) Wanted() bool { return c.wanted || c.due > 0 }
 
 func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
 	w.sentRevision = max(w.sentRevision, revision)
+	w.atEvent = false
 	return c.head(w)
 }
 

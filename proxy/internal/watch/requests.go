@@ -22,6 +22,9 @@ const (
 
 // Request processes a client request and takes ownership of it.
 func (c *Core) Request(request *pb.WatchRequest) {
+	if request.GetProgressRequest() != nil || request.GetCreateRequest().GetWatchId() != 0 {
+		c.pinned = true
+	}
 	if w := (waiting{request: request}); len(c.pending) > 0 || w.needsBarrier() {
 		c.pending = append(c.pending, w)
 		return
@@ -116,10 +119,8 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 	case taken:
 		return nil, 0, reasonDuplicateID
 	}
-	replays := replayNone
 	if start == 0 {
 		start = barrier.Header.Revision + 1
-		replays = replayUnknown
 	}
 	return &Watch{
 		Spec: Spec{
@@ -129,7 +130,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 			fragment: request.GetFragment(),
 		},
 		id: id, start: start, sentRevision: barrier.Header.Revision, covered: start - 1,
-		notify: request.GetProgressNotify(), idle: true, replay: replays,
+		notify: request.GetProgressNotify(), idle: true,
 		compacted: start == barrier.CompactRevision, catchesUp: start <= barrier.Header.Revision,
 	}, at, ""
 }

@@ -219,6 +219,7 @@ func (c *Core) nextFragment(w *Watch) Response {
 // sent updates the state for an outgoing response and resumes suspended watches if possible.
 func (c *Core) sent(w *Watch, revision int64, bytes int) {
 	w.sentRevision = max(w.sentRevision, revision)
+	w.atEvent = revision == w.sentRevision
 	w.idle = false
 	c.unbuffer(bytes)
 	c.lastBytes = [2]int{bytes, c.lastBytes[0]}

@@ -3,9 +3,14 @@ package spread
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
 // KeepAlives is a grpc.StreamServerInterceptor that registers LeaseKeepAlive streams.
@@ -17,7 +22,7 @@ func (s *Spreader) KeepAlives(
 	}
 	ctx, cancel := context.WithCancelCause(under.Context())
 	defer cancel(nil)
-	stream := &keepAlive{ServerStream: under, ctx: ctx, cancel: cancel}
+	stream := &keepAlive{ServerStream: under, ctx: ctx, cancel: cancel, ttlLeast: s.duration(ttlLeast)}
 	defer s.Add(KeepAlive, stream)()
 	err := handler(impl, stream)
 	if err != nil && errors.Is(context.Cause(ctx), errMoved) {
@@ -26,13 +31,33 @@ func (s *Spreader) KeepAlives(
 	return err
 }
 
-// keepAlive is a Stream that is always ready to move, because clients repeat an unanswered keepalive.
+// keepAlive is a Stream that can move if its leases easily outlast a pause in their renewals.
 type keepAlive struct {
 	grpc.ServerStream
-	ctx    context.Context
-	cancel context.CancelCauseFunc
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	ttlLeast time.Duration
+	// renewed is set by the first renewal, and short by one for less than ttlLeast.
+	renewed, short atomic.Bool
 }
 
-func (k *keepAlive) Context() context.Context    { return k.ctx }
-func (*keepAlive) Prepare(context.Context) error { return nil }
-func (k *keepAlive) End(err error)               { k.cancel(err) }
+func (k *keepAlive) Context() context.Context { return k.ctx }
+
+func (k *keepAlive) SendMsg(response any) error {
+	const ttlField protowire.Number = 3
+	if ttlS := int64(wire.PeekVarint(response.(*wire.Frame).Data, ttlField)); ttlS > 0 {
+		if float64(ttlS) < k.ttlLeast.Seconds() {
+			k.short.Store(true)
+		}
+		k.renewed.Store(true)
+	}
+	return k.ServerStream.SendMsg(response)
+}
+
+func (k *keepAlive) Move(_ int64, leave func() error) bool {
+	if !k.renewed.Load() || k.short.Load() {
+		return false
+	}
+	k.cancel(leave())
+	return true
+}

@@ -27,6 +27,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
@@ -43,12 +44,8 @@ const (
 	clusterStart = 30
 )
 
-var (
-	// errNoConnection has one of the two texts for which clientv3 retries even a write.
-	errNoConnection = status.Error(codes.Unavailable, "there is no connection available")
-	errNotJoined    = status.Error(codes.Unavailable,
-		"holdfast: this server has not joined its cluster since it started: use another endpoint, or check its log")
-)
+var errNotJoined = status.Error(codes.Unavailable,
+	"holdfast: this server has not joined its cluster since it started: use another endpoint, or check its log")
 
 // Gate is closed until the proxy has joined, and then stays open. It is safe for concurrent use.
 // A nil Gate is open.
@@ -103,7 +100,7 @@ type Call struct {
 	Conn *Conn
 	// Local is set if the member in this process can serve the call from its own state.
 	Local bool
-	// Retried is set if clientv3 repeats the call after errNoConnection.
+	// Retried is set if the client repeats the call after clients.ErrRepeat.
 	Retried bool
 }
 
@@ -121,7 +118,7 @@ func (g *Gate) Admit(ctx context.Context, call Call) error {
 		return status.FromContextError(ctx.Err()).Err()
 	case retried:
 		call.Conn.Drain()
-		return errNoConnection
+		return clients.ErrRepeat
 	default:
 		call.Conn.reject()
 		return errNotJoined

@@ -2,15 +2,12 @@ package fanout
 
 import (
 	"context"
-	"slices"
-	"strings"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 )
 
@@ -82,24 +79,12 @@ func (cs *clientStream) updateRights(ctx context.Context) error {
 	cs.with(false, func(c *watch.Core) { //nolint:contextcheck // streams to hubs are shared
 		before := c.Watches()
 		cancelledAll := c.SetRights(rights)
-		if c.Watches() < before && ignoresCancellations(ctx) {
+		if c.Watches() < before && clients.IgnoresCancellations(ctx) {
 			cs.revoked = true
 		}
-		// clientv3 closes a cancelled watch without an error. On a new stream it logs in again, and
-		// reports why a watch is refused.
-		if cancelledAll && len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 {
+		if cancelledAll && clients.HidesCancelReason(ctx) {
 			cs.over = errRightsChanged
 		}
 	})
 	return nil
-}
-
-// ignoresCancellations reports whether the client is written in Python. python-etcd3, aetcd and older
-// releases of Patroni ignore a cancellation that they did not ask for, and would wait for ever.
-func ignoresCancellations(ctx context.Context) bool {
-	headers, _ := metadata.FromIncomingContext(ctx)
-	return slices.ContainsFunc(append(headers["user-agent"], headers["grpcgateway-user-agent"]...),
-		func(agent string) bool {
-			return strings.Contains(strings.ToLower(agent), "python")
-		})
 }

@@ -113,10 +113,6 @@ type clientStream struct {
 	revoked            bool  // the stream ends once its cancellations are sent
 	closed             bool
 	withheldSince      *time.Time // when events began to wait for confirmed rights
-	// moving counts the calls of Prepare that have not failed. While there is one, a request that creates
-	// a watch is kept in postponed, and no later one is read. The client repeats it on its next stream.
-	moving    int
-	postponed *pb.WatchRequest
 
 	ticker, poll *time.Timer // nil until needed; owned by the task
 	interval     time.Duration
@@ -206,11 +202,6 @@ func (cs *clientStream) request() (asked bool, err error) {
 	if cs.closed || cs.core.Backlog() >= backlogMax {
 		return false, nil
 	}
-	if request := cs.postponed; request != nil {
-		cs.postponed = nil
-		cs.admit(request)
-		return cs.postponed == nil, nil
-	}
 	select {
 	case frame := <-cs.inbox:
 		request := &pb.WatchRequest{}
@@ -224,13 +215,9 @@ func (cs *clientStream) request() (asked bool, err error) {
 	}
 }
 
-// admit passes a request to the Core, or postpones it. The caller holds cs.mu.
+// admit passes a request to the Core. The caller holds cs.mu.
 func (cs *clientStream) admit(request *pb.WatchRequest) {
 	if request.GetCreateRequest() != nil {
-		if cs.moving > 0 {
-			cs.postponed = request
-			return
-		}
 		cs.guard.ExtendToken(cs.grpc.Context())
 	}
 	cs.core.Request(request)
@@ -321,8 +308,7 @@ func (cs *clientStream) next() (s step, err error) {
 		cs.settle(false)
 	}
 	if s.found {
-		s.last = cs.core.Idle() && len(cs.inbox) == 0 && cs.postponed == nil &&
-			cs.core.Suspended() == 0 && !cs.revoked
+		s.last = cs.core.Idle() && len(cs.inbox) == 0 && cs.core.Suspended() == 0 && !cs.revoked
 		return s, nil
 	}
 	s.wanted = cs.core.Wanted()

@@ -60,3 +60,16 @@ func (s Stream) EachWatch(visit func(key string, lag uint64)) {
 	defer s.cs.mu.Unlock()
 	s.cs.core.EachWatch(func(spec *watch.Spec, sent int64) { visit(spec.Key, uint64(max(0, known-sent))) })
 }
+
+// Move ends the stream with the status that leave returns, if watch.Core.ResumesAfter holds for the revision
+// recent. It reports whether it did.
+func (s Stream) Move(recent int64, leave func() error) bool {
+	s.cs.mu.Lock()
+	moved := s.cs.over == nil && !s.cs.closed && s.cs.core.ResumesAfter(recent)
+	if moved {
+		s.cs.over = leave()
+	}
+	s.cs.mu.Unlock()
+	s.cs.task.wake()
+	return moved
+}
