@@ -97,6 +97,8 @@ func (n *Node) build() error {
 	n.buildAutoDefrag()
 	n.buildAutoMembership()
 	n.hashChecker.Node, n.prober.Reconciler = n.machine, n.reconciler
+	n.absence.Node = n.machine
+	n.absence.Tracker = n.tracker
 	if err := n.tracker.Sync(); err != nil {
 		return err
 	}
@@ -306,7 +308,7 @@ func (n *Node) buildAPI() {
 		Buffers: n.deps.Buffers, Memory: n.deps.Memory, Slow: n.slow, Limits: n.cfg.limits(), RoundTrip: n.transport.RoundTrip,
 		Logger: n.log, Tracer: n.deps.Tracers.Tracer(Program), Name: n.cfg.Name,
 		Network: n.deps.Network, Joining: n.standing.Joining, Observer: pacingObserver{n.metrics, n.transport},
-		Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone,
+		Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone, Absence: &n.absence,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
 	}

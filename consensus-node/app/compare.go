@@ -28,6 +28,7 @@ func (n *Node) comparisonParts() []lifecycle.Part {
 		}},
 		{Name: "founder check", Run: n.founder.Run},
 		{Name: "prober", Run: n.prober.Run},
+		{Name: "absence", Run: n.absence.Run},
 	}
 }
 

@@ -103,6 +103,7 @@ type Node struct {
 	verifier    *consistency.Verifier
 	addresses   *peers.Addresses
 	prober      *peers.Prober
+	absence     peers.Absence
 	leaders     leaderchange.Handler
 	levels      peers.Levels
 	hashes      consistency.Members

@@ -90,7 +90,8 @@ type Node struct {
 	Times       Times
 	Undos       Undos
 
-	cfg Config
+	cfg    Config
+	joined atomic.Bool
 
 	// mu serializes changes to the machine and the store: entries, compaction steps and snapshots.
 	mu      sync.Mutex

@@ -16,8 +16,15 @@ func (n *Node) Linearize(ctx context.Context) (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.AtIndex(ctx, index)
+	view, err := n.AtIndex(ctx, index)
+	if err == nil {
+		n.joined.Store(true)
+	}
+	return view, err
 }
+
+// Joined reports whether Linearize has succeeded, so that the node has all writes from before its start.
+func (n *Node) Joined() bool { return n.joined.Load() }
 
 // AtIndex waits for a view that includes the log entry at index. The caller releases it.
 func (n *Node) AtIndex(ctx context.Context, index uint64) (*View, error) {

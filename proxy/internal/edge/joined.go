@@ -38,6 +38,7 @@ func (e *Edge) passGate(ctx context.Context, conn *connection, call *calls.Call)
 		return nil
 	}
 	gated.Local = e.config.Topology.Table().Own != "" && needsOneMember(call)
+	gated.Keys = call.Work.ReadsKeys() && call.Work != routing.Snapshot // the member refuses that with advice
 	gated.Retried = clients.RepeatsCall(ctx)
 	return e.config.Gate.Admit(ctx, gated)
 }

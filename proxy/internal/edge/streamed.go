@@ -53,6 +53,8 @@ func (e *Edge) describeSnapshot(ctx context.Context, call *calls.Call) error {
 		call.Class = routing.Serializable
 	case ctx.Err() != nil || call.RequireLeader:
 		return err
+	case !e.config.Gate.IsOpen(): // the member explains why it sends nothing
+		call.Class = routing.Serializable
 	}
 	return nil
 }

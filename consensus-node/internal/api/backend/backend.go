@@ -79,6 +79,7 @@ type Backend struct {
 	Tracer   trace.Tracer
 	// Joining returns why the member has not finished joining its cluster, or nil.
 	Joining func() error
+	Absence Absence // may be nil
 	// Compared, if set, is closed once services may use this member; see peers.HashChecker.Compared.
 	Compared <-chan struct{}
 	// Unverified, if set, returns an error while another program's changes to the database are not confirmed by other members.

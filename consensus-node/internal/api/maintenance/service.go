@@ -68,6 +68,9 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View)
 	if fault := cmp.Or(s.backend.Raft.Fault(), s.backend.Joining()); fault != nil {
 		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
 	}
+	if s.backend.LeftOut() {
+		response.Errors = append(response.Errors, backend.LeftOutProblem)
+	}
 	if lost := len(s.backend.Store.Lost()); lost > 0 { // without the keys, because any user may ask
 		response.Errors = append(response.Errors, fmt.Sprintf(
 			"holdfast: damaged values cannot be read and prevent snapshots (%d, named in the member's log); %s", lost, store.LostRemedy))

@@ -124,7 +124,7 @@ func (s *Service) spaceIsShort(snapshotBytes int64) bool {
 
 // awaitAcknowledged waits for the revision that the client has seen, and then for all writes
 // acknowledged before the call, which a follower may not have applied yet. If the second wait times out, a
-// linearizable call goes to another member. Any other gets the local state, because backups matter most when a
+// linearizable call goes to another member. Any other may get the local state, because backups matter most when a
 // cluster is unhealthy. That wait takes at most half of the call's timeout, and less without a leader, to leave
 // time for the first message.
 func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) error {
@@ -148,8 +148,35 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	case call.GetLinearizable():
 		return rpctypes.ErrGRPCTimeout
 	default:
-		s.backend.Logger.WarnContext(ctx, "no leader has confirmed this member's state: the snapshot may lack the latest writes")
+		return s.allowUnconfirmed(ctx)
 	}
+	return nil
+}
+
+// Clients do not retry these errors, so their users see them.
+var (
+	errNoData = status.Error(codes.FailedPrecondition,
+		"holdfast: this member has never had the cluster's data: save the snapshot from another member")
+	errLeftOut = status.Error(codes.FailedPrecondition, backend.LeftOutProblem+": save the snapshot from another member. "+
+		"To save this member's data anyway, stop it and copy member/snap/db from its data directory; "+
+		`"holdfast snapshot restore" accepts that file with --skip-hash-check`)
+)
+
+// allowUnconfirmed decides whether to send a state that no leader has confirmed. A backup job must not replace
+// good files with it while other members may have better data.
+func (s *Service) allowUnconfirmed(ctx context.Context) error {
+	b := s.backend
+	if state := b.Node.State(); state == nil || state.GenerationPending() && state.KV.Revision() <= 1 ||
+		!b.Node.Lists(b.MemberID) {
+		return errNoData
+	}
+	if b.Absence != nil {
+		b.Absence.Refresh(ctx) // the others may have just been started or stopped
+	}
+	if b.LeftOut() {
+		return errLeftOut
+	}
+	b.Logger.WarnContext(ctx, "no leader has confirmed this member's state: the snapshot may lack the latest writes")
 	return nil
 }
 

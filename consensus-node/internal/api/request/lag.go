@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -17,8 +19,8 @@ const catchUpTimeout = 2 * timing.T
 
 // lag tracks whether this member has caught up with the writes acknowledged before it started, which
 // takes minutes if it needs a snapshot. etcd serves no clients during that time; this member redirects
-// reads to the leader. Without a leader it serves serializable reads from its own state, since clients
-// have no better option. A member with a storage fault redirects reads in the same way.
+// reads to the leader. Without a leader it serves serializable reads from its own state, unless the
+// others may be working without it. A member with a storage fault redirects reads in the same way.
 type lag struct {
 	backend  *backend.Backend
 	caughtUp atomic.Bool
@@ -94,4 +96,12 @@ func (l *lag) await(ctx context.Context, call *consensusv1.Call, wait readWait, 
 	}
 	l.late.Store(true)
 	return nil, rpctypes.ErrGRPCNotLeader
+}
+
+var errLeftOut = status.Error(codes.Unavailable, backend.LeftOutProblem+": use another member")
+
+// withholdsKeys reports whether a read of keys must fail with errLeftOut after its wait. Liveness probes read with
+// internal credentials.
+func (l *lag) withholdsKeys(call *consensusv1.Call) bool {
+	return l.backend.LeftOut() && l.backend.Raft.Status().Leader == 0 && !call.GetCredentials().GetInternal()
 }

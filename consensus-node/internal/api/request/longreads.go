@@ -130,11 +130,15 @@ func (d *Dispatcher) catchUp(ctx context.Context, call *consensusv1.Call, w work
 	w.keys.eachRange(func(r *pb.RangeRequest) { asked = max(asked, r.GetRevision()) })
 	wait := d.lag.waitFor(readTraits{linear: w.linear, keys: true}) //nolint:contextcheck // its probe serves all reads
 	view, err := d.lag.await(ctx, call, wait, asked)
-	if err == nil {
-		if p, ok := ctx.(*progress); ok {
-			p.running.Pass(stage.Now())
-		}
-		view.Release()
+	if err != nil {
+		return err
 	}
-	return err
+	if p, ok := ctx.(*progress); ok {
+		p.running.Pass(stage.Now())
+	}
+	view.Release()
+	if d.lag.withholdsKeys(call) {
+		return errLeftOut
+	}
+	return nil
 }

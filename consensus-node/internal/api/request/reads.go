@@ -203,6 +203,10 @@ func fail(err error, reads ...read) {
 
 // run checks the caller's permission and answers a read from the read snapshot view.
 func (d *Dispatcher) run(r read, view *node.View) {
+	if r.run == nil && d.lag.withholdsKeys(r.call) {
+		fail(errLeftOut, r)
+		return
+	}
 	switch v, _, refusal := d.decide(view.View, r.call, r.wait != waitRevision); {
 	case v == allow, r.allowed:
 		d.answerFrom(r, view)

@@ -1,8 +1,8 @@
 // Package startgate keeps clients away from a proxy that has not joined its cluster since it started.
 //
 // etcd completes no HTTP/2 handshake until its member has joined. A gRPC client therefore uses its
-// other endpoints, or waits if it has none. Holdfast must answer probes, snapshots and serializable
-// reads during that time, so it gets the same effect in two steps:
+// other endpoints, or waits if it has none. Holdfast must answer probes during that time, and serve
+// its data if the other members are stopped, so it gets the same effect in two steps:
 //
 //  1. It delays each handshake by handshakeDelay. A client uses its other endpoints meanwhile.
 //  2. It refuses a call that needs the cluster in a way that the client retries, and sends a GOAWAY
@@ -100,6 +100,8 @@ type Call struct {
 	Conn *Conn
 	// Local is set if the member in this process can serve the call from its own state.
 	Local bool
+	// Keys is set for a read of keys, which is not local while a majority may be working without the member.
+	Keys bool
 	// Retried is set if the client repeats the call after clients.ErrRepeat.
 	Retried bool
 }
@@ -108,11 +110,11 @@ type Call struct {
 // request timeout. The call must not have had any effect yet.
 func (g *Gate) Admit(ctx context.Context, call Call) error {
 	retried := call.Retried && call.Conn != nil
-	if !call.Local && !retried && !g.IsOpen() {
-		g.awaitStart(ctx)
+	if !retried && !g.allows(call) {
+		g.awaitStart(ctx, call)
 	}
 	switch {
-	case (call.Local || g.IsOpen()) && call.Conn.accept():
+	case g.allows(call) && call.Conn.accept():
 		return nil
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
@@ -125,11 +127,15 @@ func (g *Gate) Admit(ctx context.Context, call Call) error {
 	}
 }
 
+func (g *Gate) allows(call Call) bool {
+	return g.IsOpen() || call.Local && (!call.Keys || g.Observe().IsZero())
+}
+
 // awaitStart waits while the Gate is closed and is likely to open, or no other endpoint can do better.
-func (g *Gate) awaitStart(ctx context.Context) {
+func (g *Gate) awaitStart(ctx context.Context, call Call) {
 	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaderWait})()
 	began := time.Now()
-	for !g.IsOpen() {
+	for !g.allows(call) {
 		table, changed := g.topology.Changed()
 		left := min(table.Timing.Elections(clusterStart)-time.Since(g.created), table.Timing.Request()-time.Since(began))
 		if since := g.Observe(); !since.IsZero() {
