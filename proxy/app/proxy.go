@@ -357,7 +357,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
 	parts = append(parts, []lifecycle.Part{
 		{Name: "proxy prober", Run: endless(p.prober.Run)},
-		{Name: "proxy calls", Stop: closing(p.calls.Close)},
+		{Name: "proxy calls", Run: endless(p.calls.CheckAfterOutages), Stop: closing(p.calls.Close)},
 		{Name: "proxy permissions", Run: endless(p.rights.Run)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy watch freshness", Run: endless(p.fresh.Run)},

@@ -22,6 +22,15 @@ func (h *highestRevision) raise(revision int64) {
 	}
 }
 
+// acknowledge records a revision that later reads must include. They would wait for ever if the cluster lost it,
+// so a proxy that can outlive the nodes also includes it in the check for rollbacks.
+func (e *Edge) acknowledge(revision int64) {
+	e.acknowledged.raise(revision)
+	if e.config.Topology.Table().Own == "" {
+		e.config.Topology.Committed(revision)
+	}
+}
+
 // catchUpTo returns the revision that a read must include because other connections have been sent
 // it, or 0 if the call requires that revision anyway. conn may be nil.
 //

@@ -148,7 +148,7 @@ func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
 			return nil, err
 		}
 		if x.call.Class == routing.Write || x.call.Class == routing.Linearizable {
-			e.acknowledged.raise(x.reply.Revision)
+			e.acknowledge(x.reply.Revision)
 		}
 		return &x.Frame, nil
 	}
@@ -218,7 +218,7 @@ func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) (err error)
 	}
 	raise := raiseOf(ctx)
 	sending := func(revision int64) int64 {
-		e.acknowledged.raise(revision)
+		e.acknowledge(revision)
 		return raise(revision)
 	}
 	return e.config.Watches.Serve(stream, lost, sending, func(changed func()) fanout.Guard {

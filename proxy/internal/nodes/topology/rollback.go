@@ -32,10 +32,15 @@ func (f *Follower) Confirm(before, result Position) bool {
 		}
 		return false
 	}
-	for known := f.confirmed.Load(); result.Revision > known && !f.confirmed.CompareAndSwap(known, result.Revision); {
+	f.Committed(result.Revision)
+	return true
+}
+
+// Committed records that the cluster has reached a revision, which later read barriers must include.
+func (f *Follower) Committed(revision int64) {
+	for known := f.confirmed.Load(); revision > known && !f.confirmed.CompareAndSwap(known, revision); {
 		known = f.confirmed.Load()
 	}
-	return true
 }
 
 // Parts returns the parts of the Client, and one that fails when Confirm finds a rollback.

@@ -31,7 +31,7 @@ type Follower struct {
 	log  *slog.Logger
 	now  atomic.Pointer[moment]
 	term atomic.Uint64 // the highest seen
-	// confirmed is the highest revision of a read barrier. rolledBack has capacity 1.
+	// confirmed is the highest revision passed to Committed. rolledBack has capacity 1.
 	confirmed  atomic.Int64
 	rolledBack chan error
 
