@@ -11,7 +11,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
@@ -26,7 +25,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/logging"
 	"github.com/holdfastdb/holdfast/services/version"
 )
 
@@ -39,7 +37,7 @@ func Exec(name string, heapHeadroom uint64, main func(ctx context.Context, src c
 	clock.Slacken()
 	stderr := asOutput(os.Stderr)
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" { // by default gRPC writes its errors straight to stderr, as plain text
-		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, slog.NewLogLogger(logging.New(stderr, slog.LevelError, "grpc").Handler(), slog.LevelError).Writer()))
+		grpclog.SetLoggerV2(newGRPCLogger(stderr))
 	}
 	code := lifecycle.Main(name, stderr, func(ctx context.Context) error {
 		return main(ctx, config.Process(os.Args[1:]), os.Stdout, stderr)
