@@ -111,3 +111,7 @@ func (l *listener) Unwrap() net.Listener {
 	defer l.mu.Unlock()
 	return l.bound
 }
+
+// ForBalancers makes grpcserver accept plain HTTP requests and frequent pings on HTTP/2 connections without TLS.
+// Clients have those behind a balancer that speaks HTTP/2, and must keep them behind one that forwards TCP.
+func (*listener) ForBalancers() {}

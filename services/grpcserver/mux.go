@@ -22,8 +22,10 @@ type mux struct {
 	http2  *branch
 	http1  *branch
 
-	// share, if not nil, wraps the HTTP/2 connections that have TLS, so that they can also carry plain HTTP.
+	// share, if not nil, wraps the HTTP/2 connections that have TLS or are balanced, so that they can also
+	// carry plain HTTP.
 	share      func(net.Conn) net.Conn
+	balanced   bool            // the listener is for load balancers
 	rejections logging.Limiter // warnings about failed TLS handshakes
 
 	open   context.Context // ends when the mux is closed
@@ -45,6 +47,9 @@ func newMux(logger *slog.Logger, under net.Listener) *mux {
 	m.open, m.cancel = context.WithCancel(context.Background())
 	m.quit = m.open.Done()
 	for {
+		if _, ok := under.(interface{ ForBalancers() }); ok {
+			m.balanced = true
+		}
 		wrapper, ok := under.(interface{ Unwrap() net.Listener })
 		if !ok {
 			break
@@ -134,7 +139,7 @@ func (m *mux) route(c net.Conn) (net.Conn, *branch, error) {
 		return nil, nil, err
 	case !http2:
 		return conn, m.http1, nil
-	case m.share == nil || tlsOf(c) == nil:
+	case m.share == nil || tlsOf(c) == nil && !m.balanced:
 		return conn, m.http2, nil
 	}
 	return m.share(conn), m.http2, nil

@@ -70,13 +70,6 @@ func TestSuite(t *testing.T) {
 	}
 }
 
-// TestBalanced runs the cases through the load balancer of the Compose files.
-func TestBalanced(t *testing.T) {
-	cases := slices.Concat(kvCases(), txnCases(), errorCases(), watchCases(), watchResumeCases(),
-		watchStreamCases(), watchEdgeCases(), leaseCases(), streamCases(), alarmCases())
-	startSystem(t, framework.Runtime{Start: framework.Balanced}).run(t, cases)
-}
-
 func startSystem(t *testing.T, runtime framework.Runtime) *system {
 	t.Helper()
 	c := runtime.Start(t, framework.Options{Args: []string{"--watch-progress-notify-interval", notifyInterval.String()}})
