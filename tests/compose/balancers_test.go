@@ -35,6 +35,7 @@ func TestBalancers(t *testing.T) {
 			}
 			h := startHolders(t, e.dialer(t))
 			defer h.stop()
+			refusalHasItsError(t, h.clients[0])
 			e.streamsSpread(t, h)
 			for _, fault := range []struct {
 				name string

@@ -5,6 +5,7 @@ import (
 	"encoding/csv"
 	"flag"
 	"fmt"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -47,6 +48,9 @@ func TestWholeSystem(t *testing.T) {
 	e.spread(t, 3)
 	e.pages(t)
 	e.console(t)
+	refusalHasItsError(t, l.client)
+	e.onlyTheBalancerNamesClients(t)
+	e.unreadyProxyGetsNoClient(t)
 	e.scale(t, l)
 	e.changesAreSentOnce(t, l)
 	for _, fault := range []struct {
@@ -69,6 +73,7 @@ func TestWholeSystem(t *testing.T) {
 	if *jaegerFlag { // last: the record holds all writes that there are
 		e.requestsAreFound(t)
 	}
+	e.servesWithoutALeader(t)
 }
 
 // pages gets what etcd answers in HTTP/1 on its client port.
@@ -148,7 +153,7 @@ func (e *engine) member(t *testing.T, client *clientv3.Client, leads bool) strin
 	return ""
 }
 
-// scale changes the number of proxies under load: more of them get calls, and fewer of them cost nobody one.
+// scale changes the number of proxies under load: new ones get clients, and removing some fails no call.
 func (e *engine) scale(t *testing.T, l *load) {
 	t.Helper()
 	replicas := usual()
@@ -179,9 +184,13 @@ func (e *engine) changesAreSentOnce(t *testing.T, l *load) {
 			pause, unpause = append(pause, e.containers(t, m)...), append(unpause, e.containers(t, m)...)
 		}
 	}
-	// The oldest, which is the last: the balancer may not give calls yet to one that has just come.
+	c := l.dial(t, "once")
+	_, err := c.MemberList(t.Context())
+	require.NoError(t, err)
 	proxies := e.containers(t, "proxy")
-	c, proxy := l.dial(t, "once"), proxies[len(proxies)-1]
+	for _, proxy := range proxies {
+		e.recovered(t, proxy)
+	}
 
 	// Without its followers the leader takes changes into its log and can answer none.
 	e.must(t, pause...)
@@ -195,7 +204,7 @@ func (e *engine) changesAreSentOnce(t *testing.T, l *load) {
 			}
 		})
 	}
-	e.sent(t, changes)
+	proxy := e.proxyWithWrites(t, proxies, changes)
 	e.must(t, "docker", "kill", proxy)
 	e.must(t, unpause...)
 	calls.Wait()
@@ -214,64 +223,53 @@ func (e *engine) changesAreSentOnce(t *testing.T, l *load) {
 	t.Logf("a proxy died: of %d changes the outcome of %d was not known, and %d were carried out, each once", changes, unknown.Load(), len(stored.Kvs))
 }
 
-// sent waits until so many calls are under way to proxies.
-func (e *engine) sent(t *testing.T, changes int) {
+// proxyWithWrites waits until one of the proxies has so many writes in progress, and returns it.
+func (e *engine) proxyWithWrites(t *testing.T, proxies []string, writes int) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
-	defer cancel()
-	for {
-		under := 0
-		for _, row := range e.servers(ctx, t) {
-			if strings.HasSuffix(row.backend, "-changes") { // also to those that see no leader any more
-				under += row.current
+	for begun := time.Now(); ; time.Sleep(pollPause / 10) {
+		for _, proxy := range proxies {
+			if open := e.openStreams(t, proxy); open["Put"]+open["Txn"] >= writes {
+				return proxy
 			}
 		}
-		if under >= changes {
-			return
-		}
-		require.NoError(t, ctx.Err(), "%d of %d changes are under way", under, changes)
-		time.Sleep(pollPause / 10)
+		require.Less(t, time.Since(begun), recoverTimeout, "no proxy has %d writes in progress", writes)
 	}
 }
 
-// spread waits until the balancer has sent calls to so many proxies.
+// spread connects clients until the balancer has sent some to so many proxies.
 func (e *engine) spread(t *testing.T, proxies int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), recoverTimeout)
 	defer cancel()
 	for {
-		calls := e.calls(ctx, t)
-		busy := 0
-		for _, n := range calls {
-			if n > 0 {
-				busy++
-			}
-		}
-		if busy >= proxies {
-			t.Logf("calls since the start of the balancer, by proxy: %v", calls)
+		require.Equal(t, http.StatusOK, e.connect(ctx, t))
+		connections := e.connections(ctx, t)
+		maps.DeleteFunc(connections, func(_ string, n int) bool { return n == 0 })
+		if len(connections) >= proxies {
+			t.Logf("connections since the start of the balancer, by proxy: %v", connections)
 			return
 		}
-		require.NoError(t, ctx.Err(), "%d of %d proxies get calls: %v", busy, proxies, calls)
+		require.NoError(t, ctx.Err(), "fewer than %d proxies get connections: %v", proxies, connections)
 		time.Sleep(pollPause)
 	}
 }
 
-// calls are how many each proxy that is up was sent.
-func (e *engine) calls(ctx context.Context, t *testing.T) map[string]int {
+// connections returns how many connections each healthy proxy has got.
+func (e *engine) connections(ctx context.Context, t *testing.T) map[string]int {
 	t.Helper()
-	calls := map[string]int{}
+	connections := map[string]int{}
 	for _, s := range e.servers(ctx, t) {
-		if s.up && strings.HasPrefix(s.backend, "proxies") {
-			calls[s.name] += s.total
+		if s.up && s.backend == "proxies" {
+			connections[s.name] = s.total
 		}
 	}
-	return calls
+	return connections
 }
 
-// server is a proxy as one of the balancer's backends has it: calls under way, and all since the balancer's start.
+// server is a proxy in one of the balancer's backends, with its open connections and all since the balancer's start.
 type server struct {
 	backend, name  string
-	up             bool
+	up, failing    bool
 	current, total int
 }
 
@@ -300,6 +298,7 @@ func (e *engine) servers(ctx context.Context, t *testing.T) (all []server) {
 		require.NoError(t, err)
 		all = append(all, server{
 			backend: row[column["pxname"]], name: row[column["svname"]], up: row[column["status"]] == "UP", current: current, total: total,
+			failing: row[column["status"]] == "DOWN" || row[column["status"]] == "NOLB",
 		})
 	}
 	return all

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 	"time"
 
@@ -16,9 +15,7 @@ import (
 // client behind the balancer.
 func (e *engine) console(t *testing.T) {
 	t.Helper()
-	balancer, err := e.run(t.Context(), "docker", "inspect", "--format", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", e.containers(t, "haproxy")[0])
-	require.NoError(t, err)
-	balancer = strings.TrimSpace(balancer)
+	balancer := e.ip(t, e.containers(t, "haproxy")[0])
 	require.NotEmpty(t, balancer)
 	require.EventuallyWithT(t, func(ct *assert.CollectT) {
 		_, body := framework.Get(t, "http://"+e.address("HOLDFAST_CONSOLE_PORT")+"/api/load")

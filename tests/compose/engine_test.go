@@ -124,6 +124,12 @@ func (e *engine) containers(t *testing.T, service string) []string {
 		"--filter", "label=com.docker.compose.project="+e.project, "--filter", "label=com.docker.compose.service="+service))
 }
 
+// ip returns the container's address in the Compose network.
+func (e *engine) ip(t *testing.T, container string) string {
+	t.Helper()
+	return e.must(t, "docker", "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", container)
+}
+
 // healthy waits until the container's own check says so.
 func (e *engine) healthy(t *testing.T, container string) {
 	t.Helper()

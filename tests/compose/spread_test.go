@@ -75,8 +75,7 @@ func (e *engine) upAlone(t *testing.T, args ...string) {
 // openStreams returns the number of a proxy's open calls by method.
 func (e *engine) openStreams(t *testing.T, proxy string) map[string]int {
 	t.Helper()
-	address := e.must(t, "docker", "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", proxy)
-	_, page := framework.Get(t, "http://"+address+":9100/metrics")
+	_, page := framework.Get(t, "http://"+e.ip(t, proxy)+":9100/metrics")
 	series := regexp.MustCompile(`(?m)^grpc_server_(started|handled)_total.*grpc_method="(\w+)".* (\d+)$`)
 	open := map[string]int{}
 	for _, match := range series.FindAllStringSubmatch(page, -1) {

@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 const updateTimeout = 10 * time.Minute
@@ -58,6 +60,46 @@ func TestSecureUpdate(t *testing.T) {
 	e.replacesAll(t, h, updatedServices())
 }
 
+// TestUpdateFromTheLatestRelease starts a checkout of that release, changes it to this version and updates it.
+func TestUpdateFromTheLatestRelease(t *testing.T) {
+	const tag = "test-released"
+	e := newEngine(t)
+	current := e.root
+	releases := framework.Releases()
+	e.root = t.TempDir()
+	e.timeout = updateTimeout
+	e.env = []string{"HOLDFAST_TAG=" + tag, "HOLDFAST_OTLP_ENDPOINT="}
+	e.must(t, "cp", "-R", filepath.Dir(releases[len(releases)-1].Program(t, "proxy"))+"/src/.", ".")
+	e.must(t, "make", "images", "VERSION="+tag)
+	for _, image := range []string{"holdfast/haproxy:", "holdfast/nats:"} {
+		e.must(t, "docker", "tag", image+"test", image+tag)
+	}
+	defer e.down(t)
+	e.up(t, scales{"proxy": 2})
+	for _, service := range append(updatedServices(), "haproxy") {
+		e.healthy(t, e.containers(t, service)[0])
+	}
+	h := startHolders(t, e.dialer(t))
+	defer h.stop()
+
+	e.must(t, "rm", "-r", "deploy")
+	e.must(t, "cp", "-R", current+"/deploy", current+"/docker-compose.yml", current+"/Makefile", ".")
+	ports := e.ports
+	e.ports = nil // the update must keep the published ports
+	e.env = nil
+	require.NoError(t, e.update(t))
+	e.ports = ports
+	h.intact(t, "after the update")
+	refusalHasItsError(t, h.clients[0])
+
+	balancer := e.containers(t, "haproxy")
+	e.must(t, "sh", "-c", "echo mistake >>deploy/haproxy/haproxy.cfg")
+	require.ErrorContains(t, e.update(t), "unknown keyword 'mistake'")
+	require.Equal(t, balancer, e.containers(t, "haproxy"))
+	h.intact(t, "after an update with a broken configuration")
+	e.console(t)
+}
+
 // warning matches the warnings of Holdfast and NATS. HAProxy prints one for each proxy that it finds.
 var warning = regexp.MustCompile(`(?m)^.*("level":"(warn|error)"|\[(WRN|ERR)\]).*$`)
 
@@ -79,6 +121,7 @@ func (e *engine) replacesAll(t *testing.T, h *holders, services []string) {
 	for _, service := range services {
 		before[service] = e.containers(t, service)
 	}
+	balancer := e.containers(t, "haproxy")
 	begun := time.Now()
 	require.NoError(t, e.update(t))
 	t.Logf("the update took %v", time.Since(begun).Round(time.Second))
@@ -89,6 +132,7 @@ func (e *engine) replacesAll(t *testing.T, h *holders, services []string) {
 			require.NotContains(t, old, container, service)
 		}
 	}
+	require.Equal(t, balancer, e.containers(t, "haproxy"), "the balancer's configuration has not changed")
 	h.intact(t, "after the update")
 	require.Zero(t, h.failedPuts.Load(), "puts failed")
 }

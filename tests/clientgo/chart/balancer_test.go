@@ -48,7 +48,7 @@ func withoutFailures(run func(*testing.T, *release)) func(*testing.T, *release) 
 // addBalancer follows the manual. It also keeps the node from killing a silent proxy, so that only a
 // balancer can end its connections.
 func addBalancer(t *testing.T, r *release) {
-	const values = "balancer.enabled=true,balancer.image=holdfast/haproxy:" + imageTag
+	const values = "balancer.enabled=true,balancer.proxyProtocolFrom={0.0.0.0/0},balancer.image=holdfast/haproxy:" + imageTag
 	if _, err := r.tryHelm(upgrade(values)...); err == nil || !strings.Contains(err.Error(), "balancer.standby=true") {
 		t.Fatalf("without the standby step, got the error %v", err)
 	}
