@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
@@ -41,6 +42,15 @@ type Guard struct {
 
 func (g *Guard) isLeader() bool { return g.Raft.Status().Leader == g.MemberID }
 
+// limit returns the quota that is enforced. A standby has none, because the primary's quota bounds its data, and
+// while it catches up it must hold both its old state and the new one.
+func (g *Guard) limit() int64 {
+	if state := g.Node.State(); state != nil && migration.Active(state.Import) && migration.IsStandby(state.Import) {
+		return quota.None
+	}
+	return g.QuotaBytes
+}
+
 // Full reports whether even the smallest write would exceed the quota, for longer than a compaction takes.
 func (g *Guard) Full() bool { return g.Usage().Full(g.QuotaBytes) && g.staysFull(1) }
 
@@ -49,7 +59,7 @@ func (g *Guard) Full() bool { return g.Usage().Full(g.QuotaBytes) && g.staysFull
 // and disarmed it. A compaction does not shrink the file, so the file's limit always counts.
 func (g *Guard) staysFull(cost int64) bool {
 	_, compact := g.Node.Revisions()
-	limit := g.QuotaBytes
+	limit := g.limit()
 	// Read the last commit before the sizes, which then include everything that it freed.
 	if committed, err := g.Store.Meta(); err == nil && max(0, committed.FinishedCompact) < compact {
 		limit = quota.None
@@ -78,7 +88,7 @@ func (g *Guard) CheckSpace(cost int64) error {
 	if cost > 0 && g.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
 	}
-	if g.Usage().Fits(g.QuotaBytes, cost) || !g.isLeader() {
+	if g.Usage().Fits(g.limit(), cost) || !g.isLeader() {
 		return nil
 	}
 	if !g.staysFull(cost) {
