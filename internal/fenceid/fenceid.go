@@ -2,6 +2,16 @@
 // the writes to one side, and only its member ID distinguishes it from a report of corruption.
 package fenceid
 
+import (
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// ErrFenced is a fenced Holdfast cluster's error for a keepalive, or a linearizable read of the latest keys.
+var ErrFenced = status.Error(codes.FailedPrecondition,
+	"holdfast: the cluster is fenced by a promotion or a migration, so its keys and leases may be out of date: "+
+		"use the new primary")
+
 const (
 	// Mark is "HFM". It begins the member ID of every fence.
 	Mark = 0x48464d

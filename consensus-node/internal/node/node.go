@@ -53,7 +53,7 @@ type Config struct {
 	Waiting Waiting
 	// Views, if set, is where the node publishes its read snapshots.
 	Views *Views
-	// Changed is called after the member list, the lease-service membership or the auth version
+	// Changed is called after the member list, the lease-service membership, an alarm or the auth version
 	// changes. It must not block.
 	Changed func()
 	// Observer, if set, records metrics. Slow, if also set, logs commands that take long to apply.
@@ -265,7 +265,7 @@ type round struct {
 	leases      []*feedv1.LeaseChange
 	ops         mvcc.Ops
 	outcomes    [][]apply.Outcome
-	changed     bool // the member list, the lease-service membership or the auth version changed
+	changed     bool // the member list, the lease-service membership, an alarm or the auth version changed
 	confChanged bool // the Raft configuration changed
 	jumped      bool // an import skipped revisions
 	// deletionBytes is the memory that its deletions need.
@@ -345,7 +345,7 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 		return apply.Result{}, fmt.Errorf("the entry is not readable: %w", err)
 	}
 	for _, c := range commands.GetCommands() {
-		if c.GetMemberAttributes() != nil || c.GetAuth() != nil {
+		if c.GetMemberAttributes() != nil || c.GetAuth() != nil || c.GetAlarm() != nil {
 			r.changed = true
 		}
 	}

@@ -34,6 +34,8 @@ type Confirmation struct {
 	// Standby is set if View omits the instance because it is unreachable or far from the leader. It owns no lease
 	// in that epoch, but it is in contact, so the time is no outage.
 	Standby bool
+	// Fenced is set if the cluster has the fence of a migration or a promotion.
+	Fenced bool
 }
 
 // heldFor replaces the removal timeout as the duration of an ownership lease, if it is longer.
@@ -55,6 +57,7 @@ type OwnershipLease struct {
 	// voided is the time of the last Void. Heartbeats sent before it are ignored.
 	voided time.Duration
 	ended  bool
+	fenced bool
 }
 
 // NewOwnershipLease returns an OwnershipLease that is not valid until a heartbeat is confirmed.
@@ -74,6 +77,7 @@ func (r *OwnershipLease) Confirm(self Identity, c Confirmation, model timing.Mod
 		return
 	}
 	r.held, r.sent, r.epoch = true, c.Sent, c.View.GetEpoch()
+	r.fenced = c.Fenced
 	r.sequence = max(r.sequence, c.Sequence)
 	r.covered = c.Sent + c.Removal - r.Margin(c.Removal)
 	r.until = max(r.covered, c.Sent+model.Of(heldFor)-r.Margin(model.Of(heldFor)))
@@ -99,6 +103,9 @@ func (r *OwnershipLease) Covers(arrived time.Duration) bool { return arrived < r
 
 // Until returns when the ownership lease ends or last ended; ok is false if it was never valid.
 func (r *OwnershipLease) Until() (at time.Duration, ok bool) { return r.until, r.until > 0 }
+
+// Fenced reports whether the cluster was fenced at the last confirmed heartbeat.
+func (r *OwnershipLease) Fenced() bool { return r.fenced }
 
 // Sequence returns the highest lease sequence in any confirmed heartbeat.
 func (r *OwnershipLease) Sequence() uint64 { return r.sequence }

@@ -80,7 +80,7 @@ func (c *Core) Clears(limit int) (epoch uint64, ids []int64) {
 // Checkpoints returns up to limit checkpoints that are due at now, with the epoch and the lease sequence to propose them under.
 // Keepalives of these leases are not acknowledged until the checkpoint is cleared, because the next owner would rely on it.
 func (c *Core) Checkpoints(now time.Duration, limit int) (epoch, sequence uint64, checkpoints []*feedv1.LeaseCheckpoint) {
-	if !c.loaded || !c.Holds(now) || c.View().GetExpiryPaused() {
+	if !c.loaded || !c.Holds(now) || c.paused() {
 		return 0, 0, nil
 	}
 	c.clocks.TakeCheckpoints(now, limit, func(id, remainingS int64) {

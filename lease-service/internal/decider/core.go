@@ -96,7 +96,11 @@ func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation
 		c.reassign(now, false)
 	}
 	c.outages(now) // the ownership lease may have lapsed
+	wasFenced := c.ownership.Fenced()
 	c.ownership.Confirm(c.self, confirmation, c.timing)
+	if wasFenced && !c.ownership.Fenced() {
+		c.restartAfterFence(now)
+	}
 	c.outages(now)
 }
 

@@ -39,9 +39,9 @@ func (c *Core) Tick(now time.Duration) (late bool) {
 
 // Decide selects up to limit overdue leases to expire. It selects none without the ownership lease,
 // or while the table is behind the last confirmed heartbeat: an overdue ID may have been granted
-// again, and the decision would be rejected. Nor does it while the view pauses expiry.
+// again, and the decision would be rejected. Nor does it during an import or behind a fence.
 func (c *Core) Decide(now time.Duration, limit int) Decision {
-	if !c.loaded || !c.Current(now) || c.View().GetExpiryPaused() {
+	if !c.loaded || !c.Current(now) || c.paused() {
 		return Decision{}
 	}
 	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: c.clocks.Due(now, limit)}

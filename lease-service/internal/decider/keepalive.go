@@ -35,8 +35,7 @@ func (c *Core) KeepAlive(now, arrived time.Duration, id int64) (Verdict, int64) 
 	if verdict != Known {
 		return verdict, 0
 	}
-	// During an import the source decides when a lease ends, so a renewal here would protect nothing.
-	if lease.State != expiry.Live || c.View().GetExpiryPaused() {
+	if lease.State != expiry.Live || c.paused() {
 		return Wait, 0
 	}
 	if held := c.handover.awaitsJoiner(now, id); held || lease.RemainingS > 0 || lease.Recording {

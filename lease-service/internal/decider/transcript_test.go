@@ -188,7 +188,9 @@ func (s *script) rhythm(now time.Duration, name string, a args) string {
 	var decided []string
 	for at := now; at <= a.duration("until", now); at += decider.TickEvery {
 		if (at-now)%a.duration("every", time.Second) == 0 {
-			core.Confirmed(at, assignment.Confirmation{Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second})
+			core.Confirmed(at, assignment.Confirmation{
+				Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second, Fenced: a.values["fenced"] != "",
+			})
 			core.KeepAlive(at, at, int64(a.number("keep")))
 		}
 		core.Tick(at)

@@ -127,6 +127,7 @@ func (s *Service) beat(ctx context.Context, periodic bool) (assignment.Confirmat
 	return assignment.Confirmation{
 		Sent: sent, View: response.GetView(), Sequence: response.GetSequence(),
 		Removal: time.Duration(response.GetRemovalMs()) * time.Millisecond, Standby: response.GetStandby(),
+		Fenced: response.GetFenced(),
 	}, nil
 }
 

@@ -9,6 +9,8 @@
 //     instance within about 0.3 s, and directly again as soon as that works.
 //   - A client's stream ends with Unavailable only when no instance is reachable or a keepalive
 //     times out.
+//   - On a standby, the target of a migration or a fenced cluster, a keepalive ends the stream with
+//     FailedPrecondition.
 //   - While auth is enabled, a node confirms the client's permission before each renewal. A refusal ends
 //     the stream. A proxy that has missed that auth is enabled learns it from the owner, which does not renew.
 //   - A revoke reaches the consensus tier only after the owner has stopped acknowledging keepalives

@@ -14,7 +14,9 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // inFlightMax limits the leases with pending keepalives on one client stream. At the limit the
@@ -144,7 +146,7 @@ func (ks *keepStreamState) joins(lease int64) bool {
 // renew starts one renewal. The next renewal of the same lease starts only after these responses
 // are sent, which keeps them in order and limits their number.
 func (ks *keepStreamState) renew(lease int64) {
-	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, permit: ks.permit}
+	r := &renewal{instances: ks.service.instances, lease: lease, live: ks.live, permit: ks.permit, primary: ks}
 	known := ks.raiseRevision(0)
 	done := func(o outcome) {
 		o.revision = max(o.revision, known)
@@ -181,6 +183,15 @@ func (ks *keepStreamState) permit(r *renewal) {
 	}
 	r.permit = nil
 	r.attempt()
+}
+
+// checkPrimary returns the client's error if another cluster decides when leases end.
+func (ks *keepStreamState) checkPrimary() error {
+	_, err := ks.service.caller.Do(ks.grpc.Context(), &calls.Call{
+		Method: consensusv1.Method_METHOD_FENCE, Checked: consensusv1.Method_METHOD_LEASE_REVOKE,
+		Class: routing.Linearizable, Work: routing.Barrier, Credentials: access.Internal(),
+	})
+	return err
 }
 
 func (ks *keepStreamState) live() bool {

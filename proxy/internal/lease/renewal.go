@@ -42,6 +42,8 @@ type renewal struct {
 	done func(outcome)
 	// permit checks the client's permission and continues the renewal. It is nil once it has done so.
 	permit func(*renewal)
+	// primary is the client's stream. Unlike a method value, it costs no allocation.
+	primary interface{ checkPrimary() error }
 }
 
 // outcome is the result of a keepalive: a TTL in seconds (0 if the lease does not exist), or an
@@ -71,6 +73,24 @@ func (r *renewal) attempt() {
 	if r.attempts++; r.attempts == 1 {
 		r.began = time.Now()
 	}
+	if table := r.instances.topology.Table(); table.Fenced || table.View.GetExpiryPaused() {
+		go r.sendIfPrimary(keepAlive)
+		return
+	}
+	r.send(keepAlive)
+}
+
+// sendIfPrimary refuses the keepalive on a standby or a fenced cluster, whose owner would let it time out. It asks a
+// node, because the proxy's table is out of date just after a promotion.
+func (r *renewal) sendIfPrimary(keepAlive *leasev1.KeepAlive) {
+	if err := r.primary.checkPrimary(); err != nil {
+		r.done(outcome{err: err})
+		return
+	}
+	r.send(keepAlive)
+}
+
+func (r *renewal) send(keepAlive *leasev1.KeepAlive) {
 	to, err := r.instances.owner(r.lease)
 	if err != nil {
 		r.done(outcome{err: errUnreachable})

@@ -135,6 +135,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
+		Fenced:          view.Alarms.Fenced(),
 		HeartbeatMs:     uint32(model.Heartbeat.Milliseconds()), ElectionMs: uint32(model.Election.Milliseconds()),
 	}
 	if raft.Leader == 0 {

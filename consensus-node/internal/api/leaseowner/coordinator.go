@@ -193,6 +193,7 @@ func (c *Coordinator) LeaseHeartbeat(
 	return &consensusv1.LeaseHeartbeatResponse{
 		Sequence: view.Leases.Sequence(), View: view.Leases.Cluster(), RemovalMs: uint32(liveness.Removal.Milliseconds()),
 		Standby: !member && (displaced || request.Reachable != nil && !request.GetReachable() || request.RoundTripUs != nil),
+		Fenced:  view.Alarms.Fenced(),
 		HeldUs:  new(uint32((c.tracker.now() - arrived).Microseconds())),
 	}, nil
 }

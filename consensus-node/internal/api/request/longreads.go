@@ -136,9 +136,9 @@ func (d *Dispatcher) catchUp(ctx context.Context, call *consensusv1.Call, w work
 	if p, ok := ctx.(*progress); ok {
 		p.running.Pass(stage.Now())
 	}
-	view.Release()
+	defer view.Release()
 	if d.lag.withholdsKeys(call) {
 		return errLeftOut
 	}
-	return nil
+	return checkFencedRead(view.View, call, w.keys)
 }

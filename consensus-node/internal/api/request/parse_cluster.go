@@ -18,6 +18,11 @@ import (
 // revision and the compact revision, with this member's IDs and term.
 func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	return work{linear: !call.GetLocal(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
+		if call.GetChecked() == consensusv1.Method_METHOD_LEASE_REVOKE {
+			if err := checkRenewals(view.View); err != nil {
+				return nil, err
+			}
+		}
 		return &consensusv1.FenceResponse{
 			ClusterId: p.backend.ClusterID, MemberId: p.backend.MemberID, Term: p.backend.Raft.Status().Term,
 			Revision: view.KV.Revision(), CompactRevision: max(0, view.KV.CompactRevision()),

@@ -30,6 +30,9 @@ type read struct {
 // from runs the read and returns the encoded response and its revision.
 func (r read) from(view *node.View) ([]byte, int64, error) {
 	if r.run == nil {
+		if err := checkFencedRead(view.View, r.call, r.keys); err != nil {
+			return nil, 0, err
+		}
 		data, err := r.dispatcher.encodeKeys(r.ctx, view, r.keys, r.turn, int(r.call.GetResponseBytesMax()), nil)
 		return data, view.KV.Revision(), err
 	}

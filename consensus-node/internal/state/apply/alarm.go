@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/fenceid"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
@@ -30,6 +31,11 @@ func compareAlarms(a, b Alarm) int {
 // Has reports whether any member has an active alarm of type t.
 func (a Alarms) Has(t pb.AlarmType) bool {
 	return slices.ContainsFunc(a, func(al Alarm) bool { return al.Type == t })
+}
+
+// Fenced reports whether a migration or a promotion has stopped this cluster's writes in favour of another cluster.
+func (a Alarms) Fenced() bool {
+	return slices.ContainsFunc(a, func(al Alarm) bool { return al.Type == pb.AlarmType_CORRUPT && fenceid.Is(al.Member) })
 }
 
 // Holds reports whether al is active.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -127,7 +128,7 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 // NOSPACE later, once it is decoded.
 func (s *step) barred(c *journalv1.Command) error {
 	if s.m.imports.Active() && !allowedDuringImport(c) {
-		return s.m.imports.WriteError()
+		return migration.WriteError(s.m.imports.State())
 	}
 	if len(s.m.alarms) == 0 {
 		return nil

@@ -28,9 +28,9 @@ func complete(state *migrationv1.State, head int64) bool {
 	return head >= max(state.GetBaseRevision(), state.GetClaim().GetSnapshotRevision())
 }
 
-// WriteError returns the error for a client's write while the import is active.
-func (im *Import) WriteError() error {
-	if IsStandby(im.state) {
+// WriteError returns the error for a client's write or keepalive while the import in state is active.
+func WriteError(state *migrationv1.State) error {
+	if IsStandby(state) {
 		return errStandby
 	}
 	return ErrImporting

@@ -518,7 +518,8 @@ type Call struct {
 	MinRevision int64 `protobuf:"varint,6,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// Fail at once with "no leader" if the node knows no leader.
 	RequireLeader bool `protobuf:"varint,7,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
-	// With METHOD_CHECK and METHOD_AUTHORIZE: the method of the request.
+	// With METHOD_CHECK and METHOD_AUTHORIZE: the method of the request. With METHOD_FENCE, METHOD_LEASE_REVOKE asks
+	// for an error if another cluster decides when leases end; older nodes ignore that.
 	Checked Method `protobuf:"varint,8,opt,name=checked,proto3,enum=holdfast.consensus.v1.Method" json:"checked,omitempty"`
 	// With METHOD_FENCE, METHOD_LEASE_LEASES and METHOD_AUTHORIZE: answer from this member's state, without a read index. Older nodes ignore it.
 	Local bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
@@ -1992,8 +1993,10 @@ type Topology struct {
 	// The peer URLs that the node was configured with: those of --initial-cluster, and of its member list when it
 	// started. They show which addresses the operator meant for this cluster. Older nodes omit them.
 	InitialPeerUrls []string `protobuf:"bytes,26,rep,name=initial_peer_urls,json=initialPeerUrls,proto3" json:"initial_peer_urls,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The node has applied the fence of a migration or a promotion. Older nodes omit it.
+	Fenced        bool `protobuf:"varint,27,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topology) Reset() {
@@ -2185,6 +2188,13 @@ func (x *Topology) GetInitialPeerUrls() []string {
 		return x.InitialPeerUrls
 	}
 	return nil
+}
+
+func (x *Topology) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 type Member struct {
@@ -2984,7 +2994,10 @@ type LeaseHeartbeatResponse struct {
 	// The instance is left out of the membership because it reported that it is not reachable, or far.
 	Standby bool `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`
 	// How long the leader took to respond, in microseconds. Older nodes omit it.
-	HeldUs        *uint32 `protobuf:"varint,5,opt,name=held_us,json=heldUs,proto3,oneof" json:"held_us,omitempty"`
+	HeldUs *uint32 `protobuf:"varint,5,opt,name=held_us,json=heldUs,proto3,oneof" json:"held_us,omitempty"`
+	// The cluster has the fence of a migration or a promotion, so leases are neither renewed nor expired. Older nodes
+	// omit it.
+	Fenced        bool `protobuf:"varint,6,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3052,6 +3065,13 @@ func (x *LeaseHeartbeatResponse) GetHeldUs() uint32 {
 		return *x.HeldUs
 	}
 	return 0
+}
+
+func (x *LeaseHeartbeatResponse) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 type ExpireLeasesRequest struct {
@@ -3569,7 +3589,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
 	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xa7\a\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xbf\a\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3596,7 +3616,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"electionMs\x12\"\n" +
 	"\rround_trip_ms\x18\x18 \x01(\rR\vroundTripMs\x12\x1c\n" +
 	"\tunchanged\x18\x19 \x01(\bR\tunchanged\x12*\n" +
-	"\x11initial_peer_urls\x18\x1a \x03(\tR\x0finitialPeerUrls\x1a;\n" +
+	"\x11initial_peer_urls\x18\x1a \x03(\tR\x0finitialPeerUrls\x12\x16\n" +
+	"\x06fenced\x18\x1b \x01(\bR\x06fenced\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
@@ -3662,14 +3683,15 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bperiodic\x18\x05 \x01(\bR\bperiodicB\f\n" +
 	"\n" +
 	"_reachableB\x10\n" +
-	"\x0e_round_trip_us\"\xc3\x01\n" +
+	"\x0e_round_trip_us\"\xdb\x01\n" +
 	"\x16LeaseHeartbeatResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
 	"\x04view\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12\x1d\n" +
 	"\n" +
 	"removal_ms\x18\x03 \x01(\rR\tremovalMs\x12\x18\n" +
 	"\astandby\x18\x04 \x01(\bR\astandby\x12\x1c\n" +
-	"\aheld_us\x18\x05 \x01(\rH\x00R\x06heldUs\x88\x01\x01B\n" +
+	"\aheld_us\x18\x05 \x01(\rH\x00R\x06heldUs\x88\x01\x01\x12\x16\n" +
+	"\x06fenced\x18\x06 \x01(\bR\x06fencedB\n" +
 	"\n" +
 	"\b_held_us\"\x9e\x01\n" +
 	"\x13ExpireLeasesRequest\x12\x10\n" +

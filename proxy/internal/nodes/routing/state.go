@@ -19,8 +19,10 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	if t.HasLeader() {
 		next.LeaderlessSince, next.LastLeader = now, t.Leader
 	}
+	next.Fenced = false
 	for _, report := range state.Reports {
 		next.View = NewerView(next.View, report.GetView())
+		next.Fenced = next.Fenced || report.GetFenced()
 		next.AuthVersion = max(next.AuthVersion, access.Version(report.GetAuthVersion()))
 	}
 	for _, member := range state.Members {

@@ -35,6 +35,8 @@ type Table struct {
 	View *feedv1.View
 	// AuthVersion is the highest auth version that the proxy has seen.
 	AuthVersion access.Version
+	// Fenced is set if a member, which may lag, reports the fence of a migration or a promotion.
+	Fenced bool
 }
 
 // Node is one member of the consensus tier.

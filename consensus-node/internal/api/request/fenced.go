@@ -1,0 +1,49 @@
+package request
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/fenceid"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+)
+
+// checkFencedRead refuses a client's read that promises the latest keys if the cluster is fenced, because another
+// cluster may have changed them.
+func checkFencedRead(state *apply.View, call *consensusv1.Call, k keyRead) error {
+	if state.Alarms.Fenced() && !call.GetCredentials().GetInternal() && k.promisesLatest() {
+		return fenceid.ErrFenced
+	}
+	return nil
+}
+
+// promisesLatest reports whether the read is linearizable, and looks at keys without naming a revision.
+func (k keyRead) promisesLatest() bool {
+	// etcd takes a transaction that only compares for serializable, but its client has not asked for that.
+	hasRanges := len(k.txn.GetSuccess())+len(k.txn.GetFailure()) > 0
+	if k.one.GetSerializable() || hasRanges && mvcc.IsTxnSerializable(k.txn) {
+		return false
+	}
+	latest := len(k.txn.GetCompare()) > 0
+	k.eachRange(func(r *pb.RangeRequest) { latest = latest || r.GetRevision() <= 0 && !asksForRevision(r) })
+	return latest
+}
+
+// asksForRevision recognizes the request with which backups, migrations and standbys of all releases read a cluster's
+// revision. They need that of a fenced cluster too.
+func asksForRevision(r *pb.RangeRequest) bool {
+	return r.GetCountOnly() && string(r.GetKey()) == "\x00" && len(r.GetRangeEnd()) == 0
+}
+
+// checkRenewals returns the error for a keepalive if another cluster decides when the leases end.
+func checkRenewals(state *apply.View) error {
+	switch {
+	case migration.Active(state.Import):
+		return migration.WriteError(state.Import)
+	case state.Alarms.Fenced():
+		return fenceid.ErrFenced
+	}
+	return nil
+}
