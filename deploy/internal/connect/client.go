@@ -24,9 +24,14 @@ import (
 type Client struct {
 	dialer *Dialer
 	conns  []*grpc.ClientConn
-	// login admits one login at a time.
-	login chan struct{}
-	trips roundTrips
+	// endpoints holds the URL of each connection.
+	endpoints []string
+	// login admits one login at a time. It guards worked, which is set after the first success, and refused, which is
+	// when the password was last refused after that.
+	login   chan struct{}
+	worked  bool
+	refused time.Time
+	trips   roundTrips
 
 	mu      sync.Mutex
 	current session
@@ -48,7 +53,7 @@ func (c *Flags) Connect(logger *slog.Logger) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{dialer: dialer, login: make(chan struct{}, 1)}
+	client := &Client{dialer: dialer, endpoints: c.Endpoints, login: make(chan struct{}, 1)}
 	for _, endpoint := range c.Endpoints {
 		conn, err := dialer.Dial(endpoint)
 		if err != nil {
@@ -70,6 +75,9 @@ func (c *Client) Close() error {
 
 // Endpoints returns the number of endpoints.
 func (c *Client) Endpoints() int { return len(c.conns) }
+
+// Endpoint returns the endpoint that gets the calls now.
+func (c *Client) Endpoint() string { return c.endpoints[c.load().endpoint] }
 
 // Invoke implements grpc.ClientConnInterface.
 func (c *Client) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
@@ -156,7 +164,7 @@ func (c *Client) session(ctx context.Context) (session, error) {
 	if s.loggedIn {
 		return s, nil
 	}
-	token, err := c.dialer.token(ctx, c.conns[s.endpoint])
+	token, err := c.logIn(ctx, s.endpoint)
 	if err != nil {
 		return s, c.observe(s, err)
 	}
@@ -164,6 +172,24 @@ func (c *Client) session(ctx context.Context) (session, error) {
 	defer c.mu.Unlock()
 	c.current.loggedIn, c.current.token = true, token
 	return c.current, nil
+}
+
+// loginInterval is the least time between logins with an outdated password, each of which costs the cluster a hash.
+const loginInterval = time.Second
+
+// logIn returns a new token. The caller holds c.login.
+func (c *Client) logIn(ctx context.Context, endpoint int) (string, error) {
+	outdated := outdatedPasswordError{c.dialer.password.file}
+	if time.Since(c.refused) < loginInterval {
+		return "", outdated
+	}
+	token, err := c.dialer.token(ctx, c.conns[endpoint])
+	if errors.Is(err, rpctypes.ErrGRPCAuthFailed) && c.worked && c.dialer.password.rotates() {
+		c.refused = time.Now()
+		return "", outdated
+	}
+	c.worked = c.worked || err == nil
+	return token, err
 }
 
 func (c *Client) load() session {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -62,27 +61,28 @@ func (c *Flags) endpointsFlag() string {
 type Dialer struct {
 	store *certs.Store
 	// preferTLS is true if a TLS flag is set. As in etcdctl, endpoints without a scheme then use TLS.
-	preferTLS      bool
-	user, password string
-	prefix         string       // of the flags
-	received       atomic.Int64 // bytes
+	preferTLS bool
+	user      string
+	password  *password
+	prefix    string       // of the flags
+	received  atomic.Int64 // bytes
 }
 
 // Dialer reads the credential files. logger receives the results of reloading the TLS files. Errors
 // are of kind failure.Config.
 func (c *Flags) Dialer(logger *slog.Logger) (*Dialer, error) {
-	d := &Dialer{user: c.User, password: c.Password, prefix: c.prefix}
+	d := &Dialer{user: c.User, password: &password{file: c.PasswordFile, known: []string{c.Password}}, prefix: c.prefix}
 	switch {
 	case c.PasswordFile != "" && (c.User == "" || c.Password != ""):
 		return nil, failure.New(failure.Config, fmt.Sprintf("--%[1]spassword-file needs --%[1]suser and excludes --%[1]spassword", c.prefix))
 	case c.PasswordFile != "":
-		text, err := os.ReadFile(c.PasswordFile)
+		text, err := readPassword(c.PasswordFile)
 		if err != nil {
 			return nil, failure.Wrap(failure.Config, "cannot read --"+c.prefix+"password-file", err)
 		}
-		d.password = strings.TrimRight(string(text), "\r\n")
+		d.password.known[0] = text
 	case c.Password == "":
-		d.user, d.password, _ = strings.Cut(c.User, ":")
+		d.user, d.password.known[0], _ = strings.Cut(c.User, ":")
 	}
 	var err error
 	d.store, err = certs.Load(c.TLS, logger)

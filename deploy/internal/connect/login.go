@@ -34,11 +34,19 @@ func (d *Dialer) token(ctx context.Context, conn grpc.ClientConnInterface) (stri
 	if d.user == "" {
 		return "", nil
 	}
-	response, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: d.user, Password: d.password})
-	if errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled) {
-		return "", nil
+	for _, password := range d.password.candidates() {
+		response, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: d.user, Password: password})
+		switch {
+		case errors.Is(err, rpctypes.ErrGRPCAuthFailed):
+			continue
+		case errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled):
+			return "", nil
+		case err == nil:
+			d.password.accepted(password)
+		}
+		return response.GetToken(), err
 	}
-	return response.GetToken(), err
+	return "", rpctypes.ErrGRPCAuthFailed
 }
 
 func withToken(ctx context.Context, token string) context.Context {
