@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
@@ -60,16 +63,36 @@ func (a *Auth) Equal(b *Auth) bool {
 }
 
 // pollAuth delivers the source's auth state if it has changed. A source without an auth revision (etcd 3.4)
-// does not reveal a changed password, so with thorough set pollAuth downloads a snapshot from it even if it
+// may not reveal a changed password, so with thorough set pollAuth downloads a snapshot from it even if it
 // sees no change.
 func (f *Follower) pollAuth(ctx context.Context, thorough bool) error {
 	f.authPoll.Lock()
 	defer f.authPoll.Unlock()
 	known := f.auth()
-	current, err := f.source.authIsCurrent(ctx, known, thorough)
-	if err != nil || current {
+	current, err := f.source.authIsCurrent(ctx, known)
+	suspect := false
+	if status.Code(err) == codes.Unimplemented {
+		current, err = f.oldAuth.isCurrent(ctx, f.source, known)
+		suspect = len(known.Users) > 0 && (thorough || f.oldAuth.blindFor(f.options.PasswordInterval))
+	}
+	if err != nil || current && !suspect {
 		return err
 	}
+	f.authBehind.Store(!current)
+	if err := f.downloadAuth(ctx, known); err != nil {
+		return err
+	}
+	f.authBehind.Store(false)
+	f.oldAuth.confirmed = time.Now()
+	return nil
+}
+
+// AuthBehind reports whether the source may have an auth change that a progress record does not cover, because a
+// snapshot must be downloaded for it.
+func (f *Follower) AuthBehind() bool { return f.authBehind.Load() || f.auth() == nil }
+
+// downloadAuth delivers the auth state of a new snapshot, if that is newer than known.
+func (f *Follower) downloadAuth(ctx context.Context, known *Auth) error {
 	// A snapshot is not linearizable. A read first brings the member up to date.
 	if _, err := f.head(ctx); err != nil {
 		return err
@@ -91,18 +114,28 @@ func (f *Follower) pollAuth(ctx context.Context, thorough bool) error {
 }
 
 // authIsCurrent reports whether the source still appears to have the users, roles and auth setting in known.
-func (s *Source) authIsCurrent(ctx context.Context, known *Auth, thorough bool) (bool, error) {
+// etcd 3.4 answers Unimplemented.
+func (s *Source) authIsCurrent(ctx context.Context, known *Auth) (bool, error) {
 	if known == nil {
 		return false, nil
 	}
 	now, err := connect.Call(ctx, s.Logger, "read the auth status", pb.NewAuthClient(s.Client).AuthStatus, &pb.AuthStatusRequest{})
-	switch {
-	case status.Code(err) != codes.Unimplemented:
-		return now.GetEnabled() == known.Enabled() && max(now.GetAuthRevision(), 1) == known.Revision(), err
-	case thorough && len(known.Users) > 0: // without users there is no password, and auth is off
-		return false, nil
+	return now.GetEnabled() == known.Enabled() && max(now.GetAuthRevision(), 1) == known.Revision(), err
+}
+
+// LatestAuth returns the current auth state of a source with the given generation, or delivered if that is as new.
+func (s *Source) LatestAuth(ctx context.Context, generation *uint64, delivered *Auth) (*Auth, error) {
+	now, err := s.identify(ctx)
+	if err != nil || now.GetAuthVersion() <= delivered.version() {
+		return delivered, err
 	}
-	return s.sameAuth(ctx, known)
+	request := &changelogv1.ChangesRequest{Revision: math.MaxInt64, State: true}
+	now, err = connect.Call(ctx, s.Logger, "read the users", changelogv1.NewChangelogClient(s.Client).Changes, request)
+	if err != nil {
+		return nil, err
+	}
+	_, err = SameGeneration(generation, now.Lineage)
+	return authOf(now.GetState().GetAuth()), err
 }
 
 // sameAuth reports whether the source lists the users, roles and permissions in known.

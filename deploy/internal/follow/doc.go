@@ -31,8 +31,8 @@
 //     granted again with another TTL.
 //   - If a lease ends before the follower has looked it up, its TTL is [EstimatedTTL].
 //   - Only a snapshot has password hashes, so each auth change costs a download.
-//   - etcd 3.4 has no auth revision. The follower compares users, roles and permissions instead, and
-//     notices a changed password or auth setting only with another change, or in Sync.
+//   - etcd 3.4 has its auth revision only in /metrics, which the follower reads every 5 s. Without that route, it
+//     notices a new password only with another change, in Sync, or after [Options.PasswordInterval].
 //
 // # Caller requirements
 //

@@ -34,6 +34,8 @@ type Options struct {
 	LeaseInterval time.Duration
 	// AuthInterval defaults to 1 s. In etcd, each poll is a Raft entry.
 	AuthInterval time.Duration
+	// PasswordInterval, if set, is the time between snapshots of an etcd 3.4 that shows a new password in no other way.
+	PasswordInterval time.Duration
 	// Complete is a time before which the starting state has every change; see Record.Earliest. A consumer that
 	// needs no times leaves it zero.
 	Complete time.Time
@@ -60,6 +62,9 @@ type Follower struct {
 	received, newest atomic.Int64
 	// leasePoll and authPoll admit one poll of each kind at a time.
 	leasePoll, authPoll sync.Mutex
+	// oldAuth is guarded by authPoll. authBehind is set from finding an auth change until it is delivered.
+	oldAuth    oldAuthPoll
+	authBehind atomic.Bool
 
 	// polling is set if the source has no changelog, and lastUse maps a lease to the last revision that
 	// attached a key to it. Only the goroutine that delivers uses them.
