@@ -76,6 +76,12 @@ type interrupted struct {
 // cutoverUntil starts a cutover and returns once it has reached the step.
 func (m *migration) cutoverUntil(t *testing.T, s step, flags ...string) *interrupted {
 	t.Helper()
+	return m.holdAt(t, s, func(relayed *migration) *process { return relayed.start(t, "cutover", flags...) })
+}
+
+// holdAt starts a command that makes a cutover, and returns once it has reached the step.
+func (m *migration) holdAt(t *testing.T, s step, start func(relayed *migration) *process) *interrupted {
+	t.Helper()
 	c, reached := &interrupted{resume: make(chan error, 1)}, make(chan struct{})
 	var fenced, held atomic.Bool
 	hookOf := func(down *atomic.Bool) hook {
@@ -98,7 +104,7 @@ func (m *migration) cutoverUntil(t *testing.T, s step, flags ...string) *interru
 			}
 		}
 	}
-	c.process = m.through(relay(t, m.source, hookOf(&c.sourceDown)), relay(t, m.target, hookOf(&c.targetDown))).start(t, "cutover", flags...)
+	c.process = start(m.through(relay(t, m.source, hookOf(&c.sourceDown)), relay(t, m.target, hookOf(&c.targetDown))))
 	awaitClosed(t, reached)
 	return c
 }

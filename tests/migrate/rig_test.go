@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -139,7 +140,9 @@ func (s *side) grant(t *testing.T, id, ttl int64) {
 // keys returns every key-value at a revision as text. 0 means the latest.
 func (s *side) keys(t *testing.T, revision int64) (all []string) {
 	t.Helper()
-	for _, kv := range call(t, s, s.Range, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision}).GetKvs() {
+	// A fenced cluster serves only the reads that name a revision.
+	request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: cmp.Or(revision, s.revision(t))}
+	for _, kv := range call(t, s, s.Range, request).GetKvs() {
 		all = append(all, describe(kv))
 	}
 	return all
@@ -147,7 +150,7 @@ func (s *side) keys(t *testing.T, revision int64) (all []string) {
 
 func (s *side) revision(t *testing.T) int64 {
 	t.Helper()
-	return call(t, s, s.Range, &pb.RangeRequest{Key: []byte("any")}).GetHeader().GetRevision()
+	return call(t, s, s.Range, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}).GetHeader().GetRevision()
 }
 
 // leases returns the granted TTL of each lease.

@@ -377,13 +377,17 @@ func TestStandbyFromAnEarlierMigration(t *testing.T) {
 	}
 }
 
+// beforeStandbys selects 0.5, the last release that cannot be a standby.
+func beforeStandbys() framework.Options {
+	return framework.Options{Build: framework.Releases()[4].Program}
+}
+
 func TestStandbyOfOtherPrograms(t *testing.T) {
 	t.Parallel()
-	releases := framework.Releases()
-	previous := framework.Options{Build: releases[len(releases)-1].Program}
+	previous := beforeStandbys()
 	for name, start := range map[string]func(*testing.T) *side{
-		"etcd":             func(t *testing.T) *side { return startEtcd(t, framework.Options{}) },
-		"previous release": func(t *testing.T) *side { return newSide(t, framework.Standalone(t, previous)) },
+		"etcd":        func(t *testing.T) *side { return startEtcd(t, framework.Options{}) },
+		"release 0.5": func(t *testing.T) *side { return newSide(t, framework.Standalone(t, previous)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -85,8 +85,11 @@ func (m *migrator) closeTarget(ctx context.Context) (*migrationv1.ImportResponse
 }
 
 // returnLeases renews the target's leases on the source, which has not seen the keepalives of the clients
-// that have moved.
+// that have moved. A source that refuses keepalives restarts its leases itself when its fence is lifted.
 func (m *migrator) returnLeases(ctx context.Context) error {
+	if m.refusesKeepAlives(ctx) {
+		return nil
+	}
 	list, err := within(ctx, m, "target", m.targetLeases)
 	if err != nil {
 		return err
@@ -116,4 +119,9 @@ func (m *migrator) returnLease(ctx context.Context, id int64) error {
 	return m.onSource(ctx, func(ctx context.Context) error {
 		return connect.Retry(ctx, m.log, "renew a lease on the source", func() error { return keepAlive(ctx, leases, id) })
 	})
+}
+
+func (m *migrator) targetLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
+	return connect.Call(ctx, m.log, "list the target's leases",
+		pb.NewLeaseClient(m.target).LeaseLeases, &pb.LeaseLeasesRequest{})
 }

@@ -29,7 +29,12 @@ type copier struct {
 	verified time.Time
 	// unreplaced is when the source last had no fence of another target, or zero.
 	unreplaced time.Time
+	// auth is the last auth state that was copied from a changelog, or nil.
+	auth *follow.Auth
 }
+
+// passwordInterval is the time between a standby's snapshots of an etcd 3.4 that has users and serves no metrics.
+const passwordInterval = time.Minute
 
 func (m *migrator) newCopier(c *claim) *copier { return &copier{migrator: m, writer: newWriter(c)} }
 
@@ -68,6 +73,7 @@ func (c *copier) start(ctx context.Context, snapshot *follow.Snapshot, compacted
 	if snapshot != nil {
 		defer snapshot.File.Close()
 		c.verified = snapshot.Began
+		c.auth = nil
 		return snapshot.State, c.load(ctx, snapshot)
 	}
 	// The source's current leases would not do: the target needs each lease until the deletion of its keys is copied.
@@ -82,7 +88,7 @@ func (c *copier) start(ctx context.Context, snapshot *follow.Snapshot, compacted
 func (c *copier) follow(ctx context.Context, from follow.State) (follow.State, error) {
 	group, following := errgroup.WithContext(ctx)
 	var f *follow.Follower
-	f = follow.New(c.source, from, follow.Options{Verify: func(ctx context.Context) error {
+	options := follow.Options{Verify: func(ctx context.Context) error {
 		began := time.Now()
 		if err := c.verify(ctx, from, c.verified); err != nil {
 			return err
@@ -93,7 +99,11 @@ func (c *copier) follow(ctx context.Context, from follow.State) (follow.State, e
 			group.Go(func() error { return c.beside(following, f) })
 		}
 		return nil
-	}})
+	}}
+	if c.standby {
+		options.PasswordInterval = passwordInterval
+	}
+	f = follow.New(c.source, from, options)
 	c.follower.Store(f)
 	defer c.follower.Store(nil)
 	// A cancelled send would end the writer, so records are added under ctx, which outlasts the watch.
@@ -111,11 +121,32 @@ func (c *copier) add(ctx context.Context, r follow.Record) error {
 	case follow.KindRevoke:
 		c.writer.setLease(r.Lease.ID, 0)
 	case follow.KindAuth:
-		c.writer.setAuth(r.Auth)
+		return c.addAuth(ctx, r.Auth)
 	case follow.KindProgress:
-		c.writer.setCurrent(r.Time)
+		if !c.follower.Load().AuthBehind() {
+			c.writer.setCurrent(r.Time)
+		}
 	}
 	return nil
+}
+
+// addAuth copies the source's latest users. A changelog also delivers earlier ones, whose passwords this command may
+// not know, so it could not log in to the target to replace them.
+func (c *copier) addAuth(ctx context.Context, delivered *follow.Auth) error {
+	generation := c.writer.state().GetState().GetClaim().SourceGeneration
+	if generation == nil {
+		c.writer.setAuth(delivered)
+		return nil
+	}
+	if delivered.Precedes(c.auth) {
+		return nil
+	}
+	latest, err := c.source.LatestAuth(ctx, generation, delivered)
+	if err == nil {
+		c.auth = latest
+		c.writer.setAuth(latest)
+	}
+	return err
 }
 
 // sync returns the target's revision once it has every change that the source made before the call. It

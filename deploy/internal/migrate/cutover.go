@@ -33,8 +33,8 @@ func (m *migrator) neitherWritable() string {
 }
 
 // relayNotice is printed before and after a cutover with leases.
-const relayNotice = `Keepalives sent to the source reach the target only while "holdfast %s run" is running. ` +
-	"Without it, move each client within its lease's TTL.\n"
+const relayNotice = "Move each client within its lease's TTL. A fenced Holdfast refuses keepalives, and those sent " +
+	`to etcd reach the target only while "holdfast %s run" is running.` + "\n"
 
 // cutover is "migrate cutover".
 func (m *migrator) cutover(ctx context.Context) error {

@@ -16,7 +16,8 @@ import (
 
 // fence is the member ID of a CORRUPT alarm on the source. Under that alarm etcd refuses puts, deletes,
 // transactions that write, compactions, lease grants and revocations, including those of expired leases.
-// It still serves reads, watches, keepalives, snapshots and changes of users and members.
+// It still serves reads, watches, keepalives, snapshots and changes of users and members. Holdfast also refuses
+// keepalives, and linearizable reads of the latest keys.
 //
 // The ID of an alarm that a cutover raised is fenceid.Mark, followed by fenceBits of the import's ID and
 // fenceBits of the claim's generation (a counter that grows each time a command takes over the target).
@@ -125,6 +126,13 @@ func (m *migrator) refusesWrites(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	return false, err
+}
+
+// refusesKeepAlives reports whether the source is known to refuse keepalives because it is fenced.
+func (m *migrator) refusesKeepAlives(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, m.source.Client.Wait(sourceTimeout))
+	defer cancel()
+	return errors.Is(keepAlive(ctx, pb.NewLeaseClient(m.source.Client), 0), fenceid.ErrFenced) // no lease has the ID 0
 }
 
 // foreignAlarm returns an error for the first alarm that is not a fence for the given import.

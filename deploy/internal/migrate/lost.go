@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
@@ -26,8 +27,8 @@ type lostWrite struct {
 }
 
 // lost is "standby lost". It reads a snapshot, which unlike a watch has the writes that outlived a compaction.
-func (m *migrator) lost(ctx context.Context) error {
-	_, target, err := m.contact(ctx)
+func (s standbySite) lost(ctx context.Context) error {
+	_, target, err := s.contact(ctx)
 	if err != nil {
 		return err
 	}
@@ -36,39 +37,46 @@ func (m *migrator) lost(ctx context.Context) error {
 	if copied == 0 {
 		return errors.New("--to has not been promoted: use the --from and --to of the promotion")
 	}
-	fenced, err := within(ctx, m, "source", m.sourceFenced)
+	fenced, err := within(ctx, s.migrator, "source", s.sourceFenced)
 	if err != nil {
 		return err
 	}
-	snapshot, err := m.source.Download(ctx, m.progress)
+	snapshot, err := s.source.Download(ctx, s.progress)
 	if err != nil {
 		return fmt.Errorf("cannot download a snapshot of the old primary: %w", plain(err))
 	}
 	defer snapshot.File.Close()
-	if err := m.checkShared(ctx, snapshot, target, copied); err != nil {
-		return err
+	shared := s.checkShared(ctx, snapshot, state, copied)
+	if shared != nil && !errors.Is(shared, errUncompared) {
+		return shared
 	}
 	if !fenced {
-		fmt.Fprintln(m.stderr, `The old primary still accepts writes. Run "holdfast standby promote" again to fence it.`)
+		fmt.Fprintln(s.stderr, `The old primary still accepts writes. Run "holdfast standby promote" again to fence it.`)
 	}
-	return m.listWrites(snapshot, copied)
+	return cmp.Or(s.listWrites(snapshot, copied), shared)
 }
 
+var errUncompared = errors.New("the list may be incomplete: the old primary was restored or recreated, and a " +
+	"compaction prevents comparing its earlier writes with the standby's; save a snapshot of it before you empty it")
+
 // checkShared returns an error if the old primary's revisions up to copied are not those that the standby copied.
-func (m *migrator) checkShared(ctx context.Context, snapshot *follow.Snapshot, target *migrationv1.ImportResponse,
+func (s standbySite) checkShared(ctx context.Context, snapshot *follow.Snapshot, state *migrationv1.State,
 	copied int64,
 ) error {
-	err := follow.ErrDiverged
-	if state := target.GetState(); !state.GetClaim().GetSourceRefused() {
-		l := loader{copier: &copier{migrator: m}, snapshot: snapshot, head: copied, base: snapshot.CompactRevision}
-		_, err = l.checkSnapshot(ctx, &migrationv1.ImportResponse{State: state, Revision: copied})
-	}
-	switch {
+	// --force-new-cluster begins a generation without changing the history, so the keys decide.
+	doubtful := state.GetClaim().GetSourceRefused() || sameGeneration(state, snapshot.Generation) != nil
+	state = proto.CloneOf(state)
+	state.Claim.SourceGeneration = nil
+	l := loader{copier: &copier{migrator: s.migrator}, snapshot: snapshot, head: copied, base: snapshot.CompactRevision}
+	_, err := l.checkSnapshot(ctx, &migrationv1.ImportResponse{State: state, Revision: copied})
+	switch compacted := errors.Is(err, rpctypes.ErrGRPCCompacted); {
 	case errors.Is(err, follow.ErrDiverged):
 		return fmt.Errorf(`%w; so its earlier writes may differ too: save a snapshot of the old primary, `+
 			`and list them with "holdfast history"`, err)
-	case errors.Is(err, rpctypes.ErrGRPCCompacted):
-		fmt.Fprintln(m.stderr, "The standby was compacted since its promotion, so the two could not be compared. "+
+	case doubtful && (compacted || err == nil && snapshot.CompactRevision > copied):
+		return errUncompared
+	case compacted:
+		fmt.Fprintln(s.stderr, "The standby was compacted since its promotion, so the two could not be compared. "+
 			"If the old primary was started from older disks, the list is incomplete.")
 		return nil
 	}
@@ -76,27 +84,27 @@ func (m *migrator) checkShared(ctx context.Context, snapshot *follow.Snapshot, t
 }
 
 // listWrites prints the snapshot's writes after a revision, and a summary on stderr.
-func (m *migrator) listWrites(snapshot *follow.Snapshot, after int64) error {
-	out, count := bufio.NewWriter(m.stdout), 0
+func (s standbySite) listWrites(snapshot *follow.Snapshot, after int64) error {
+	out, count := bufio.NewWriter(s.stdout), 0
 	err := snapshot.Scan(after, snapshot.Revision, func(event *mvccpb.Event, _ int64) error {
 		count++
-		return m.printWrite(out, event)
+		return s.printWrite(out, event)
 	})
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return err
 	}
-	fmt.Fprintf(m.stderr, "Writes that only the old primary has, after revision %d: %d.\n", after, count)
+	fmt.Fprintf(s.stderr, "Writes that only the old primary has, after revision %d: %d.\n", after, count)
 	if snapshot.CompactRevision > after {
-		fmt.Fprintf(m.stderr,
+		fmt.Fprintf(s.stderr,
 			"It was compacted at revision %d. Up to there, the list lacks deletions and overwritten values.\n",
 			snapshot.CompactRevision)
 	}
 	return nil
 }
 
-func (m *migrator) printWrite(out io.Writer, event *mvccpb.Event) (err error) {
+func (s standbySite) printWrite(out io.Writer, event *mvccpb.Event) (err error) {
 	switch kv := event.GetKv(); {
-	case m.format == "json":
+	case s.format == "json":
 		write := lostWrite{kv.GetModRevision(), event.GetType().String(), kv.GetKey(), kv.GetValue(), kv.GetLease()}
 		err = json.NewEncoder(out).Encode(write)
 	case event.GetType() == mvccpb.Event_DELETE:

@@ -55,6 +55,9 @@ func newMigrator(o *options, stdout, stderr io.Writer) (_ *migrator, err error) 
 		m.close()
 		return nil, err
 	}
+	if m.source != nil && m.target != nil && o.from.User != "" {
+		m.target.logins[1].SharePassword(m.source.Client)
+	}
 	return m, nil
 }
 

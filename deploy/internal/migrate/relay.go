@@ -28,14 +28,36 @@ const concurrentLeases = 32
 type relayed struct {
 	due   time.Time
 	ended bool
+	// lastSecond is since when the source has reported a remaining TTL of 0, or zero.
+	lastSecond time.Time
 }
 
-// relayLeases keeps each lease on the target for at least as long as the source promises. A fenced etcd
+// overdue records the source's answer, and reports whether the lease has run out there. etcd counts on below 0, but
+// Holdfast up to 0.6 stops at 0, which it also reports for a live lease of one second.
+func (l *relayed) overdue(source *pb.LeaseTimeToLiveResponse) bool {
+	switch {
+	case source.GetTTL() != 0 || source.GetGrantedTTL() <= 1:
+		l.lastSecond = time.Time{}
+		return source.GetTTL() < 0
+	case l.lastSecond.IsZero():
+		l.lastSecond = time.Now()
+	}
+	return time.Since(l.lastSecond) > time.Second
+}
+
+// leaseRelay passes renewals from a fenced source to the open target.
+type leaseRelay struct{ *migrator }
+
+// run keeps each lease on the target for at least as long as the source promises. A fenced etcd
 // still acknowledges keepalives, so a client that has not moved yet would not notice that it lost its
-// lease. It returns when no lease is left, the source refuses the lookups or has been down for the
-// command's timeout, or the cutover was undone.
-func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
-	list, err := m.targetLeases(ctx)
+// lease. It returns when no lease is left, the source refuses the lookups, or the cutover was undone. Once the
+// source has been down for the command's timeout, a migration's relay returns, and a standby's waits for it.
+func (r leaseRelay) run(ctx context.Context) (reopened bool, _ error) {
+	if r.refusesKeepAlives(ctx) {
+		r.log.Info("the cutover has finished, and the source refuses keepalives, so none are passed on")
+		return false, nil
+	}
+	list, err := r.targetLeases(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -43,51 +65,51 @@ func (m *migrator) relayLeases(ctx context.Context) (reopened bool, _ error) {
 	for _, lease := range list.GetLeases() {
 		leases[lease.GetID()] = &relayed{}
 	}
-	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, until the source is stopped", "leases", len(leases))
+	r.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, "+
+		"until the source is stopped", "leases", len(leases))
 	for answered, wasUp := time.Now(), true; len(leases) > 0; {
-		target, err := m.target.status(ctx)
+		target, err := r.target.status(ctx)
 		if err != nil || target.GetState().GetFinished() == nil {
 			return err == nil, err
 		}
-		if retired, _ := m.retired(ctx, target); retired { // after an error, the next round asks again
+		if retired, _ := r.retired(ctx, target); retired { // after an error, the next round asks again
 			return false, errors.New(retiredNotice)
 		}
-		_, sourceErr := m.sourceTTL(ctx, 0)
+		_, sourceErr := r.sourceTTL(ctx, 0)
 		up := sourceErr == nil
 		if up {
 			answered = time.Now()
 		}
 		// When the source goes down, any lease may have been renewed just before.
-		if err := m.relayDue(ctx, leases, up, wasUp && !up); err != nil {
-			return false, err
+		lost := !up && time.Since(answered) >= r.timeout
+		if !lost || wasUp {
+			if err := r.relayDue(ctx, leases, up, wasUp && !up); err != nil {
+				return false, err
+			}
 		}
 		if _, isStatus := status.FromError(sourceErr); !up && isStatus && !connect.Transient(sourceErr) {
 			return false, fmt.Errorf("the source: %w; its leases are no longer renewed on the target", plain(sourceErr))
 		}
-		if !up && time.Since(answered) >= m.timeout {
-			m.log.Warn("the source does not respond, so its leases are no longer renewed on the target; unless it was stopped, run this command again",
-				"leases", len(leases), "error", plain(sourceErr))
+		if lost && !r.standby {
+			r.log.Warn("the source does not respond, so its leases are no longer renewed on the target; "+
+				"unless it was stopped, run this command again", "leases", len(leases), "error", plain(sourceErr))
 			return false, nil
 		}
 		if wasUp = up; clock.Pause(ctx, pollInterval) != nil {
 			return false, ctx.Err()
 		}
 	}
-	m.log.Info("the migration is complete: the source renews no more leases")
+	r.log.Info("the migration is complete: the source renews no more leases")
 	return false, nil
 }
 
-func (m *migrator) targetLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
-	return connect.Call(ctx, m.log, "list the target's leases", pb.NewLeaseClient(m.target).LeaseLeases, &pb.LeaseLeasesRequest{})
-}
-
-func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
+func (r leaseRelay) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrentLeases)
 	now := time.Now()
 	for id, lease := range leases {
 		if all || !lease.due.After(now) {
-			group.Go(func() error { return m.relay(ctx, id, lease, sourceUp) })
+			group.Go(func() error { return r.relay(ctx, id, lease, sourceUp) })
 		}
 	}
 	err := group.Wait()
@@ -96,16 +118,19 @@ func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sour
 }
 
 // relay renews one lease on the target unless it is known to outlast the source's.
-func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp bool) error {
+func (r leaseRelay) relay(ctx context.Context, id int64, lease *relayed, sourceUp bool) error {
 	// The source is read first, so that a delay between the reads can only understate the target's TTL, which
 	// errs toward renewing.
 	promised := int64(math.MaxInt64)
+	overdue := false
 	if sourceUp {
-		if source, err := m.sourceTTL(ctx, id); err == nil {
+		if source, err := r.sourceTTL(ctx, id); err == nil {
 			promised = source.GetTTL()
+			overdue = lease.overdue(source)
 		}
 	}
-	target, err := connect.Call(ctx, m.log, "look up a lease on the target", pb.NewLeaseClient(m.target).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
+	target, err := connect.Call(ctx, r.log, "look up a lease on the target",
+		pb.NewLeaseClient(r.target).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
 	if err != nil {
 		return err
 	}
@@ -113,8 +138,8 @@ func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp
 	if lease.ended = promised < 0 || remaining < 0; lease.ended {
 		return nil
 	}
-	if promised >= remaining { // both are rounded down
-		if err := m.renew(ctx, id); err != nil {
+	if !overdue && promised >= remaining { // both are rounded down
+		if err := r.renew(ctx, id); err != nil {
 			return err
 		}
 		remaining = target.GetGrantedTTL()
@@ -124,18 +149,18 @@ func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp
 	return nil
 }
 
-func (m *migrator) sourceTTL(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.source.Client.Wait(sourceTimeout))
+func (r leaseRelay) sourceTTL(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.source.Client.Wait(sourceTimeout))
 	defer cancel()
-	return pb.NewLeaseClient(m.source.Client).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
+	return pb.NewLeaseClient(r.source.Client).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
 }
 
 // renew renews a lease on the target, unless the cutover was undone: a closed target acknowledges no keepalive.
-func (m *migrator) renew(ctx context.Context, id int64) error {
-	return connect.Retry(ctx, m.log, "renew a lease on the target", func() error {
-		err := keepAlive(ctx, pb.NewLeaseClient(m.target), id)
+func (r leaseRelay) renew(ctx context.Context, id int64) error {
+	return connect.Retry(ctx, r.log, "renew a lease on the target", func() error {
+		err := keepAlive(ctx, pb.NewLeaseClient(r.target), id)
 		if err != nil {
-			if target, err := m.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
+			if target, err := r.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
 				return err
 			}
 		}

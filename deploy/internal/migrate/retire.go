@@ -92,7 +92,7 @@ func (m *migrator) checkOnlyExpiry(ctx context.Context) error {
 		return err
 	}
 	source, err := within(ctx, m, "source", func(ctx context.Context) (*pb.RangeResponse, error) {
-		all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true}
+		all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Revision: finished.GetRevision()}
 		return connect.Call(ctx, m.log, "count the source's keys", pb.NewKVClient(m.source.Client).Range, all)
 	})
 	if err != nil {
@@ -116,7 +116,12 @@ func (m *migrator) writtenSince(ctx context.Context, finished *migrationv1.Finis
 	if version := finished.GetAuthVersion(); auth.GetAuthRevision() != version/2 || auth.GetEnabled() != (version%2 == 1) {
 		return true, nil
 	}
+	head, err := m.target.status(ctx)
+	if err != nil {
+		return false, err
+	}
 	newer := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, MinModRevision: finished.GetRevision() + 1, KeysOnly: true, Limit: 1}
+	newer.Revision = head.GetRevision() // a fenced cluster refuses a read that names none
 	response, err := connect.Call(ctx, m.log, "read the target", pb.NewKVClient(m.target).Range, newer)
 	return len(response.GetKvs()) > 0, err
 }
@@ -161,4 +166,16 @@ func (m *migrator) endedLeases(ctx context.Context) (ended *endedCounts, granted
 		})
 	}
 	return ended, len(unmatched) > 0, group.Wait()
+}
+
+// targetFences returns all CORRUPT alarms of the target.
+func (m *migrator) targetFences(ctx context.Context) (all []fence, _ error) {
+	response, err := within(ctx, m, "target", func(ctx context.Context) (*pb.AlarmResponse, error) {
+		request := &pb.AlarmRequest{Alarm: pb.AlarmType_CORRUPT}
+		return connect.Call(ctx, m.log, "read the target's alarms", pb.NewMaintenanceClient(m.target).Alarm, request)
+	})
+	for _, alarm := range response.GetAlarms() {
+		all = append(all, fence(alarm.GetMemberID()))
+	}
+	return all, err
 }

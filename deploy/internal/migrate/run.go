@@ -69,7 +69,7 @@ func (m *migrator) runFrom(ctx context.Context, target *migrationv1.ImportRespon
 			if err := m.checkNotRetired(ctx, target); err != nil {
 				return err
 			}
-			if reopened, err := m.relayLeases(ctx); !reopened {
+			if reopened, err := (leaseRelay{m}).run(ctx); !reopened {
 				return err
 			}
 		case state.GetClaim().GetPurpose() == migrationv1.Purpose_PURPOSE_FOLLOW && displaced:

@@ -26,6 +26,13 @@ const (
 
 var errOldStandby = errors.New("--to runs a release that cannot be a standby: upgrade all of its members")
 
+// standbySite implements the commands of "holdfast standby" on top of those of a migration.
+type standbySite struct{ *migrator }
+
+func onStandby(run func(standbySite, context.Context) error) func(*migrator, context.Context) error {
+	return func(m *migrator, ctx context.Context) error { return run(standbySite{m}, ctx) }
+}
+
 // Standby returns the command "holdfast standby".
 func Standby() process.Command {
 	group := process.Command{Use: "standby", Summary: "Keep a second cluster up to date, and make it the primary."}
@@ -39,7 +46,7 @@ func Standby() process.Command {
 			f.Var(o.metricsURLs, "listen-metrics-urls",
 				"http or unix URLs to serve this process's /metrics on. The standby's members report the lag.")
 		},
-		run: (*migrator).runStandby,
+		run: onStandby(standbySite.runStandby),
 	}, {
 		name: "promote", summary: "Make the standby the primary.",
 		help: "If the primary answers, it is fenced first, and nothing is lost. Otherwise the command needs --force,\n" +
@@ -50,7 +57,7 @@ func Standby() process.Command {
 				"Promote even if the primary does not answer, and lose its last writes. Without --from, do not ask it.")
 			f.Int64Var(&o.bump, "bump-revision", o.bump, "Number of revisions that a forced promotion skips.")
 		},
-		run: (*migrator).promote,
+		run: onStandby(standbySite.promote),
 	}, {
 		name: "lost", summary: "List the writes that only the old primary has after a forced promotion.",
 		help: "Give it the --from and --to of the promotion. It changes nothing.",
@@ -58,7 +65,7 @@ func Standby() process.Command {
 			declareTempDir(f, o)
 			declareFormat(f, o)
 		},
-		run: (*migrator).lost,
+		run: onStandby(standbySite.lost),
 	}} {
 		c.standby = true
 		group.Commands = append(group.Commands, c.command())
@@ -67,54 +74,54 @@ func Standby() process.Command {
 }
 
 // runStandby is "standby run".
-func (m *migrator) runStandby(ctx context.Context) (err error) {
-	listening := network.New(m.log)
+func (s standbySite) runStandby(ctx context.Context) (err error) {
+	listening := network.New(s.log)
 	defer func() { err = errors.Join(err, listening.Close()) }()
-	listeners, err := listening.ListenMetrics(ctx, m.metricsURLs)
+	listeners, err := listening.ListenMetrics(ctx, s.metricsURLs)
 	if err != nil {
 		return err
 	}
 	if len(listeners) == 0 {
-		return m.followPrimary(ctx)
+		return s.followPrimary(ctx)
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", telemetry.MetricsHandler(telemetry.NewRegistry("standby")))
-	metrics := listening.Serve(grpcserver.Config{Logger: m.log, HTTP: mux}, listeners...).Part("metrics")
-	return lifecycle.NewGroup(m.log, 0, metrics, lifecycle.Part{Name: "standby", Run: m.followPrimary}).Run(ctx)
+	metrics := listening.Serve(grpcserver.Config{Logger: s.log, HTTP: mux}, listeners...).Part("metrics")
+	return lifecycle.NewGroup(s.log, 0, metrics, lifecycle.Part{Name: "standby", Run: s.followPrimary}).Run(ctx)
 }
 
 // followPrimary copies the primary until the standby is promoted, and then keeps it fenced. Once the copy has
 // begun, it waits for either side without limit.
-func (m *migrator) followPrimary(ctx context.Context) error {
+func (s standbySite) followPrimary(ctx context.Context) error {
 	for first := true; ; first = false {
-		target, err := m.target.status(ctx)
+		target, err := s.target.status(ctx)
 		if err == nil && first && target.GetState() != nil {
-			err = m.checkFlags(ctx, target.GetState())
+			err = s.checkFlags(ctx, target.GetState())
 		}
 		switch {
 		case err != nil:
 		case target.GetNowUnixMs() == 0:
 			err = errOldStandby
 		case target.GetState().GetFinished() != nil:
-			err = m.guard(ctx, target)
+			err = s.guard(ctx, target)
 		default:
-			err = m.claimAndCopy(ctx, target)
+			err = s.claimAndCopy(ctx, target)
 		}
 		if !errors.Is(err, errDisplaced) {
-			return m.ended(ctx, err)
+			return s.ended(ctx, err)
 		}
 	}
 }
 
 // checkFlags returns an error if the source answers, and is not the cluster that the import in state copies.
-func (m *migrator) checkFlags(ctx context.Context, state *migrationv1.State) error {
-	source, err := m.probe(ctx)
+func (s standbySite) checkFlags(ctx context.Context, state *migrationv1.State) error {
+	source, err := s.probe(ctx)
 	if err == nil {
-		err = m.checkDirection(ctx)
+		err = s.checkDirection(ctx)
 	}
 	if errors.Is(err, errSilent) {
 		return nil
 	}
-	m.warnAboutQuota(ctx)
+	s.warnAboutQuota(ctx)
 	return cmp.Or(err, checkSource(source, state))
 }

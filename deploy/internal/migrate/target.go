@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -30,6 +31,13 @@ const partBytes = 256 << 10
 // errDisplaced means that the target refused a request because another command has claimed it since.
 var errDisplaced = errors.New("another migrate command has taken over the target")
 
+var errNoSpace = errors.New(`the target is out of space: raise its --quota-backend-bytes or free its disk, ` +
+	`then run "etcdctl alarm disarm" on it`)
+
+// errLogin is returned, wrapped, if the target refuses every login.
+var errLogin = errors.New("the target needs a login with the root role, and has the source's users as of the last " +
+	"copied change: if the password has changed since, give the old one with --to-user and --to-password-file")
+
 // target is a connection to the Holdfast cluster. The import replaces its users with the source's, so
 // it falls back from the login of --to-user to that of --from-user.
 type target struct {
@@ -41,6 +49,7 @@ type target struct {
 // Invoke implements grpc.ClientConnInterface.
 func (t *target) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) (err error) {
 	first := int(t.current.Load())
+	var outdated error
 	for i := range t.logins {
 		login := (first + i) % len(t.logins)
 		err = t.logins[login].Invoke(ctx, method, request, response, options...)
@@ -48,8 +57,14 @@ func (t *target) Invoke(ctx context.Context, method string, request, response an
 			t.current.Store(int32(login))
 			return err
 		}
+		if connect.Transient(err) {
+			outdated = err
+		}
 	}
-	return fmt.Errorf("%w; the target needs a login with the root role, and its users are replaced by the source's once the copy has begun", plain(err))
+	if outdated != nil { // its password file may still change
+		return outdated
+	}
+	return fmt.Errorf("%w; %w", plain(err), errLogin)
 }
 
 // NewStream implements grpc.ClientConnInterface.
@@ -85,6 +100,20 @@ func (t *target) asSource() *follow.Source {
 	return &follow.Source{Client: t.logins[t.current.Load()], Logger: t.log}
 }
 
+// disarmNoSpace clears the target's NOSPACE alarms.
+func (t *target) disarmNoSpace(ctx context.Context) error {
+	alarm := pb.NewMaintenanceClient(t).Alarm
+	list := &pb.AlarmRequest{Alarm: pb.AlarmType_NOSPACE}
+	raised, err := connect.Call(ctx, t.log, "read the target's alarms", alarm, list)
+	for _, a := range raised.GetAlarms() {
+		request := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.GetMemberID(), Alarm: a.GetAlarm()}
+		if _, err := connect.Call(ctx, t.log, "disarm the target's alarm", alarm, request); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // complete reports whether the target has all keys of the source as of its revision, and has
 // reached the first snapshot.
 func complete(target *migrationv1.ImportResponse) bool {
@@ -100,7 +129,7 @@ func (t *target) step(ctx context.Context, request *migrationv1.ImportRequest) (
 		case status.Code(err) == codes.Aborted:
 			return nil, errDisplaced
 		case errors.Is(err, rpctypes.ErrGRPCNoSpace):
-			return nil, errors.New(`the target is out of space: raise its --quota-backend-bytes or free its disk, then run "etcdctl alarm disarm" on it`)
+			return nil, errNoSpace
 		case err != nil && !connect.Transient(err):
 			return nil, plain(err)
 		}
