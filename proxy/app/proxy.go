@@ -248,7 +248,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
 	p.edge = edge.New(edge.Config{
-		Writes: writes, Memory: deps.Memory, Reads: read.New(read.Config{
+		Writes: writes, Reads: read.New(read.Config{
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
 			ClientOf: func(ctx context.Context) fair.Client { return p.edge.ClientOf(ctx) },
 		}),

@@ -24,10 +24,10 @@ import (
 var ErrRefused = status.Error(codes.Unknown, rpctypes.ErrTooManyRequests.Error())
 
 const (
-	// heldBytesMax limits the memory of a queue's waiting claims, scaled to its budget.
-	// Beyond it, only an identity with no waiting claim may
-	// add one, so that the clients that filled the queue are the ones refused.
+	// heldBytesMax is the memory of a queue's waiting claims from which it refuses more, in the default budget.
 	heldBytesMax = 256 << 20
+	// smallRequestBytes is the size up to which a request adds little to the memory of its connection.
+	smallRequestBytes = 2 << 10
 	// waiterBytes is the memory of a waiting call without its request: a goroutine and a gRPC stream.
 	waiterBytes = 16 << 10
 )
@@ -151,7 +151,7 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	if q.take(claim.Cost) {
 		return nil, nil
 	}
-	if q.heldBytes >= q.budget.Scale(heldBytesMax) && q.connections[claim.Identity] > 0 && !claim.Throttled {
+	if !q.mayWait(claim) {
 		q.refused.Inc()
 		return nil, ErrRefused
 	}
@@ -173,6 +173,21 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	q.heldBytes += claim.HeldBytes + waiterBytes
 	q.grant()
 	return w, nil
+}
+
+// mayWait reports whether there is memory for one more waiting claim. The identities that have filled the
+// queue are refused first. The others have a reserve, and beyond it may each add one small request.
+func (q *Queue) mayWait(claim Claim) bool {
+	held := int64(q.heldBytes)
+	full := max(int64(q.budget.Scale(heldBytesMax)), q.budget.size/2)
+	switch {
+	case held < full, claim.Throttled:
+		return true
+	case q.connections[claim.Identity] > 0:
+		return false
+	}
+	withReserve := max(full, q.budget.limit/4) / 2 * 3
+	return held < withReserve || claim.HeldBytes <= smallRequestBytes
 }
 
 // withdraw undoes a claim, which may have been granted meanwhile.

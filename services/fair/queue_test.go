@@ -112,6 +112,30 @@ holdfast_queue_refused_total{queue="test"} 2
 	})
 }
 
+func TestTheMemoryOfWaitingClaimsIsBounded(t *testing.T) {
+	const megabyte = 1<<20 - waiterBytes
+	for name, tc := range map[string]struct {
+		limit              int64
+		identities         uint64
+		heldBytes, waiting int
+	}{
+		"one client":                 {256 << 20, 1, megabyte, 64},
+		"one client, high limit":     {4 << 30, 1, megabyte, 1024},
+		"many clients":               {256 << 20, 2000, megabyte, 96},
+		"many clients, small claims": {64 << 20, 2000, 100, 2000},
+	} {
+		simtime.Test(t, func(t *testing.T) {
+			q := NewBudget(tc.limit).Queue("test", 1)
+			q.Take(1)
+			for n := range uint64(2000) {
+				go q.Acquire(t.Context(), Claim{Client: Client{n % tc.identities, n}, Cost: 1, HeldBytes: tc.heldBytes})
+			}
+			synctest.Wait()
+			require.Equal(t, tc.waiting, q.Waiting(), name)
+		})
+	}
+}
+
 func TestCapacityHoldsAndNothingLeaks(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		const capacity = 100

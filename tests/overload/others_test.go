@@ -103,7 +103,8 @@ func TestSlowRangeStreamsDelayNoOtherClient(t *testing.T) {
 	})
 }
 
-// Each burst exceeds the memory limit of every process.
+// Each burst exceeds the memory limit of every process. Gets and deletes wait without their values. Puts bring
+// theirs along, so those that do not fit are refused.
 func TestBurstsOfSmallCallsWait(t *testing.T) { sim.Parallel(t, burstsOfSmallCalls) }
 
 func burstsOfSmallCalls(t *testing.T) {
@@ -122,10 +123,21 @@ func burstsOfSmallCalls(t *testing.T) {
 		require.NoError(t, group.Wait())
 	}
 	value := make([]byte, valueBytes)
+	refused := make(chan []byte, calls)
 	burst(func(ctx context.Context, key []byte) error {
 		_, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: value})
+		if isRefusal(err) {
+			refused <- key
+			return nil
+		}
 		return err
 	})
+	close(refused)
+	require.Less(t, len(refused), calls-220, "16 MiB of puts wait, and more are in flight")
+	for key := range refused {
+		_, err := kv.Put(bounded(t), &pb.PutRequest{Key: key, Value: value})
+		require.NoError(t, err)
+	}
 	burst(func(ctx context.Context, key []byte) error {
 		response, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
 		assert.True(t, err != nil || proto.Size(response) > valueBytes)

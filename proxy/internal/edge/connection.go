@@ -5,7 +5,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -37,18 +36,6 @@ type connection struct {
 	movable *startgate.Conn
 	// reader follows the responses of a gRPC connection.
 	reader transit.Conn
-	// throttled, if not nil, is closed when a gRPC connection may receive again.
-	throttled atomic.Pointer[chan struct{}]
-}
-
-// throttle stops receiving from a gRPC connection until the last caller has called its resume.
-func (c *connection) throttle() (resume func()) {
-	resumed := make(chan struct{})
-	c.throttled.Store(&resumed)
-	return func() {
-		c.throttled.CompareAndSwap(&resumed, nil)
-		close(resumed)
-	}
 }
 
 // ReaderOf returns the connection or HTTP request on which the responses of a call are written.
@@ -174,14 +161,6 @@ type stateful struct {
 
 // LocalAddr returns the connection's state.
 func (s stateful) LocalAddr() net.Addr { return s.state }
-
-// Read waits while the connection is throttled, and then reads from it.
-func (s stateful) Read(data []byte) (int, error) {
-	for resumed := s.state.throttled.Load(); resumed != nil; resumed = s.state.throttled.Load() {
-		<-*resumed
-	}
-	return s.Conn.Read(data)
-}
 
 // Close closes the connection and records that in its state.
 func (s stateful) Close() error {

@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 	"net/netip"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -49,8 +48,6 @@ type Config struct {
 	Freshness *freshness.Checker
 	// Writes admits writes of keys; its capacity should be WriteCapacity.
 	Writes *fair.Queue
-	// Memory is the budget of the process. It may be nil.
-	Memory *fair.Budget
 	// Audit and Usage may be nil.
 	Audit *audit.Log
 	Usage *usage.Recorder
@@ -81,8 +78,6 @@ type Edge struct {
 	kept map[string]*rate.Limiter
 	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
 	acknowledged highestRevision
-	// waitingWriteBytes is the memory of the calls that wait in Config.Writes.
-	waitingWriteBytes atomic.Int64
 }
 
 // New returns an Edge.

@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 	"hash/fnv"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -23,10 +22,6 @@ const (
 	// are already in flight.
 	WriteCapacity = 4 << 20
 	writeCost     = 2 << 10
-	// throttleBytes, scaled to the budget, is the memory of waiting writes from which their connections are
-	// throttled. It is half of that at which a queue refuses calls. A write takes waitingCallBytes beside its request.
-	throttleBytes    = 128 << 20
-	waitingCallBytes = 16 << 10
 )
 
 // clientOf identifies the client of a call in fair queues: by its user or certificate, and by its connection.
@@ -72,27 +67,17 @@ func (e *Edge) write(ctx context.Context, call *calls.Call) (*consensusv1.Answer
 	}
 }
 
-// awaitWrite waits in the queue of writes, for at most half of the client's deadline. Once the waiting
-// writes hold much memory, their connections receive nothing, so that the rest of a burst waits at its
-// clients. Without a leader the queue does not advance, so the request timeout applies instead.
+// awaitWrite waits in the queue of writes, for at most half of the client's deadline. Without a leader the
+// queue does not advance, so the request timeout applies too. It returns fair.ErrRefused at once if the
+// waiting writes hold too much memory.
 func (e *Edge) awaitWrite(ctx context.Context, call *calls.Call, cost int64) error {
-	claim := fair.Claim{Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request)}
-	timeout := e.config.Calls.AdmissionTimeout(ctx)
+	claim := fair.Claim{
+		Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request),
+		Timeout: calls.HalfDeadline(ctx),
+	}
 	if !e.config.Topology.Table().HasLeader() {
 		call.Began = time.Now()
-		claim.Timeout = timeout
-		return stage.Acquire(ctx, e.config.Writes, claim)
-	}
-	claim.Timeout = calls.HalfDeadline(ctx)
-	held := int64(claim.HeldBytes + waitingCallBytes)
-	crowded := e.waitingWriteBytes.Add(held) > int64(e.config.Memory.Scale(throttleBytes))
-	defer e.waitingWriteBytes.Add(-held)
-	conn := connectionOf(ctx)
-	claim.Throttled = conn != nil && conn.reader.Socket != nil
-	if crowded && claim.Throttled {
-		resume := sync.OnceFunc(conn.throttle())
-		defer resume()
-		defer time.AfterFunc(timeout, resume).Stop() // the connection's pings and keepalives wait too
+		claim.Timeout = e.config.Calls.AdmissionTimeout(ctx)
 	}
 	return stage.Acquire(ctx, e.config.Writes, claim)
 }
