@@ -23,7 +23,7 @@ LATEST_RELEASE := $(lastword $(shell awk '/^[0-9]/ {print $$3}' $(RELEASE_LIST) 
 # The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(RELEASES)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
-SIMULATION_FLAGS := -tags=simulation -ldflags=-checklinkname=0
+SIMULATION_FLAGS := -tags=simulation,invariants -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
 # would starve the servers, whose timeouts are real.
 GO_TEST_FLAGS := -shuffle=on -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)

@@ -12,11 +12,14 @@ import (
 	"container/heap"
 	"container/list"
 	"context"
+	"fmt"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/services/internal/invariants"
 )
 
 // ErrRefused is returned for a claim that may not wait any longer. The text is etcd's. So is the code:
@@ -207,6 +210,9 @@ func (q *Queue) withdraw(w *waiter) {
 func (q *Queue) Release(cost int64) {
 	q.budget.mu.Lock()
 	defer q.budget.mu.Unlock()
+	if invariants.Enabled && cost > q.used {
+		panic(fmt.Sprintf("invariant violated: %d released to the queue %s, which holds %d", cost, q.name, q.used))
+	}
 	q.used -= cost
 	q.budget.grant()
 }

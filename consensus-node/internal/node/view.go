@@ -6,6 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 )
 
 // View is a read snapshot: the replicated state at one applied index and a reader for its values. It
@@ -64,7 +65,9 @@ func (v *View) acquire() bool {
 
 // Release drops a reference. The view must not be used afterwards.
 func (v *View) Release() {
-	if v.refs.Add(-1) == 0 {
+	refs := v.refs.Add(-1)
+	invariants.Check(refs >= 0, "a view was released too often")
+	if refs == 0 {
 		v.Values.Close()
 	}
 }

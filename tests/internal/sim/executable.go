@@ -13,7 +13,7 @@ import (
 var waitForLocksDurably func()
 
 // buildFlags are those of a test binary that can run a world. The Makefile passes them too.
-var buildFlags = []string{"-tags=simulation", "-ldflags=-checklinkname=0"}
+var buildFlags = []string{"-tags=simulation,invariants", "-ldflags=-checklinkname=0"}
 
 // executable returns this test binary. After a plain `go test`, it returns one that it builds from the
 // same package with buildFlags.

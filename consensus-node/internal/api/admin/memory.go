@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 
+	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/services/codec"
 	"github.com/holdfastdb/holdfast/services/fair"
@@ -74,7 +75,12 @@ func (r *reservation) send(response []byte) mem.BufferSlice {
 }
 
 func (r *reservation) release() {
-	if r != nil && r.users.Add(-1) == 0 {
+	if r == nil {
+		return
+	}
+	users := r.users.Add(-1)
+	invariants.Check(users >= 0, "a reservation was released too often")
+	if users == 0 {
 		r.memory.Queue.Release(r.bytes)
 	}
 }

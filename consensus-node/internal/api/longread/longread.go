@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/internal/fit"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
@@ -61,7 +62,10 @@ func New(memory *fair.Budget, processors int, otherWork func() uint64) *Schedule
 // TryHold takes the memory for a write or a list of leases, and returns the function that releases it.
 // It returns nil if the caller must use Hold.
 func (s *Scheduler) TryHold(bytes int64) (release func()) {
-	release = func() { s.unqueued.Add(-bytes) }
+	release = func() {
+		held := s.unqueued.Add(-bytes)
+		invariants.Check(held >= 0, "the memory of a write was released twice")
+	}
 	if s.unqueued.Add(bytes) > s.budget.Size()/unqueuedShare {
 		release()
 		return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/internal/fit"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
@@ -98,6 +99,7 @@ func (l *leaseSizes) release(growth leaseGrowth) {
 	defer l.mu.Unlock()
 	for id, bytes := range growth {
 		l.pending[id] -= bytes
+		invariants.Check(l.pending[id] >= 0, "the growth of a lease was released twice")
 		if l.pending[id] == 0 {
 			delete(l.pending, id)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -69,7 +70,9 @@ func (b *base) acquire() bool {
 }
 
 func (b *base) release() {
-	if b.refs.Add(-1) == 0 {
+	refs := b.refs.Add(-1)
+	invariants.Check(refs >= 0, "a read transaction was released too often")
+	if refs == 0 {
 		_ = b.tx.Rollback() // fails only if called twice
 		b.file.release()
 	}

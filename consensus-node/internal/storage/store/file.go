@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 )
 
 // file is an open database file. The Store and every shared read transaction (base) hold a reference.
@@ -51,7 +52,9 @@ func (f *file) sizeMax() int64 { return int64(f.mapBytes / 4 * 3) }
 func (f *file) acquire() { f.refs.Add(1) }
 
 func (f *file) release() {
-	if f.refs.Add(-1) == 0 {
+	refs := f.refs.Add(-1)
+	invariants.Check(refs >= 0, "a database file was released too often")
+	if refs == 0 {
 		f.err = f.db.Close()
 		close(f.closed)
 	}
