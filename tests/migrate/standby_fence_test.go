@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -162,6 +163,22 @@ func TestAFormerStandbyReturnsAsANewCluster(t *testing.T) {
 		require.Contains(t, m.standby(t, "lost").succeeds(t), `3 PUT "lost" "value"`)
 		m.target.compact(t, m.target.put(t, "new", "", 0))
 		m.standby(t, "lost").fails(t, `3 PUT "lost" "value"`, "may be incomplete")
+	})
+}
+
+func TestASiteThatIsEmptiedDuringTheCheckIsNotFenced(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		d := newDrill(t)
+		d.runStandby(t).stop(t)
+		d.standby(t, "promote", "--yes").succeeds(t)
+		var reads atomic.Int32 // the standby's alarms are read before and after the old primary is identified
+		d.at.Store(new(func(p passage) bool { return calling("Alarm")(p) && reads.Add(1) == 2 }))
+		again := d.standby(t, "promote", "--yes")
+		awaitClosed(t, d.reached)
+		d.source.replaceData(t, nil)
+		close(d.resume)
+		again.fails(t, "it was not fenced")
+		require.True(t, d.source.writable(t))
 	})
 }
 

@@ -75,6 +75,7 @@ func (s standbySite) fenceOldPrimary(ctx context.Context, state *migrationv1.Sta
 		return false, err
 	}
 	own := fenceOf(state, state.GetClaim().GetGeneration())
+	missing := false
 	err = s.onSource(ctx, func(ctx context.Context) error {
 		all, err := s.fences(ctx)
 		if err != nil {
@@ -89,11 +90,21 @@ func (s standbySite) fenceOldPrimary(ctx context.Context, state *migrationv1.Sta
 				return err
 			}
 		}
-		_, err = s.alarm(ctx, pb.AlarmRequest_ACTIVATE, own)
-		raised = err == nil
+		missing = true
+		return nil
+	})
+	if !missing {
+		return false, err
+	}
+	// The fence is also missing if the site has been emptied since the first check.
+	if err := s.checkOldPrimary(ctx, state); err != nil {
+		return false, err
+	}
+	err = s.onSource(ctx, func(ctx context.Context) error {
+		_, err := s.alarm(ctx, pb.AlarmRequest_ACTIVATE, own)
 		return err
 	})
-	return raised, err
+	return err == nil, err
 }
 
 var errEmptied = errors.New("the standby is already promoted, and --from is empty, so it was not fenced")
