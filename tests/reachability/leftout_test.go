@@ -100,6 +100,23 @@ func TestAMemberThatIsLeftOutServesNoData(t *testing.T) {
 	}
 }
 
+// The member hears no leader, but its proxy can still dial the others.
+func TestAMemberThatCannotBeDialledReadsAtTheOthers(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, framework.StandaloneCluster)
+		r.stop(r.follower)
+		_, err := r.ClientAt(t, r.ClientURL(r.leader)).Put(bounded(t), "k", "v")
+		require.NoError(t, err)
+		r.block(relay.Held, r.follower)
+		r.Launch(t, r.follower)
+		time.Sleep(timeout)
+		kv := pb.NewKVClient(r.Conn(t, r.ClientURL(r.follower)))
+		got, err := kv.Range(bounded(t), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+		require.NoError(t, err)
+		require.Len(t, got.Kvs, 1)
+	})
+}
+
 func (r *rig) stop(names ...string) {
 	for _, name := range names {
 		r.Kill(r.t, name, syscall.SIGTERM)
