@@ -230,7 +230,7 @@ SUITES := $(addprefix tests/,e2e robustness backup upgrade migrate automember op
 	reachability tls identity observe catchup replica differential trace status gateway docs badinput locks flags console undo deps) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
-SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes
+SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes tests/clients
 
 # The other packages have Holdfast's code in the process of their tests.
 RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfastdb/holdfast/%,%,$(shell go list $(PATTERNS))))
@@ -510,6 +510,11 @@ test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdutl bin/nats-ser
 	@$(call need,test -x '$(OLD_ETCD)',etcd-server) $(needed)
 	cd tests && go test -count=1 -v -timeout 10m ./undo -run TestOtherVersionsOfEtcd \
 		-etcd '$(abspath $(OLD_ETCD)),$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6,$(CURDIR)/bin/etcd'
+
+## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
+.PHONY: test-clients
+test-clients: build bin/etcd bin/nats-server bin/haproxy
+	tools/in-memory.sh go test -count=1 -v -timeout 10m ./tests/clients -clients
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed

@@ -23,9 +23,9 @@ trap 'rm -rf "$logs"' EXIT
 # The static checks have no timeouts, so they can make do with the CPU time that the tests leave while they wait.
 steps 19 gen-check lint compat-check cross-check >"$logs/static" 2>&1 &
 static=$!
-# The container tests mostly wait for timers. They come first, to run beside the unit tests rather than beside other
-# clusters. The two steps after them mostly compile, but also start programs that must not starve.
-{ steps 0 compose-ci && steps 10 manifests-check test-packages; } >"$logs/deployments" 2>&1 &
+# The container and client tests mostly wait for timers. They come first, to run beside the unit tests rather than
+# other clusters. The two steps after them mostly compile, but also start programs that must not starve.
+{ steps 0 compose-ci test-clients && steps 10 manifests-check test-packages; } >"$logs/deployments" 2>&1 &
 deployments=$!
 
 failed=0 began=$SECONDS
