@@ -272,7 +272,7 @@ services:
     build:
       <<: *build
       target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-nats:2.15.2}"}
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-nats:2.14.2}"}
 
   nats-2:
     <<: *nats
