@@ -510,6 +510,7 @@ test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdutl bin/nats-ser
 	@$(call need,test -x '$(OLD_ETCD)',etcd-server) $(needed)
 	cd tests && go test -count=1 -v -timeout 10m ./undo -run TestOtherVersionsOfEtcd \
 		-etcd '$(abspath $(OLD_ETCD)),$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6,$(CURDIR)/bin/etcd'
+	cd tests && go test -count=1 -v ./migrate -run TestStandbyCopiesTheAuthOfEtcd -etcd '$(abspath $(OLD_ETCD))'
 
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients
