@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/fenceid"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 )
@@ -37,7 +38,11 @@ type Cluster struct {
 	revision       int64
 	holdfast       bool
 	copy           *historyv1.Copy
+	fenced         bool
 }
+
+// Fenced reports whether the last read has shown the fence of a promotion or a migration. Reads of etcd do not show it.
+func (c *Cluster) Fenced() bool { return c.fenced }
 
 // Copy returns nil unless the last read has shown that the cluster's history was copied from another.
 func (c *Cluster) Copy() *historyv1.Copy { return c.copy }
@@ -74,7 +79,11 @@ func (c *Cluster) View(ctx context.Context, at When, keys access.Range, use func
 // the cluster does not continue the history that the last call saw.
 func (c *Cluster) head(ctx context.Context, keys access.Range) (int64, error) {
 	count := &pb.RangeRequest{Key: []byte(keys.Key), CountOnly: true}
+	if keys.Key == noLimit { // a fence lets the count of this key pass, unless it is written as a range
+		count.RangeEnd = []byte(keys.Key + "\x00")
+	}
 	response, err := call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Range, count)
+	c.fenced = errors.Is(err, fenceid.ErrFenced)
 	if status.Code(err) == codes.FailedPrecondition { // a fenced primary, whose history has ended
 		count.Serializable = true
 		response, err = call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Range, count)

@@ -141,3 +141,20 @@ func TestASecondUndoAfterAPromotion(t *testing.T) {
 		s.standby.run(success, "undo", "last", "--prefix=/many/", "--yes") // no undo writes keys in that order
 	})
 }
+
+func TestAFencedPrimarySaysThatItsHistoryHasEnded(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const note = "This cluster is fenced"
+		s := newSites(t)
+		s.follow(func() { s.primary.put("/app/a", "good") })
+		require.NotContains(t, s.primary.run(success, "history"), note)
+		s.link.run(success, "standby", "promote", "--yes")
+		s.standby.put("/app/a", "bad")
+
+		require.Contains(t, s.primary.run(success, "history", "/app/a"), note)
+		require.Contains(t, s.primary.run(success, "history"), note)
+		require.Contains(t, s.primary.run(success, "diff", "/app/a", "--since=2"), note)
+		require.Contains(t, s.primary.run(failed, "undo", "/app/a", "--since=2", "--yes"), "on the new primary")
+		require.NotContains(t, s.standby.run(success, "history"), note)
+	})
+}

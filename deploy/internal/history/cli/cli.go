@@ -190,9 +190,11 @@ func (s session) prove(ctx context.Context, source history.Source, keys access.R
 	return s.cluster.ProveTime(ctx, timeline, keys, at)
 }
 
-// noteLag says if the cluster that was read may lack changes, because it copies another one.
+// noteLag says if the cluster that was read may lack changes, because it is fenced or copies another one.
 func (s session) noteLag() {
 	switch copied := s.cluster.Copy(); {
+	case s.cluster.Fenced():
+		fmt.Fprintln(s.Stderr, "This cluster is fenced, so it lacks any changes that were made on the new primary.")
 	case !copied.GetActive():
 	case copied.LagMs == nil:
 		fmt.Fprintln(s.Stderr, "This cluster is still copying another one, and its lag is unknown. It may lack changes.")

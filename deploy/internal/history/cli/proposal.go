@@ -42,6 +42,10 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 		return errors.New("nothing was changed: this cluster is a standby or the target of a migration; " +
 			"run the undo on the cluster that it copies")
 	}
+	if p.cluster.Fenced() && !dryRun {
+		return errors.New("nothing was changed: a promotion or a migration has fenced this cluster; " +
+			"run the undo on the new primary")
+	}
 	if err := p.preview(dryRun); err != nil {
 		return err
 	}
