@@ -17,6 +17,7 @@ func (n *Node) trackMemory() {
 	memory.Track("raft_log", n.raft.LogBytes)
 	memory.Track("proposals", func() int64 { return int64(n.packer.BacklogBytes()) })
 	memory.Track("unsaved_writes", n.disk.Store.PendingBytes)
+	memory.Track("compression", n.disk.Store.CompressionBytes)
 	memory.Track("feed_history", n.ring.Bytes)
 	memory.Track("answers", n.server.AnswerBytes)
 }

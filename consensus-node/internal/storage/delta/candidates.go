@@ -18,6 +18,8 @@ type candidate struct {
 	rev compressed.Revision
 	// wasted is how many bytes its dependents have taken beyond what they would with a base that suits them.
 	wasted int
+	// dictionaryBytes is the memory of its dictionary while that is cached.
+	dictionaryBytes int
 }
 
 // candidates holds the latest candidates by key. Keys that sort next to each other tend to have similar values.
@@ -25,17 +27,24 @@ type candidates struct {
 	byKey btree.Map[string, *candidate]
 	ring  []*candidate // in the order of their addition, starting at next
 	next  int
+	// keyBytes and dictionaryBytes are sums over the ring.
+	keyBytes, dictionaryBytes int
 }
 
 func shortened(key []byte) string { return string(key[:min(len(key), keyBytesMax)]) }
 
 // add replaces the candidate of key and returns the new one. It forgets the oldest one if there are too many.
-func (s *candidates) add(key []byte, rev compressed.Revision) *candidate {
-	c := &candidate{key: shortened(key), rev: rev}
+func (s *candidates) add(key []byte, rev compressed.Revision, valueBytes int) *candidate {
+	c := &candidate{key: shortened(key), rev: rev, dictionaryBytes: dictionaryBytes(valueBytes)}
+	s.keyBytes += len(c.key)
+	s.dictionaryBytes += c.dictionaryBytes
 	if len(s.ring) < candidatesMax {
 		s.ring = append(s.ring, c)
 	} else {
-		s.remove(s.ring[s.next])
+		oldest := s.ring[s.next]
+		s.keyBytes -= len(oldest.key)
+		s.dictionaryBytes -= oldest.dictionaryBytes
+		s.remove(oldest)
 		s.ring[s.next], s.next = c, (s.next+1)%candidatesMax
 	}
 	s.byKey.Set(c.key, c)

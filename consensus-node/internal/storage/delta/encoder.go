@@ -79,7 +79,7 @@ func (e *Encoder) encode(rev compressed.Revision, plain []byte, h hint, find fun
 	if chosen = e.encodeValue(len(plain), h); chosen != nil {
 		base = chosen.rev
 	} else {
-		chosen = e.candidates.add(e.kv.GetKey(), rev)
+		chosen = e.candidates.add(e.kv.GetKey(), rev, len(e.kv.GetValue()))
 	}
 	e.row = compressed.Append(e.row[:0], plain, base, e.block)
 	if !e.backoff.Useful(len(plain), len(e.row)) || !e.readsBack(plain) {

@@ -146,6 +146,7 @@ func (s *Store) commit() error {
 		s.notes.add(g, sums.dropped)
 	}
 	s.observeShrinkage(g, sums.saved)
+	s.encoderSize.Store(last.file.encoder.MemoryBytes())
 	b, err := openBase(last.file, s.generation.Load()+1)
 	if err != nil {
 		return fmt.Errorf("after commit to %s: %w", s.path, err)

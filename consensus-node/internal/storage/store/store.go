@@ -30,6 +30,7 @@ type Store struct {
 
 	compressing atomic.Bool
 	saved       atomic.Int64
+	encoderSize atomic.Int64
 	shrinkage   atomic.Uint64 // a float64; see observeShrinkage
 
 	// Owned by the goroutine that calls Apply and Install.
