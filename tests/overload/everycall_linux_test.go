@@ -252,6 +252,30 @@ func TestNoCallExceedsTheMemoryLimit(t *testing.T) {
 	})
 }
 
+func TestALargeDeletionThatFitsIsServed(t *testing.T) {
+	need.FullRun(t)
+	const keys, perTxn = 225_000, 125
+	c := startContainer(t, 256)
+	for first := 0; first < keys; first += perTxn {
+		txn := &pb.TxnRequest{}
+		for n := first; n < first+perTxn; n++ {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%049d", n)}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		_, err := pb.NewKVClient(c.conn).Txn(bounded(t), txn)
+		require.NoError(t, err)
+	}
+	c.try(t, defragCall, object{}, true) // commits
+	c.within(t, "watched delete", func(t *testing.T) {
+		watch := overHTTP(t, c.endpoint, "/v3/watch", object{"create_request": everyKey(nil)})
+		require.NoError(t, readLarge(watch, 1))
+		_, err := postAndRead(bounded(t), c.endpoint+"/v3/kv/deleterange", everyKey(nil))
+		require.NoError(t, err)
+		require.NoError(t, readLarge(watch, 50*keys))
+	})
+	c.try(t, defragCall, object{}, true)
+}
+
 func TestLargeLeasesEndWithinTheMemoryLimit(t *testing.T) {
 	need.FullRun(t)
 	for suffixBytes, keys := range map[int]int{0: 200_000, 4000: 6000} {

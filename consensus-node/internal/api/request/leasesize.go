@@ -10,17 +10,17 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/internal/fit"
 	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
 // endingBytes returns the memory of a lease's keys while it ends: that of their deletion, and of their
-// entries in the key index and the lease table.
+// entries in the key index and the lease table. It has more of a margin than mvcc.DeletionBytes, because
+// an expiry happens under any load.
 func endingBytes(keys, keyBytes int64) int64 {
-	const indexedBytesEach, indexedCopies = 256, 2
-	return mvcc.DeletionBytes(keys, keyBytes) + indexedBytesEach*keys + indexedCopies*keyBytes
+	const bytesEach, keyCopies = 768, 7
+	return bytesEach*keys + keyCopies*keyBytes
 }
 
 // leasedKey is a key that a write may attach to a lease.

@@ -27,7 +27,7 @@ func alone(op *pb.RequestOp) *pb.TxnRequest { return &pb.TxnRequest{Success: []*
 // submitLoading is submit for a write that has work.returns. It does not block.
 func (a *arrival) submitLoading(call *consensusv1.Call, w work) {
 	d := a.dispatcher
-	if size, ok := d.measureFew(w.returns); ok {
+	if size, ok := d.measureFew(w.returns); ok && !d.mustDecide(size) {
 		if size == (mvcc.Size{}) {
 			d.submit(a, call, w)
 			return
@@ -75,18 +75,65 @@ func (a *arrival) submitWhenFree(call *consensusv1.Call, w work) {
 			return
 		}
 	}
+	if d.mustDecide(size) && a.submitSmallBranch(call, w) {
+		return
+	}
 	if a.withhold(call, size) {
 		return
 	}
-	claim := claimOf(call, loadedBytes(size))
+	if release := a.hold(call, loadedBytes(size)); release != nil {
+		d.submit(a.releasing(release), call, w)
+	}
+}
+
+// hold waits for the memory of a write. If that fails, it answers the call and returns nil.
+func (a *arrival) hold(call *consensusv1.Call, bytes int64) (release func()) {
+	claim := claimOf(call, bytes)
 	claim.Timeout = callerTimeout(call) / 2
 	claim.Throttled = true // a proxy limits its writes in flight
-	release, err := d.LongReads.Hold(a.ctx, claim)
+	release, err := a.dispatcher.LongReads.Hold(a.ctx, claim)
 	if err != nil {
-		a.answer(call, d.backend.Failed(a.ctx, call, err))
-		return
+		a.answer(call, a.dispatcher.backend.Failed(a.ctx, call, err))
+		return nil
 	}
-	d.submit(a.releasing(release), call, w)
+	return release
+}
+
+// mustDecide reports whether a transaction could be refused because of a branch that it does not take.
+func (d *Dispatcher) mustDecide(size mvcc.Size) bool {
+	return size.Undecided && loadedBytes(size) > d.LongReads.Memory.Capacity()
+}
+
+// submitSmallBranch evaluates the comparisons of a transaction, and submits it if its branch fits into the
+// memory queue. It returns false if it has neither submitted nor answered the call.
+//
+// It holds the whole queue from before the evaluation. Otherwise rival transactions would all be measured
+// by the branch of the winner, and then take the large one together.
+func (a *arrival) submitSmallBranch(call *consensusv1.Call, w work) bool {
+	d := a.dispatcher
+	capacity := d.LongReads.Memory.Capacity()
+	release := a.hold(call, capacity)
+	if release == nil {
+		return true
+	}
+	holding := a.releasing(release)
+	var size mvcc.Size
+	err := d.whenAdmitted(a.ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) error {
+		size = view.KV.Paced(turn.Step).MeasureTakenBranch(w.returns, view.Values)
+		return turn.Err()
+	})
+	if err != nil {
+		holding.answer(call, d.backend.Refused(a.ctx, call, err))
+		return true
+	}
+	if loadedBytes(size) > capacity {
+		release()
+		return false
+	}
+	if !holding.withhold(call, size) {
+		d.submit(holding, call, w)
+	}
+	return true
 }
 
 // withhold answers a write without proposing it, and reports whether it did. That is an error if the write

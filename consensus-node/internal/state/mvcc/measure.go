@@ -21,13 +21,17 @@ type Size struct {
 	Collected, SortedBytes int64
 	// Deleted is the number of keys in the ranges that it deletes, and DeletedKeyBytes their total length.
 	Deleted, DeletedKeyBytes int64
+	// Undecided is set if the Size covers both branches of a transaction.
+	Undecided bool
 }
 
 // DeletionBytes returns about how much memory each member needs to delete keys of the given total length,
 // until they are committed. A key is twice in its event, and also in messages and in partly filled pages.
 func DeletionBytes(keys, keyBytes int64) int64 {
-	const bytesEach, keyCopies = 512, 5
-	return bytesEach*keys + keyCopies*keyBytes
+	// Both lines are fitted to the measured peak of a member with a watch. They cross at keys of 51 bytes.
+	shortKeys := 512*keys + 5*keyBytes/2
+	longKeys := 384*keys + 5*keyBytes
+	return max(shortKeys, longKeys)
 }
 
 // DecodedKeyBytes is the memory of a decoded key-value beside its encoding.
@@ -38,6 +42,7 @@ func (s Size) combine(o Size, f func(a, b int64) int64) Size {
 		Keys: f(s.Keys, o.Keys), Bytes: f(s.Bytes, o.Bytes), Largest: max(s.Largest, o.Largest),
 		Collected: f(s.Collected, o.Collected), SortedBytes: f(s.SortedBytes, o.SortedBytes),
 		Deleted: f(s.Deleted, o.Deleted), DeletedKeyBytes: f(s.DeletedKeyBytes, o.DeletedKeyBytes),
+		Undecided: s.Undecided || o.Undecided,
 	}
 }
 
@@ -84,16 +89,26 @@ func (v *View) MeasureTxn(req *pb.TxnRequest, vals Rows) Size {
 	return (&txnMeasure{view: v, vals: vals}).txn(req)
 }
 
+// MeasureTakenBranch is like MeasureTxn, but evaluates all comparisons, which may visit many keys.
+func (v *View) MeasureTakenBranch(req *pb.TxnRequest, vals Rows) Size {
+	return (&txnMeasure{view: v, vals: vals, evaluatesRanges: true}).txn(req)
+}
+
 type txnMeasure struct {
-	view *View
-	vals Rows
+	view            *View
+	vals            Rows
+	evaluatesRanges bool
 	// puts are the transaction's own writes so far, which its later ranges return too.
 	puts []*pb.PutRequest
 }
 
 func (m *txnMeasure) txn(req *pb.TxnRequest) Size {
-	if slices.ContainsFunc(req.GetCompare(), func(c *pb.Compare) bool { return len(c.GetRangeEnd()) > 0 }) {
-		return m.branch(req.GetSuccess()).combine(m.branch(req.GetFailure()), func(a, b int64) int64 { return max(a, b) })
+	ofRange := func(c *pb.Compare) bool { return len(c.GetRangeEnd()) > 0 }
+	if !m.evaluatesRanges && slices.ContainsFunc(req.GetCompare(), ofRange) {
+		larger := func(a, b int64) int64 { return max(a, b) }
+		size := m.branch(req.GetSuccess()).combine(m.branch(req.GetFailure()), larger)
+		size.Undecided = true
+		return size
 	}
 	if holds, _, _ := m.view.compareAll(req.GetCompare(), m.vals); holds { // apply reports an error
 		return m.branch(req.GetSuccess())
