@@ -93,8 +93,8 @@ func permitRange(c auth.Caller, _ *apply.View, call *consensusv1.Call) error {
 }
 
 func permitPut(c auth.Caller, state *apply.View, call *consensusv1.Call) error {
-	request := &pb.PutRequest{}
-	if err := unmarshal.Put(call.GetRequest(), request); err != nil {
+	request, err := unmarshal.NewPut(call.GetRequest())
+	if err != nil {
 		return backend.DecodeError(call, err)
 	}
 	return c.Put(request, state.Leases)

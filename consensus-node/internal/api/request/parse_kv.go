@@ -49,8 +49,8 @@ func parseRange(call *consensusv1.Call) (work, error) {
 }
 
 func (p *parser) put(call *consensusv1.Call) (work, error) {
-	request := &pb.PutRequest{}
-	if err := unmarshal.Put(call.GetRequest(), request); err != nil {
+	request, err := unmarshal.NewPut(call.GetRequest())
+	if err != nil {
 		return work{}, backend.DecodeError(call, err)
 	}
 	cost := quota.Put(request)

@@ -27,8 +27,9 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 	a.progress.write.Call = a.progress
 	a.progress.submitted.Pass(stage.Now())
 	write := propose.Write{Command: w.write, Exclusive: w.exclusive, Progress: &a.progress.write}
-	large := len(call.GetRequest()) > largeWrite && w.after == nil
-	if w.after != nil { // the wait ends when the caller cancels
+	after := w.after // a closure that used w would move all of it to the heap
+	large := len(call.GetRequest()) > largeWrite && after == nil
+	if after != nil { // the wait ends when the caller cancels
 		a = a.long.isolate(call.GetId(), a, 0)
 	}
 	if large {
@@ -49,9 +50,9 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
 		switch {
 		case outcome.NotProposed:
 			a.answerWrite(call, d.backend.Refused(a.ctx, call, outcome.Err))
-		case w.after != nil:
+		case after != nil:
 			taken := d.wait(func() {
-				if err := w.after(a.ctx, outcome.Err); err != nil {
+				if err := after(a.ctx, outcome.Err); err != nil {
 					a.answerWrite(call, d.backend.Failed(a.ctx, call, err))
 					return
 				}

@@ -362,6 +362,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	writes := p.backlog.takeNext(p.packing[:0], urgents, ordinaries)
 	defer func() { clear(writes); p.packing = writes[:0] }()
 	commands := make([]*journalv1.Command, n)
+	waiters := make([]waiter, n) // one allocation, because they end together
 	batch := &pack{first: p.nextID + 1, n: uint64(n), open: n, bytes: bytes, term: writes[0].Term}
 	p.packs[batch] = struct{}{}
 	p.inFlight++
@@ -371,7 +372,8 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 		p.nextID++
 		q.Command.Id = p.nextID
 		commands[i] = q.Command
-		w := &waiter{id: p.nextID, done: q.Done, pack: batch, at: q.at, term: term, progress: q.Progress}
+		w := &waiters[i]
+		*w = waiter{id: p.nextID, done: q.Done, pack: batch, at: q.at, term: term, progress: q.Progress}
 		if q.Progress != nil {
 			q.Progress.entry.Store(&batch.times)
 		}

@@ -25,6 +25,18 @@ func Put(data []byte, req *pb.PutRequest) error {
 	return proto.Unmarshal(data, req)
 }
 
+// NewPut is like Put, but returns the request. Unlike with Put, that can stay on the caller's stack.
+func NewPut(data []byte) (*pb.PutRequest, error) { return putOrNew(data, &pb.PutRequest{}) }
+
+// putOrNew never passes req to package proto, which would move it to the heap.
+func putOrNew(data []byte, req *pb.PutRequest) (*pb.PutRequest, error) {
+	if decodePut(data, req) {
+		return req, nil
+	}
+	unusual := &pb.PutRequest{}
+	return unusual, proto.Unmarshal(data, unusual)
+}
+
 // decodePut is the fast path of Put. It returns false for input that needs proto.Unmarshal.
 func decodePut(data []byte, req *pb.PutRequest) (ok bool) {
 	return scan(data, func(field protowire.Number, value []byte) bool {

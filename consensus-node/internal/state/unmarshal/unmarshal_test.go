@@ -27,6 +27,9 @@ func FuzzPut(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		got, want := &pb.PutRequest{}, &pb.PutRequest{}
+		fresh, err := NewPut(data)
+		require.Equal(t, proto.Unmarshal(data, want), err)
+		require.True(t, proto.Equal(want, fresh), "%x: want %v, got %v", data, want, fresh)
 		if !decodePut(data, got) {
 			return
 		}
