@@ -72,6 +72,8 @@ type Engine struct {
 	repair  repair
 	lag     lag
 	leaving bool
+	// lastTooLarge is the last revision that was logged as too large.
+	lastTooLarge int64
 	// watched is the bus subject on which the hub announces that it has watches. announcedAt is the time of
 	// the last announcement, or zero if there are no watches.
 	watched     string
@@ -246,6 +248,8 @@ func (e *Engine) carryOut(ctx context.Context) {
 			}
 		case hub.LookUp:
 			e.lookUp(ctx, effect)
+		case hub.TooLarge:
+			e.logTooLarge(effect.Revision)
 		}
 	}
 	for _, s := range e.streams {
@@ -253,6 +257,15 @@ func (e *Engine) carryOut(ctx context.Context) {
 	}
 	e.startRepair(ctx)
 	e.announceWatched(time.Now())
+}
+
+func (e *Engine) logTooLarge(revision int64) {
+	if revision == e.lastTooLarge {
+		return
+	}
+	e.lastTooLarge = revision
+	e.config.Log.Warn("watches end as compacted because a revision is too large to deliver: "+
+		"change fewer keys at a time, or raise the memory limit of the hubs and proxies", "revision", revision)
 }
 
 // watchedEvery is the interval between announcements to the nodes that the hub has watches. The

@@ -7,7 +7,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
-// Effect is an action for the caller to perform: StartHistory, Processed, StopHistory or LookUp.
+// Effect is an action for the caller to perform: StartHistory, Processed, StopHistory, LookUp or TooLarge.
 type Effect interface{ effect() }
 
 // StartHistory requests the changes to Ranges in (After, UpTo]. The caller identifies the results
@@ -27,6 +27,11 @@ type StopHistory struct{ Scan uint64 }
 // LookUp requests the key-values written at exactly the given revisions.
 type LookUp struct{ Keys []*consensusv1.KeyAt }
 
+// TooLarge reports, for the log, that watches end because the changes up to Revision do not fit into one
+// delivery. It may be repeated for the same revision.
+type TooLarge struct{ Revision int64 }
+
+func (TooLarge) effect()     {}
 func (StartHistory) effect() {}
 func (Processed) effect()    {}
 func (StopHistory) effect()  {}

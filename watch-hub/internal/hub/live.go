@@ -181,6 +181,9 @@ func without(ids []uint64, gone func(id uint64) bool) []uint64 {
 // again from the last revision that it received. If the delivery was too large for any message, the watches
 // end as compacted, because sending it would repeatedly break the stream for all of its watchers.
 func (c *Core) giveUp(refused refusal) {
+	if refused.compact > 0 {
+		c.effects = append(c.effects, TooLarge{refused.compact - 1})
+	}
 	for _, id := range refused.ids {
 		switch {
 		case refused.compact > 0:

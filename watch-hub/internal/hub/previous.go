@@ -20,6 +20,8 @@ type payload struct {
 	// fromWindow and fromNodes are the bytes of previous values from each source. answers is the
 	// number of values from nodes.
 	fromWindow, fromNodes, answers int
+	// tooLarge is set once a previous value has been omitted because of its size.
+	tooLarge bool
 }
 
 // valueBytes returns the mean size of the values fetched from nodes.
@@ -75,7 +77,11 @@ func (v *previousValues) payload(g *match.Group, revisions []*feedv1.Revision, h
 	}
 	copied := false
 	for i, r := range revisions {
-		if !slices.ContainsFunc(r.GetEvents(), lacksPrevious) || v.tooMany(g, r) {
+		if !slices.ContainsFunc(r.GetEvents(), lacksPrevious) {
+			continue
+		}
+		if v.tooMany(g, r) {
+			*v.effects = append(*v.effects, TooLarge{r.GetRevision()})
 			continue
 		}
 		if !copied {
@@ -220,6 +226,9 @@ func (c *Core) give(w waiter, kv []byte) {
 	if p.size()+len(kv) <= bytesMax {
 		w.event.PreviousKv = kv
 		p.bytes += len(kv)
+	} else if !p.tooLarge {
+		p.tooLarge = true
+		c.effects = append(c.effects, TooLarge{p.end() - 1})
 	}
 	p.missing--
 	p.answers++

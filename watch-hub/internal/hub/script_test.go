@@ -158,6 +158,8 @@ func (s *script) effects() string {
 			fmt.Fprintf(&out, "processed %d\n", e.Scan)
 		case hub.StopHistory:
 			fmt.Fprintf(&out, "stop %d\n", e.Scan)
+		case hub.TooLarge:
+			fmt.Fprintf(&out, "revision %d is too large\n", e.Revision)
 		case hub.LookUp:
 			fmt.Fprint(&out, "look up")
 			for _, k := range e.Keys {
