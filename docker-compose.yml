@@ -227,6 +227,8 @@ services:
     command: ["-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
     environment:
       PROXY_PROTOCOL: "true"
+      # Docker lists a new container in DNS before its address answers.
+      CONNECT_WITHIN: 250ms
     # Drop the connection to a proxy that acknowledges no data for 6 s. The default of 15 retries
     # takes about 15 minutes, during which watches on that proxy would receive nothing.
     sysctls:

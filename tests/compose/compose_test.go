@@ -270,6 +270,7 @@ func (e *engine) connections(ctx context.Context, t *testing.T) map[string]int {
 type server struct {
 	backend, name  string
 	up, failing    bool
+	starting       bool // it does not get its full share yet
 	current, total int
 }
 
@@ -298,7 +299,8 @@ func (e *engine) servers(ctx context.Context, t *testing.T) (all []server) {
 		require.NoError(t, err)
 		all = append(all, server{
 			backend: row[column["pxname"]], name: row[column["svname"]], up: row[column["status"]] == "UP", current: current, total: total,
-			failing: row[column["status"]] == "DOWN" || row[column["status"]] == "NOLB",
+			failing:  row[column["status"]] == "DOWN" || row[column["status"]] == "NOLB",
+			starting: row[column["throttle"]] != "",
 		})
 	}
 	return all

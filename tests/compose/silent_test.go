@@ -101,7 +101,7 @@ func (e *engine) inRotation(ctx context.Context, t *testing.T, proxies int) {
 	for {
 		up := map[string]int{}
 		for _, s := range e.servers(ctx, t) {
-			if strings.HasPrefix(s.backend, "proxies") && s.up {
+			if strings.HasPrefix(s.backend, "proxies") && s.up && !s.starting {
 				up[s.backend]++
 			}
 		}

@@ -9,6 +9,7 @@
   "PROXY_HOST" (printf "%s.%s.svc.%s" (include "holdfast.name" (list $ "proxies")) .Release.Namespace $values.clusterDomain)
   "PROXY_SLOTS" (max 64 (mul 3 $proxies) | toString)
   "PROXY_PROTOCOL" (include "holdfast.balancer.senders" . | empty | not | toString)
+  "CONNECT_WITHIN" "1s"
   "DNS_LAG" (print (include "holdfast.balancer.dnsLag" .) "s")
 -}}
 # Lists the proxies for the balancers. A proxy stays listed while it drains, because a balancer closes
