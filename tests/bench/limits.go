@@ -45,7 +45,7 @@ func memoryRows() []row {
 	return []row{
 		{
 			name: "put-1000-equal", about: "100,000 puts of 256 bytes, 1000 clients, so that every system ends with the same data",
-			clients: 1000, connections: 100, load: putting(100), steps: wholeLoad, threeOnly: true,
+			clients: 1000, connections: 100, load: putting(100), steps: wholeLoad, threeOnly: true, compose: true,
 		},
 		limited(row{
 			name: "limit-replay", about: "the least memory limit of each process under which the row replay succeeds",
