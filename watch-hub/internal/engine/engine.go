@@ -106,7 +106,7 @@ func New(config Config) *Engine {
 func (e *Engine) Following() bool { return e.following.Load() }
 
 // Run waits for a consensus node to report the cluster ID, and then runs the hub until ctx is done.
-// It returns an error if the bus subscription fails.
+// It returns an error if the bus subscription fails, or if the cluster has lost revisions that the hub has seen.
 func (e *Engine) Run(ctx context.Context) error {
 	defer close(e.stopped)
 	clusterID := e.awaitCluster(ctx)
@@ -129,12 +129,15 @@ func (e *Engine) Run(ctx context.Context) error {
 		Gap:     func(cause string) { e.config.Metrics.gaps.WithLabelValues(cause).Inc() },
 		Log:     e.config.Log,
 	})
-	failed := make(chan error, 1)
-	e.tasks.Go(func() {
-		if err := e.feeder.Run(ctx); err != nil {
-			failed <- err
-		}
-	})
+	tasks := []func(context.Context) error{e.feeder.Run, e.feeder.CheckRollbacks}
+	failed := make(chan error, len(tasks))
+	for _, run := range tasks {
+		e.tasks.Go(func() {
+			if err := run(ctx); err != nil {
+				failed <- err
+			}
+		})
+	}
 	e.config.Log.Debug("following the cluster's change feed", "cluster_id", fmt.Sprintf("%016x", clusterID))
 	close(e.started)
 	return e.loop(ctx, failed)

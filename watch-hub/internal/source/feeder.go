@@ -66,6 +66,8 @@ type Feeder struct {
 	busHeard, busSteady time.Time
 	// busHead and directHead are the highest head revisions seen on the bus and on the direct stream.
 	busHead, directHead int64
+	// directHeadMax is the highest directHead of any stream so far.
+	directHeadMax int64
 	// probed is the highest head revision that the periodic probe got from a node.
 	probed int64
 	// reached is the result of Reached.
@@ -239,6 +241,7 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 		}
 		spoke = now.Sub(first)
 		f.directHead = max(f.directHead, m.GetHeadRevision())
+		f.directHeadMax = max(f.directHeadMax, f.directHead)
 		switch {
 		case f.directHead >= f.probed:
 			behindSince = time.Time{}

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// Single answers one call that another member forwarded from its admin port.
+// Single answers one call that another member forwarded from its admin port, or a watch-hub's read barrier.
 func (d *Dispatcher) Single(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
 	return d.await(ctx, fromProxy, call)
 }

@@ -89,7 +89,8 @@ type ConsensusClient interface {
 	// arrived.
 	ReadLeases(ctx context.Context, in *ReadLeasesRequest, opts ...grpc.CallOption) (*ReadLeasesResponse, error)
 	// Single carries one client call that another member received on its admin address and
-	// forwards to the leader. The result is in the Answer, as on a Calls stream.
+	// forwards to the leader. The result is in the Answer, as on a Calls stream. A watch-hub takes its
+	// read barriers this way too.
 	Single(ctx context.Context, in *Call, opts ...grpc.CallOption) (*Answer, error)
 }
 
@@ -316,7 +317,8 @@ type ConsensusServer interface {
 	// arrived.
 	ReadLeases(context.Context, *ReadLeasesRequest) (*ReadLeasesResponse, error)
 	// Single carries one client call that another member received on its admin address and
-	// forwards to the leader. The result is in the Answer, as on a Calls stream.
+	// forwards to the leader. The result is in the Answer, as on a Calls stream. A watch-hub takes its
+	// read barriers this way too.
 	Single(context.Context, *Call) (*Answer, error)
 	mustEmbedUnimplementedConsensusServer()
 }
