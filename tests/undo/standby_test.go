@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
@@ -115,12 +116,55 @@ func TestTheBackupOfAnOldPrimaryProvesNoLaterTime(t *testing.T) {
 			s.link.run(success, "standby", "promote", "--yes")
 			s.standby.put("/app/good", "1")
 			after = moment()
+			s.primary.liftFence() // the backup then covers that time, as that of an etcd would
 		})
 		from := s.standby.with("--from", bucket, "--prefix=/app/", "--yes")
 		require.Contains(t, from.run(failed, "undo", "--since", after), "may have had later changes")
 		from.run(success, "undo", "--since", before)
 		require.Equal(t, map[string]string{"/app/old": "1"}, s.standby.contents())
 		require.Contains(t, s.primary.run(success, "history"), "created /app/later")
+	})
+}
+
+func (s store) liftFence() {
+	s.t.Helper()
+	_, err := s.client.AlarmDisarm(s.ctx(), &clientv3.AlarmMember{})
+	require.NoError(s.t, err)
+}
+
+func TestTheBackupOfAFencedPrimaryEndsAtTheFence(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		const refusal = "is not in the backup"
+		const lagging = `the backup is \S+ behind`
+		s := newSites(t)
+		bucket := t.TempDir()
+		var before, after string
+		s.primary.backUp(bucket, func() {
+			s.follow(func() { s.primary.put("/app/old", "1") })
+			before = moment()
+			s.link.run(success, "standby", "promote", "--yes")
+			after = moment()
+			_, err := s.primary.client.RoleAdd(s.primary.ctx(), "late") // a fence does not stop auth changes
+			require.NoError(t, err)
+		}, "--snapshot-interval=2s")
+		require.Contains(t, restoreAt(t, success, bucket, before), "Restored revision 2 ")
+		require.Contains(t, restoreAt(t, failed, bucket, after), "cannot place")
+
+		for _, bucket := range []string{bucket, t.TempDir()} { // a backup that resumes, and a new one
+			s.primary.backUp(bucket, func() {
+				after = moment()
+				require.Regexp(t, lagging, s.primary.run(failed, "status"))
+			}, "--snapshot-interval=2s")
+			require.Contains(t, restoreAt(t, failed, bucket, after), refusal)
+			require.Contains(t, restoreAt(t, success, bucket, "2"), "Restored revision 2 ")
+		}
+
+		s.primary.backUp(bucket, func() {
+			s.primary.liftFence()
+			after = moment()
+			require.NotRegexp(t, lagging, s.primary.run(success, "status"))
+		}, "--snapshot-interval=2s")
+		require.Contains(t, restoreAt(t, success, bucket, after), "Restored revision 2 ")
 	})
 }
 

@@ -31,6 +31,8 @@ type merger struct {
 	ttls  map[int64]int64
 	// marksLate is set if that response says which of its times are late.
 	marksLate bool
+	// fenced is set if that response came from a fenced cluster.
+	fenced bool
 	// mismatch is set if the follower's lease count or auth version differs from the source's, as it may
 	// after the source was restored.
 	mismatch bool
@@ -91,12 +93,15 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 	}
 	m.source.compresses.Store(response.GetCompresses())
 	m.marksLate = response.Lineage != nil
+	m.fenced = response.GetFenced()
 	m.times, m.ttls = response.GetTimes(), map[int64]int64{}
 	for _, lease := range response.GetState().GetLeases() {
 		m.ttls[lease.GetId()] = lease.GetTtlS()
 	}
 	for _, change := range response.GetChanges() {
-		if err := m.deliverChange(ctx, change); err != nil {
+		// A fence stops revisions but not auth changes, so a change after the last revision may follow the fence.
+		afterFence := m.fenced && change.GetAuth() != nil && change.GetRevision() == response.GetRevision()
+		if err := m.deliverChange(ctx, change, afterFence); err != nil {
 			return false, err
 		}
 	}
@@ -123,8 +128,9 @@ func (m *merger) read(ctx context.Context) (more bool, err error) {
 }
 
 // deliverChange delivers a lease or auth change after the revisions that precede it. It skips a change that
-// the state already has, which happens if the follower started with State.Index 0.
-func (m *merger) deliverChange(ctx context.Context, change *changelogv1.Change) error {
+// the state already has, which happens if the follower started with State.Index 0. If afterFence is set, the
+// change does not show that the history is complete up to its time.
+func (m *merger) deliverChange(ctx context.Context, change *changelogv1.Change, afterFence bool) error {
 	granted, revoked := change.GetGranted(), change.GetRevoked()
 	if err := m.advance(ctx, change.GetRevision(), revoked.GetDeletedKeys()); err != nil {
 		return err
@@ -140,7 +146,7 @@ func (m *merger) deliverChange(ctx context.Context, change *changelogv1.Change) 
 	default:
 		return nil
 	}
-	return m.emitTimed(r, m.prompt(m.state.Revision, change.GetLate()))
+	return m.emitTimed(r, !afterFence && m.prompt(m.state.Revision, change.GetLate()))
 }
 
 // advance delivers the revisions up to last. revokes is set if a lease revocation caused revision last.

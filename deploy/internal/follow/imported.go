@@ -57,7 +57,8 @@ func (m *merger) deliverProgress(r Record, before Import) error {
 	if copying && before.Complete.After(m.complete) {
 		m.complete = before.Complete
 	}
-	return m.emitTimed(r, !copying)
+	r.Fenced = m.fenced
+	return m.emitTimed(r, !copying && !m.fenced)
 }
 
 // prompt reports whether the changelog's time for a change at a revision is close to that of the change.

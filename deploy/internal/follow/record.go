@@ -48,6 +48,9 @@ type Record struct {
 	Auth    *Auth
 	// Index, in a progress record, is the new State.Index.
 	Index uint64
+	// Fenced, in a progress record, is set if the source is fenced. Another cluster may have continued its history
+	// since Earliest.
+	Fenced bool
 }
 
 // Complete returns a time before which every change precedes the record.

@@ -18,6 +18,7 @@ const pageWeight = 1 << 10
 func (l *Log) Read(view *apply.View, request *changelogv1.ChangesRequest) *changelogv1.ChangesResponse {
 	response := &changelogv1.ChangesResponse{
 		Revision: view.KV.Revision(), Index: view.Index, LeaseCount: int64(view.Leases.Len()), AuthVersion: uint64(view.Auth.Version()),
+		Fenced: view.Alarms.Fenced(),
 	}
 	l.mu.Lock()
 	response.StartedUnixNs = l.startedNs

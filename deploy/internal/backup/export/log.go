@@ -91,9 +91,15 @@ func (l *segmentLog) awaitState(ctx context.Context) (segment.Header, error) {
 // begin stores the first segment of a timeline, which holds the snapshot's leases and users. imported
 // was read before the snapshot.
 func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot, imported follow.Import) error {
+	fenced, err := l.Source.Fenced(ctx)
+	if err != nil {
+		return err
+	}
 	complete := from.Time
 	if imported.Active() {
 		complete = imported.Complete
+	} else if fenced {
+		complete = time.Unix(0, 0) // the time of the fence is unknown
 	}
 	last := l.at.header
 	l.at.state = from.State

@@ -29,6 +29,8 @@ type session struct {
 	log      *segmentLog
 	pending  *pending
 	follower *follow.Follower
+	// fenced is set if the source was fenced at the last flush.
+	fenced bool
 }
 
 func newSession(e *Exporter, at position) *session {
@@ -147,6 +149,21 @@ func (s *session) flush(ctx context.Context, last bool) error {
 			return err
 		}
 	}
-	s.log.covered(c.progress.Time)
+	s.reportProgress(ctx, c.progress)
 	return nil
+}
+
+// reportProgress updates the metrics after a flush. The lag grows while the source is fenced, because the backup
+// lacks the writes to the cluster that has replaced it.
+func (s *session) reportProgress(ctx context.Context, progress follow.Record) {
+	if progress.Fenced && !s.fenced {
+		s.Logger.WarnContext(ctx, "the cluster is fenced by a promotion or a migration, so later times cannot be "+
+			"restored from this backup: back up the new primary")
+	}
+	s.fenced = progress.Fenced
+	if s.fenced {
+		s.log.covered(progress.Complete())
+	} else {
+		s.log.covered(progress.Time)
+	}
 }

@@ -113,7 +113,9 @@ type ChangesResponse struct {
 	// When the answering node started. Its data cannot have been replaced since. Older nodes omit it.
 	StartedUnixNs int64 `protobuf:"varint,11,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
 	// The answering node compresses the values in its database, so a restore must too. Older nodes omit it.
-	Compresses    bool `protobuf:"varint,12,opt,name=compresses,proto3" json:"compresses,omitempty"`
+	Compresses bool `protobuf:"varint,12,opt,name=compresses,proto3" json:"compresses,omitempty"`
+	// A promotion or a migration has fenced the cluster, so its history may continue elsewhere. Older nodes omit it.
+	Fenced        bool `protobuf:"varint,13,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,6 +230,13 @@ func (x *ChangesResponse) GetStartedUnixNs() int64 {
 func (x *ChangesResponse) GetCompresses() bool {
 	if x != nil {
 		return x.Compresses
+	}
+	return false
+}
+
+func (x *ChangesResponse) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
 	}
 	return false
 }
@@ -706,7 +715,7 @@ const file_holdfast_changelog_v1_changelog_proto_rawDesc = "" +
 	"\x0eChangesRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
-	"\x05state\x18\x03 \x01(\bR\x05state\"\xd5\x03\n" +
+	"\x05state\x18\x03 \x01(\bR\x05state\"\xed\x03\n" +
 	"\x0fChangesResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -724,7 +733,8 @@ const file_holdfast_changelog_v1_changelog_proto_rawDesc = "" +
 	"\x0fstarted_unix_ns\x18\v \x01(\x03R\rstartedUnixNs\x12\x1e\n" +
 	"\n" +
 	"compresses\x18\f \x01(\bR\n" +
-	"compressesB\n" +
+	"compresses\x12\x16\n" +
+	"\x06fenced\x18\r \x01(\bR\x06fencedB\n" +
 	"\n" +
 	"\b_lineage\"\x84\x02\n" +
 	"\x06Change\x12\x1a\n" +
