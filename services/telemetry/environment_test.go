@@ -6,6 +6,7 @@ import (
 	"net"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -119,8 +120,27 @@ func TestTheQueueFollowsItsVariable(t *testing.T) {
 	require.EqualValues(t, 15, tel.Dropped())
 }
 
+// sharedLog is safe for concurrent use. OpenTelemetry has one error handler for the process, so the exporter of
+// an earlier test can still write to the log of a later one.
+type sharedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *sharedLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(line)
+}
+
+func (l *sharedLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
 func TestAMistypedHeaderIsReportedWithoutItsValue(t *testing.T) {
-	var log strings.Builder
+	var log sharedLog
 	config := telemetry.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}
 	startSilent(t, "_ENDPOINT=http://HOST _HEADERS=Authorization:SECRET", config)
 	require.Contains(t, log.String(), "parse headers")
