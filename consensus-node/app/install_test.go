@@ -262,7 +262,7 @@ func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
 		awaitNames(t, members)
 		require.NoError(t, alone.stop())
 		alone.start(listen(t, alone.address))
-		require.Eventually(t, func() bool { return alone.node.raft.Status().Leader != 0 }, 20*time.Second, time.Millisecond)
+		require.Eventually(t, alone.node.machine.Joined, 20*time.Second, time.Millisecond)
 		cutOff(alone, others)
 		request := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
 		c := newCaller(t, alone.calls)
