@@ -1,7 +1,6 @@
 package telemetry_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -116,7 +115,7 @@ func TestOffIsFree(t *testing.T) {
 }
 
 func TestAReceiverThatIsNotThereHoldsNothingUp(t *testing.T) {
-	var log bytes.Buffer
+	var log sharedLog
 	tel, err := telemetry.Start(t.Context(), telemetry.Config{
 		ServiceName: "x", OTLPEndpoint: "127.0.0.1:1", SampleRatio: 1, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})
