@@ -19,7 +19,7 @@ import (
 // entries in the key index and the lease table. It has more of a margin than mvcc.DeletionBytes, because
 // an expiry happens under any load.
 func endingBytes(keys, keyBytes int64) int64 {
-	const bytesEach, keyCopies = 960, 7
+	const bytesEach, keyCopies = 928, 7
 	return bytesEach*keys + keyCopies*keyBytes
 }
 
