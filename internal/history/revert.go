@@ -101,7 +101,7 @@ func (p Part) Events(ctx context.Context, source Source) iter.Seq2[*mvccpb.Event
 
 // AddRevert adds the steps that take back a part of a change, which source has listed. It skips each
 // key that is no longer as the change left it. If source is a [Timeline], it also skips a key that was
-// deleted again, and returns a *GapError if it cannot tell.
+// deleted again, and returns a *GapError if that is unknown.
 func (p *Plan) AddRevert(ctx context.Context, source Source, part Part) error {
 	defer p.endProgress()
 	change := part.Change

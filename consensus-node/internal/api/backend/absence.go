@@ -2,7 +2,7 @@ package backend
 
 import "context"
 
-// Absence tells whether a majority may be working without this member; peers.Absence implements it.
+// Absence reports whether a majority may be working without this member; peers.Absence implements it.
 type Absence interface {
 	LeftOut() bool
 	Refresh(context.Context)
