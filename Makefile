@@ -192,10 +192,10 @@ cross-check:
 
 OURS := holdfast proxy consensus-node watch-hub lease-service
 
-## images: Build Linux container images of the programs, compiled on this host
+## images: Build Linux container images of the programs, and the one that replaces etcd's
 .PHONY: images
 images:
-	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS) enable-auth
+	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS) enable-auth etcd
 
 ## images-offline: Build images of NATS, Jaeger, HAProxy, nginx and Prometheus without a registry
 .PHONY: images-offline

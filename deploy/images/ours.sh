@@ -2,20 +2,41 @@
 # Compiles Holdfast's programs for Linux on this host and builds their images: ours.sh PROGRAM...
 #
 # Each is tagged holdfast/PROGRAM:dev, or with HOLDFAST_TAG, and holdfast/PROGRAM:VERSION. No registry
-# is needed.
+# is needed. The name etcd stands for the image that takes the place of etcd's.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 version=${VERSION:-$(sed -n 's/^[[:space:]]*Holdfast = "\(.*\)"$/\1/p' services/version/version.go)}
 revision=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 
+# build_service PROGRAM ARGUMENT..., build_etcd ARGUMENT...: the arguments go to `docker build`.
+build_service() {
+	compile "$1"
+	mkdir -p "$work/context/out"
+	cp "$programs/$1" "$work/context/out/"
+	copy_ca_bundle "$work/context"
+	assemble service --build-arg SERVICE="$1" "${@:2}"
+}
+
+build_etcd() {
+	compile holdfast
+	compile_tool etcdctl
+	compile_tool etcdutl
+	deploy/images/etcd-root.sh "$programs" "$work/etcd/root"
+	copy_ca_bundle "$work/etcd/root"
+	cp deploy/images/etcd.Dockerfile "$work/etcd/Dockerfile"
+	quietly docker build "$@" "$work/etcd"
+}
+
 compile health
 for program; do
-	compile "$program"
-	mkdir -p "$work/context/out"
-	cp "$programs/$program" "$work/context/out/"
-	copy_ca_bundle "$work/context"
 	# `+` is not allowed in a tag.
-	assemble service --build-arg SERVICE="$program" --build-arg VERSION="${version:?}" --build-arg REVISION="$revision" \
-		--tag "holdfast/$program:$tag" --tag "holdfast/$program:${version//+/-}"
-	echo "holdfast/$program:$tag"
+	arguments=(--build-arg VERSION="${version:?}" --build-arg REVISION="$revision"
+		--tag "holdfast/$program:$tag" --tag "holdfast/$program:${version//+/-}")
+	if [ "$program" = etcd ]; then
+		build_etcd "${arguments[@]}"
+		echo "holdfast/etcd:${version//+/-}" # kubeadm upgrade accepts only a semantic version
+	else
+		build_service "$program" "${arguments[@]}"
+		echo "holdfast/$program:$tag"
+	fi
 done
