@@ -45,6 +45,7 @@ func migrate(t *testing.T, c *framework.Cluster, name string, flags ...string) s
 	r := run(t, t.TempDir(), "holdfast", append([]string{"migrate", "data-dir", "--from", source, "--data-dir", target}, flags...)...)
 	require.Zero(t, r.code, r.stderr)
 	require.Equal(t, before, fingerprint(t, source))
+	require.Contains(t, r.stderr, "etcd can still start on the old directory")
 	use(t, c, name, "holdfast", target)
 	return r.stderr
 }
@@ -257,6 +258,10 @@ func TestMigrateBadInput(t *testing.T) {
 
 	refused("--from is empty", "--data-dir", "new")
 	refused("--data-dir is empty", "--from", good)
+	refused("exclude each other", "--from", "copy", "--in-place", "--data-dir", "new")
+	refused("separate WAL directory", "--from", "copy", "--in-place", "--from-wal-dir", "wal")
+	refused("no such file", "--from", "nowhere", "--in-place")
+	refused("not a complete data directory", "--from", ".", "--in-place")
 	refused("does not exist", "--from", "nowhere", "--data-dir", "new")
 	refused("already a Holdfast data directory", "--from", "converted", "--data-dir", "new")
 	refused("is not empty", "--from", good, "--data-dir", "converted")

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcddir"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -43,8 +42,8 @@ func Commands(program string) []process.Command {
 		},
 	}
 	dataDir := process.Command{
-		Use: "data-dir", Summary: "Convert the data directory of a stopped etcd member into a new directory.",
-		Flags: func(f *pflag.FlagSet) { declareMigration(f, new(etcddir.Migration)) },
+		Use: "data-dir", Summary: "Convert the data directory of a stopped etcd member, in place or into a new one.",
+		Flags: new(migrateFlags).declare,
 		Run: func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
 			return migrateDataDir(ctx, program+" migrate data-dir", src, stdout, stderr)
 		},

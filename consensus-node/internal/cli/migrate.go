@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -14,8 +15,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
-func declareMigration(f *pflag.FlagSet, m *etcddir.Migration) {
-	f.StringVar(&m.From, "from", "", "Data directory of a stopped etcd member. It is only read.")
+type migrateFlags struct {
+	etcddir.Migration
+	inPlace bool
+}
+
+func (m *migrateFlags) declare(f *pflag.FlagSet) {
+	f.StringVar(&m.From, "from", "", "Data directory of a stopped etcd member. Only --in-place changes it.")
+	f.BoolVar(&m.inPlace, "in-place", false, "Convert --from itself, and keep etcd's files in its folder etcd-original.")
 	f.StringVar(&m.FromWAL, "from-wal-dir", "", "WAL directory of that member, if it ran with --wal-dir.")
 	f.StringVar(&m.To, "data-dir", "", "Path to the data directory to create.")
 	f.StringVar(&m.ToWAL, "wal-dir", "", "Directory in which to create the Raft log (default \"${data-dir}/member/log\").")
@@ -25,8 +32,8 @@ func declareMigration(f *pflag.FlagSet, m *etcddir.Migration) {
 // migrateDataDir runs "migrate data-dir". name is the command's name in the help text.
 func migrateDataDir(ctx context.Context, name string, src config.Source, stdout, stderr io.Writer) error {
 	set := config.NewSet(name)
-	var m etcddir.Migration
-	set.Group("Migration", func(f *pflag.FlagSet) { declareMigration(f, &m) })
+	var m migrateFlags
+	set.Group("Migration", m.declare)
 	src.Env = nil // the environment configures the member, not this command
 	outcome, err := set.Parse(src)
 	switch {
@@ -36,16 +43,51 @@ func migrateDataDir(ctx context.Context, name string, src config.Source, stdout,
 		return set.WriteHelp(stdout)
 	case m.From == "":
 		return failure.New(failure.Config, "--from is empty: set it to the data directory of a stopped etcd member")
-	case m.To == "":
-		return failure.New(failure.Config, "--data-dir is empty: set it to the data directory to create")
+	}
+	log := logging.New(stderr, slog.LevelInfo, "")
+	if m.inPlace {
+		return convertInPlace(ctx, m.Migration, log)
+	}
+	return convertCopy(ctx, m.Migration, log)
+}
+
+func convertInPlace(ctx context.Context, m etcddir.Migration, log *slog.Logger) error {
+	if m.To != "" {
+		return failure.New(failure.Config, "--in-place and --data-dir exclude each other: remove one of them")
+	}
+	if m.FromWAL != "" || m.ToWAL != "" {
+		return failure.New(failure.Config, "--in-place cannot convert a separate WAL directory: use --data-dir instead")
+	}
+	result, err := etcddir.Replace(ctx, m.From, m.DiscardV2Keys)
+	if errors.Is(err, etcddir.ErrConverted) {
+		log.Info("the data directory already belongs to Holdfast", "data_dir", m.From)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	logConverted(log, m.From, m.From, result)
+	log.Info("kept etcd's files: delete them once the cluster works", "path", etcddir.OriginalOf(m.From))
+	return nil
+}
+
+func convertCopy(ctx context.Context, m etcddir.Migration, log *slog.Logger) error {
+	if m.To == "" {
+		return failure.New(failure.Config, "--data-dir is empty: set it to the data directory to create, or add --in-place")
 	}
 	result, err := etcddir.Migrate(ctx, m)
 	if err != nil {
 		return err
 	}
-	logging.New(stderr, slog.LevelInfo, "").Info("converted etcd's data directory", "from", m.From, "data_dir", m.To,
+	logConverted(log, m.From, m.To, result)
+	log.Warn("etcd can still start on the old directory and serve outdated data, as it does after kubeadm upgrade: "+
+		"move that directory away, or convert it with --in-place instead", "path", m.From)
+	return nil
+}
+
+func logConverted(log *slog.Logger, from, to string, result etcddir.Result) {
+	log.Info("converted etcd's data directory", "from", from, "data_dir", to,
 		"cluster_id", fmt.Sprintf("%x", result.ClusterID), "member_id", fmt.Sprintf("%x", result.MemberID),
 		"revision", result.Revision, "compact_revision", result.CompactRevision, "keys", result.Keys, "leases", result.Leases,
 		"applied_wal_entries", result.Applied, "uncommitted_wal_entries", result.Uncommitted, "discarded_v2_keys", result.DiscardedV2Keys)
-	return nil
 }

@@ -24,7 +24,7 @@ const migrateHint = `stop etcd, run "holdfast migrate data-dir --from %s --data-
 	`(with --from-wal-dir if etcd has a --wal-dir), and start with that --data-dir`
 
 // Default returns the directory of the named member if --data-dir is not set. That is etcd's default
-// directory if etcdutl restored it and Holdfast's own default holds no member.
+// directory if etcdutl restored it or it was converted in place, and Holdfast's own default holds no member.
 func (d Dir) Default(name string) Dir {
 	d.Path, d.EtcdDefault = name+".holdfast", name+".etcd"
 	if etcd := d.inPlace(d.EtcdDefault); !exists(filepath.Join(d.Path, "member")) && (etcd.Converted() || etcd.Pending()) {
@@ -61,7 +61,9 @@ func (d Dir) checkUnused(name string) error {
 	_, err := store.ReadMeta(d.DatabasePath())
 	switch {
 	case exists(d.etcdWALDir()), errors.Is(err, store.ErrForeign):
-		return refuse("data directory %s was written by etcd: "+migrateHint, dir, dir, d.migrationTarget(name))
+		return refuse("data directory %s was written by etcd: "+migrateHint+
+			`; to keep this path instead, run "holdfast migrate data-dir --from %[1]s --in-place"`,
+			dir, dir, d.migrationTarget(name))
 	case exists(filepath.Join(dir, "snap", "db")):
 		return refuse("%s is the member folder of a data directory: set --data-dir to %s", dir, filepath.Join(dir, ".."))
 	case etcdDefault == "":

@@ -1,5 +1,5 @@
-// Package etcddir converts etcd's data directories: [Migrate] copies that of a stopped member, and
-// [InPlace] converts in place one that etcdutl restored and etcd never ran in.
+// Package etcddir converts etcd's data directories: [Migrate] copies that of a stopped member, [Replace]
+// converts it where it is, and [InPlace] converts one that etcdutl restored and etcd never ran in.
 //
 // # Log positions
 //

@@ -42,24 +42,33 @@ func Migrate(ctx context.Context, m Migration) (Result, error) {
 			return Result{}, err
 		}
 	}
-	s, err := openSource(m.From, walDir)
+	s, err := openStopped(m.From, walDir, m.DiscardV2Keys)
 	if err != nil {
 		return Result{}, err
 	}
 	defer s.close()
-	if s.v2 != nil && !m.DiscardV2Keys {
-		if err := s.v2.checkEmpty(m.From); err != nil {
-			return Result{}, err
-		}
-	}
 	return s.convert(ctx, m.To, m.ToWAL)
+}
+
+// openStopped is openSource for a member that has run, and so may have v2 keys.
+func openStopped(dir, walDir string, discardV2Keys bool) (*source, error) {
+	s, err := openSource(dir, walDir)
+	if err != nil || s.v2 == nil || discardV2Keys {
+		return s, err
+	}
+	if err := s.v2.checkEmpty(dir); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
 }
 
 // checkOutside refuses a target that is set and lies in the source directory.
 func checkOutside(flag, target, source string) error {
 	relative, err := filepath.Rel(resolve(source), resolve(target))
 	if target != "" && err == nil && filepath.IsLocal(relative) {
-		return refuse("%s %s is inside %s, which must stay unchanged: choose another %s", flag, target, source, flag)
+		return refuse("%s %s is inside %s, which must stay unchanged: choose another %s, or use --in-place",
+			flag, target, source, flag)
 	}
 	return nil
 }

@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // firstSegment is the only file of a WAL that etcdutl writes.
@@ -27,7 +23,7 @@ type InPlace struct {
 	Dir, WALDir string
 }
 
-func (p InPlace) memberDir() string { return filepath.Join(p.Dir, "member") }
+func (p InPlace) memberDir() string { return memberDirOf(p.Dir) }
 func (p InPlace) etcdWAL() string   { return cmp.Or(p.WALDir, walDirOf(p.Dir)) }
 func (p InPlace) logDir() string    { return cmp.Or(p.WALDir, logDirOf(p.Dir)) }
 func (p InPlace) marker() string    { return filepath.Join(p.memberDir(), "converted") }
@@ -41,7 +37,11 @@ func (p InPlace) stagedLog() string  { return filepath.Join(p.etcdWAL(), "conver
 // completed.
 func (p InPlace) retired() string { return filepath.Join(p.etcdWAL(), "retired") }
 
-// Converted reports whether Convert has converted the directory.
+func (p InPlace) markConverted() error {
+	return errors.Join(os.WriteFile(p.marker(), nil, 0o600), vfs.OS{}.SyncDir(p.memberDir()))
+}
+
+// Converted reports whether Convert or Replace has converted the directory.
 func (p InPlace) Converted() bool { return exists(p.marker()) }
 
 // Pending reports whether Convert has work to do: etcdutl restored the directory and etcd has logged
@@ -63,16 +63,11 @@ func (p InPlace) Pending() bool {
 // Convert turns a Pending directory into a Holdfast data directory. It changes none of etcd's files
 // until the new ones are durable, and can be repeated after a crash at any point.
 func (p InPlace) Convert(ctx context.Context) error {
-	lock, err := os.Open(p.memberDir())
+	lock, err := lockDir(p.Dir)
 	if err != nil {
-		return p.failed(err)
+		return err
 	}
-	defer func() { _ = lock.Close() }() // read-only
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
-		return refuse("data directory %s is in use by another process: stop that process or choose another --data-dir", p.Dir)
-	} else if err != nil {
-		return p.failed(err)
-	}
+	defer lock.Close()
 	if !p.Pending() { // another process was faster
 		return nil
 	}
@@ -98,6 +93,7 @@ func (p InPlace) stageSteps(ctx context.Context, s *source) []func() error {
 	return []func() error{
 		func() error { return errors.Join(os.RemoveAll(p.stagedData()), os.RemoveAll(p.stagedLog())) },
 		func() error { _, err := s.convert(ctx, p.stagedData(), p.stagedLog()); return err },
+		func() error { return etcdwal.WritePlaceholder(p.etcdWAL()) }, // etcd ignores it while it has a segment
 		func() error { return move(filepath.Join(p.etcdWAL(), firstSegment), p.retired()) },
 	}
 }
@@ -112,12 +108,13 @@ func (p InPlace) installSteps() []func() error {
 		func() error { return vfs.OS{}.MkdirAll(p.logDir()) },
 		func() error {
 			return forEachFile(p.stagedLog(), func(name string) error {
+				if filepath.Ext(name) == ".wal" { // the placeholder is already where etcd looks for it
+					return nil
+				}
 				return move(filepath.Join(p.stagedLog(), name), filepath.Join(p.logDir(), name))
 			})
 		},
-		func() error {
-			return errors.Join(os.WriteFile(p.marker(), nil, 0o600), vfs.OS{}.SyncDir(p.memberDir()))
-		},
+		p.markConverted,
 		func() error {
 			return forEachFile(snapDir, func(name string) error {
 				if filepath.Ext(name) != ".snap" { // etcd's Raft snapshots hold only the member list
@@ -138,36 +135,5 @@ func (p InPlace) removeEtcdWAL() error {
 }
 
 func (p InPlace) failed(err error) error {
-	if _, classified := errors.AsType[*failure.Error](err); classified || errors.Is(err, context.Canceled) {
-		return err
-	}
-	return failure.Wrap(failure.Storage, "the data directory "+p.Dir+" that etcdutl restored could not be converted", err)
-}
-
-// move renames a file durably, unless an earlier attempt has moved it.
-func move(from, to string) error {
-	if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) && exists(to) {
-		return vfs.OS{}.SyncDir(filepath.Dir(to))
-	}
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return errors.Join(vfs.OS{}.SyncDir(filepath.Dir(to)), vfs.OS{}.SyncDir(filepath.Dir(from)))
-}
-
-// forEachFile calls fn with each name in dir. A missing directory has no files.
-func forEachFile(dir string, fn func(name string) error) error {
-	files, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, file := range files {
-		err = errors.Join(err, fn(file.Name()))
-	}
-	return err
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
+	return classify(err, "the data directory "+p.Dir+" that etcdutl restored could not be converted")
 }

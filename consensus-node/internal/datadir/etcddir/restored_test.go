@@ -47,6 +47,9 @@ func TestConvertResumesAfterEachStep(t *testing.T) {
 				if done < staging {
 					require.Equal(t, before, etcdFiles(t, p))
 				}
+				walFiles, err := filepath.Glob(filepath.Join(p.etcdWAL(), "*.wal"))
+				require.NoError(t, err)
+				require.NotEmpty(t, walFiles, "etcd would start a new log on this database")
 
 				require.True(t, p.Pending())
 				require.NoError(t, p.Convert(t.Context()))

@@ -25,7 +25,8 @@ const indexShift = 1
 // Remedies for a directory that cannot be converted. etcd 3.4 records its index only with a write.
 const (
 	settleHint = "start etcd on all members, stop its clients, put any key, wait until \"etcdctl endpoint status --cluster\" shows one applied index, " +
-		"stop etcd with SIGTERM and convert all members again"
+		"stop etcd with SIGTERM and convert all members again " +
+		"(where --in-place has succeeded, first replace the folder member with etcd-original/member)"
 	snapshotHint = `save a snapshot from a running etcd member and use "holdfast snapshot restore"`
 )
 
@@ -44,10 +45,6 @@ type source struct {
 	// v2 is nil for a release that does not read its v2 store.
 	v2 *v2Store
 }
-
-func walDirOf(dir string) string  { return filepath.Join(dir, "member", "wal") }
-func logDirOf(dir string) string  { return filepath.Join(dir, "member", "log") }
-func snapDirOf(dir string) string { return filepath.Join(dir, "member", "snap") }
 
 // openSource reads the directory as etcd would at its next start. The caller must close the source.
 func openSource(dir, walDir string) (*source, error) {

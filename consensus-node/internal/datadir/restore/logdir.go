@@ -37,3 +37,11 @@ func (p Plan) logDir(half string) string {
 	}
 	return p.LogDir
 }
+
+// etcdWALDir returns where etcd would look for its WAL if it were started with the member's flags.
+func (p Plan) etcdWALDir(half string) string {
+	if p.LogDir == "" {
+		return filepath.Join(half, "wal")
+	}
+	return p.logDir(half)
+}

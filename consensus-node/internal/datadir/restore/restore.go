@@ -192,8 +192,8 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	if err != nil {
 		return Result{}, err
 	}
-	if err = createLog(p, p.logDir(half), c, tail); err == nil && p.LogDir == "" {
-		err = etcdwal.WritePlaceholder(filepath.Join(half, "wal"))
+	if err = createLog(p, p.logDir(half), c, tail); err == nil {
+		err = etcdwal.WritePlaceholder(p.etcdWALDir(half))
 	}
 	if err != nil {
 		return Result{}, written(p, err)
