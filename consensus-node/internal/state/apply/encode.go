@@ -31,8 +31,8 @@ const sharedPreviousBytesMax = 1 << 10
 const previousBytesMax = 1 << 20
 
 // publish encodes one request's changes once, as a revision of the change feed. The values for the database
-// and the key-values in eff.Writes point into those same bytes, up to sharedPreviousBytesMax. eff.Writes and
-// eff.Events are parallel slices with one element per change.
+// point into those same bytes, up to sharedPreviousBytesMax. eff.Writes and eff.Events are parallel slices
+// with one element per change.
 func (s *step) publish(eff mvcc.Effects) {
 	size, previousBytes := 0, 0
 	for i := range eff.Writes {
@@ -55,9 +55,6 @@ func (s *step) publish(eff mvcc.Effects) {
 		stored := fill(slots, w)
 		if !shared {
 			stored = slices.Clone(stored)
-		}
-		if !w.Tombstone {
-			dbformat.Share(w.KV, stored) // the request's own slices would keep the whole entry alive
 		}
 		b.Encoded = append(b.Encoded, stored)
 		if ev.PrevKv != nil {

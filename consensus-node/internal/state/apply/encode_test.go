@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -103,8 +104,10 @@ func TestWritesHoldNoRequest(t *testing.T) {
 			RequestPut: &pb.PutRequest{Key: []byte("key"), Value: []byte("value"), Lease: lease},
 		}}}})
 		require.NoError(t, err)
-		kv := step(t, m, db, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: txn}}).Batch.Writes[0].KV
+		stored := step(t, m, db, &journalv1.Command{Command: &journalv1.Command_Txn{Txn: txn}}).Batch.Encoded[0]
 		clear(txn)
+		kv, err := dbformat.Decode(stored)
+		require.NoError(t, err)
 		require.Equal(t, "key", string(kv.Key))
 		require.Equal(t, "value", string(kv.Value))
 	}

@@ -44,18 +44,6 @@ func AppendEncoded(dst []byte, kv *mvccpb.KeyValue) []byte {
 	return protofield.AppendInt(dst, fieldLease, kv.GetLease())
 }
 
-// Share points kv's key and value into encoded, which must be Encode(kv), so that kv no longer keeps
-// their previous memory alive.
-func Share(kv *mvccpb.KeyValue, encoded []byte) {
-	keyEnd, valueEnd := protofield.BytesSize(len(kv.Key)), len(encoded)-protofield.IntSize(kv.Lease)
-	kv.Key = encoded[keyEnd-len(kv.Key) : keyEnd : keyEnd]
-	if len(kv.Value) == 0 {
-		kv.Value = nil
-		return
-	}
-	kv.Value = encoded[valueEnd-len(kv.Value) : valueEnd : valueEnd]
-}
-
 // DeletedSize returns the encoded size of the key-value in a delete event, which holds only the key
 // and the revision.
 func DeletedSize(key string, rev int64) int {

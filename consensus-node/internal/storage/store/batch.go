@@ -12,7 +12,7 @@ import (
 )
 
 // Batch holds the changes of one log entry. Apply takes ownership of its contents and shares the
-// key-values with Readers.
+// encoded key-values with Readers.
 type Batch = dbformat.Batch
 
 // Row is a change to a bucket other than BucketKey.

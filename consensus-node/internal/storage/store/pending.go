@@ -4,18 +4,16 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 )
 
-// record is an uncommitted change in both encoded and decoded form.
+// record is an uncommitted change in its stored form.
 type record struct {
 	rev       mvcc.Revision
 	tombstone bool
 	data      []byte
-	kv        *mvccpb.KeyValue // nil for a tombstone
 }
 
 // segment holds uncommitted changes: records in revision order, and the revisions dropped in the
@@ -89,7 +87,7 @@ func (g *generation) add(b *Batch, encoded [][]byte) {
 	g.recs = slices.Grow(g.recs, len(b.Writes))
 	for i := range b.Writes {
 		w := &b.Writes[i]
-		g.recs = append(g.recs, record{rev: w.Rev, tombstone: w.Tombstone, data: encoded[i], kv: w.KV})
+		g.recs = append(g.recs, record{rev: w.Rev, tombstone: w.Tombstone, data: encoded[i]})
 	}
 	g.rows = append(g.rows, b.Rows...)
 	if len(b.Drop) > 0 {

@@ -88,10 +88,7 @@ func (r *Reader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 		return nil, fmt.Errorf("%w: %d_%d was dropped", ErrNoRevision, rev.Main, rev.Sub)
 	}
 	if rec := r.v.pending(rev); rec != nil {
-		if rec.kv == nil {
-			return dbformat.Decode(rec.data)
-		}
-		return rec.kv, nil
+		return dbformat.Decode(rec.data)
 	}
 	return r.v.base.value(rev)
 }
@@ -127,11 +124,8 @@ func (r *Reader) Scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombsto
 	})
 }
 
-// decoded returns the record's key-value, decoding it into scratch if necessary. It omits a compressed value.
+// decoded decodes the record's key-value into scratch, and returns that. It omits a compressed value.
 func (rec *record) decoded(scratch *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
-	if rec.kv != nil {
-		return rec.kv, nil
-	}
 	scratch.Key, scratch.Value = nil, nil
 	scratch.CreateRevision, scratch.ModRevision, scratch.Version, scratch.Lease = 0, 0, 0, 0
 	return scratch, dbformat.DecodeRow(scratch, rec.data)
