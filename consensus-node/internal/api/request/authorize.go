@@ -42,15 +42,15 @@ func (d *Dispatcher) decide(state *apply.View, call *consensusv1.Call, upToDate 
 }
 
 // executeIfAllowed starts the work if the caller may do it, and otherwise answers the call. It does not block.
-func (a *arrival) executeIfAllowed(call *consensusv1.Call, w work) {
+func (a *arrival) executeIfAllowed(call *consensusv1.Call, w *work) {
 	d := a.dispatcher
 	switch v, id, refusal := d.decide(d.backend.Node.State(), call, false); {
 	case v == allow:
 		a.execute(call, w, id)
 	case v == catchUp && d.leaderDecides(call):
-		a.retryAtLeader(call, w, refusal)
+		a.retryAtLeader(call, w.clone(), refusal)
 	case v == catchUp:
-		go a.retryUpToDate(call, w)
+		go a.retryUpToDate(call, w.clone())
 	case w.task == nil && w.read == nil: // only the next leader can do it
 		a.answer(call, d.backend.Redirect(a.ctx, call, 0))
 	default:
@@ -59,7 +59,7 @@ func (a *arrival) executeIfAllowed(call *consensusv1.Call, w work) {
 }
 
 // retryUpToDate catches up, and then starts the work or answers the call.
-func (a *arrival) retryUpToDate(call *consensusv1.Call, w work) {
+func (a *arrival) retryUpToDate(call *consensusv1.Call, w *work) {
 	d := a.dispatcher
 	var id authorize.Identity
 	wait := waitFor(readTraits{linear: true}, min(d.lag.state(), catchingUp)) // even a late member tries
@@ -87,14 +87,14 @@ func (d *Dispatcher) leaderDecides(call *consensusv1.Call) bool {
 }
 
 // retryAtLeader runs askLeader in the background, unless too many calls are waiting.
-func (a *arrival) retryAtLeader(call *consensusv1.Call, w work, refusal error) {
+func (a *arrival) retryAtLeader(call *consensusv1.Call, w *work, refusal error) {
 	if d := a.dispatcher; !d.wait(func() { a.askLeader(call, w, refusal) }) {
 		a.answer(call, d.backend.Failed(a.ctx, call, rpctypes.ErrGRPCRequestTooManyRequests))
 	}
 }
 
 // askLeader is retryUpToDate with the leader's state. This member's refusal stands if the leader does not answer.
-func (a *arrival) askLeader(call *consensusv1.Call, w work, refusal error) {
+func (a *arrival) askLeader(call *consensusv1.Call, w *work, refusal error) {
 	d := a.dispatcher
 	ctx, cancel := context.WithTimeout(a.ctx, d.backend.Timeout(call))
 	defer cancel()

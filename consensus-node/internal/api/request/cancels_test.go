@@ -231,7 +231,7 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 		}
 		for id, ms := range []uint32{9000, 2000, 2002, 0} {
 			call := &consensusv1.Call{Id: uint64(id), TimeoutMs: ms, Request: make([]byte, propose.InFlightBytesMax/3)}
-			d.submit(a.of(nil), call, work{write: &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}})
+			d.submit(a.of(nil), call, &work{write: &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}})
 		}
 		long.Cancel(0)
 		time.Sleep(time.Second)
@@ -257,7 +257,7 @@ func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
 			},
 		}
 		compact := func(id uint64, outcome error) {
-			d.submit(a.of(nil), &consensusv1.Call{Id: id}, work{
+			d.submit(a.of(nil), &consensusv1.Call{Id: id}, &work{
 				write: &journalv1.Command{Command: &journalv1.Command_Compact{}},
 				after: func(ctx context.Context, _ error) error {
 					<-ctx.Done()

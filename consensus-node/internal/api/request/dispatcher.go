@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,7 +113,7 @@ func (d *Dispatcher) Dispatch(ctx context.Context, calls []*consensusv1.Call, lo
 
 func (a *arrival) startAll(calls []*consensusv1.Call) {
 	var local, round []read
-	for _, call := range calls {
+	for i, call := range calls {
 		own := a.of(call)
 		if len(call.GetRequest()) > largeRequest {
 			go a.long.isolate(call.GetId(), own, callerTimeout(call)).startLarge(call)
@@ -121,9 +122,9 @@ func (a *arrival) startAll(calls []*consensusv1.Call) {
 		switch r := own.start(call); {
 		case r.call == nil:
 		case r.wait == waitRevision:
-			local = append(local, r)
+			local = append(slices.Grow(local, len(calls)-i), r)
 		default:
-			round = append(round, r)
+			round = append(slices.Grow(round, len(calls)-i), r)
 		}
 	}
 	if len(local) > 0 {
@@ -217,7 +218,7 @@ func (a *arrival) start(call *consensusv1.Call) read {
 	var work work
 	err := d.admit(call, a.origin, a.role)
 	if err == nil {
-		work, err = d.parse(call)
+		work, err = d.parserOf(call)(call) // unlike parse, this needs no frame with a copy of the work
 	}
 	if errors.Is(err, writeguard.ErrFull) || errors.Is(err, writeguard.ErrCompacting) {
 		work.full, err = err, nil // only a permitted write may raise the alarm or wait
@@ -228,15 +229,15 @@ func (a *arrival) start(call *consensusv1.Call) read {
 	case err != nil:
 		a.answer(call, d.backend.Failed(a.ctx, call, err))
 	case work.read == nil && work.keys == (keyRead{}), d.leaderDecides(call):
-		a.executeIfAllowed(call, work)
+		a.executeIfAllowed(call, &work)
 	default: // run checks the permission, against the snapshot that answers the read
-		return a.startRead(call, work)
+		return a.startRead(call, &work)
 	}
 	return read{}
 }
 
 // execute starts work for a caller that has the permission.
-func (a *arrival) execute(call *consensusv1.Call, w work, id authorize.Identity) {
+func (a *arrival) execute(call *consensusv1.Call, w *work, id authorize.Identity) {
 	d := a.dispatcher
 	switch change, serve := w.change, w.serve; {
 	case w.full != nil:

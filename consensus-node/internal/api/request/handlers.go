@@ -102,10 +102,17 @@ func (d *Dispatcher) handler(method consensusv1.Method) handler {
 	return d.handlers[method]
 }
 
-func (d *Dispatcher) parse(call *consensusv1.Call) (work, error) {
+func (d *Dispatcher) parse(call *consensusv1.Call) (work, error) { return d.parserOf(call)(call) }
+
+// parserOf returns the function that parses a call.
+func (d *Dispatcher) parserOf(call *consensusv1.Call) parseFunc {
 	if parse := d.handler(call.GetMethod()).parse; parse != nil {
-		return parse(call)
+		return parse
 	}
+	return parseUnknown
+}
+
+func parseUnknown(call *consensusv1.Call) (work, error) {
 	return work{}, status.Errorf(codes.Unimplemented, "%s is not supported by this consensus-node", call.GetMethod())
 }
 
@@ -173,6 +180,9 @@ type work struct {
 	// serve runs on its own goroutine until the call's timeout, and returns the answer.
 	serve func(context.Context, authorize.Identity) *consensusv1.Answer
 }
+
+// clone returns a copy for another goroutine, so that the work of an ordinary call can stay on its stack.
+func (w *work) clone() *work { return new(*w) }
 
 // decoded adapts a function that takes the decoded request.
 func decoded[T any, M backend.Message[T]](parse func(*consensusv1.Call, M) (work, error)) parseFunc {

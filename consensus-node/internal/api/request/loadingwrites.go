@@ -25,7 +25,7 @@ const (
 func alone(op *pb.RequestOp) *pb.TxnRequest { return &pb.TxnRequest{Success: []*pb.RequestOp{op}} }
 
 // submitLoading is submit for a write that has work.returns. It does not block.
-func (a *arrival) submitLoading(call *consensusv1.Call, w work) {
+func (a *arrival) submitLoading(call *consensusv1.Call, w *work) {
 	d := a.dispatcher
 	if size, ok := d.measureFew(w.returns); ok && !d.mustDecide(size) {
 		if size == (mvcc.Size{}) {
@@ -40,7 +40,7 @@ func (a *arrival) submitLoading(call *consensusv1.Call, w work) {
 			return
 		}
 	}
-	go a.long.isolate(call.GetId(), a, 0).submitWhenFree(call, w)
+	go a.long.isolate(call.GetId(), a, 0).submitWhenFree(call, w.clone())
 }
 
 // measureFew returns the size of a write, unless that means visiting many keys.
@@ -62,7 +62,7 @@ func (d *Dispatcher) measureFew(write *pb.TxnRequest) (_ mvcc.Size, ok bool) {
 }
 
 // submitWhenFree measures a write as a long read, and submits it once it has its memory.
-func (a *arrival) submitWhenFree(call *consensusv1.Call, w work) {
+func (a *arrival) submitWhenFree(call *consensusv1.Call, w *work) {
 	d := a.dispatcher
 	size, ok := d.measureFew(w.returns)
 	if !ok {
@@ -109,7 +109,7 @@ func (d *Dispatcher) mustDecide(size mvcc.Size) bool {
 //
 // It holds the whole queue from before the evaluation. Otherwise rival transactions would all be measured
 // by the branch of the winner, and then take the large one together.
-func (a *arrival) submitSmallBranch(call *consensusv1.Call, w work) bool {
+func (a *arrival) submitSmallBranch(call *consensusv1.Call, w *work) bool {
 	d := a.dispatcher
 	capacity := d.LongReads.Memory.Capacity()
 	release := a.hold(call, capacity)

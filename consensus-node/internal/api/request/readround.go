@@ -21,6 +21,8 @@ type readRound struct {
 	mu      sync.Mutex
 	waiting []read
 	running int // goroutines that answer rounds
+	// lastSize is the number of reads in the latest round. The next one starts with that capacity.
+	lastSize int
 	// fastest is the shortest of the recent waits for a read index, and next that of the latest of them.
 	fastest, next time.Duration
 	observed      int
@@ -32,7 +34,11 @@ func (q *readRound) add(reads []read) (begin bool) {
 	defer q.mu.Unlock()
 	// If reads are waiting and there is room, a goroutine has been started for them.
 	begin = len(q.waiting) == 0 && q.running < min(1+int(q.fastest/roundEvery), roundsMax)
-	if q.waiting = append(q.waiting, reads...); begin {
+	if q.waiting == nil {
+		q.waiting = make([]read, 0, max(q.lastSize, len(reads)))
+	}
+	q.waiting = append(q.waiting, reads...)
+	if begin {
 		q.running++
 	}
 	return begin
@@ -43,8 +49,11 @@ func (q *readRound) take() []read {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	reads := q.waiting
-	if q.waiting = nil; len(reads) == 0 {
+	q.waiting = nil
+	if len(reads) == 0 {
 		q.running--
+	} else {
+		q.lastSize = len(reads)
 	}
 	return reads
 }

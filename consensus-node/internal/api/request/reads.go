@@ -54,7 +54,7 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 // startRead decides what a read must wait for. It returns the read if that can share a snapshot with others: the
 // caller passes it to runLocal if it has waitRevision, and otherwise to joinRound. Any other read is started or
 // redirected here, and the result is zero.
-func (a *arrival) startRead(call *consensusv1.Call, w work) read {
+func (a *arrival) startRead(call *consensusv1.Call, w *work) read {
 	d := a.dispatcher
 	r := read{arrival: a, call: call, keys: w.keys, run: w.read, long: w.long || w.keys.visitsMany(d.backend.Node.Keys(), call)}
 	r.memory = w.memory

@@ -18,7 +18,7 @@ import (
 const largeWrite = 4 << 10
 
 // submit queues a write and answers it when its outcome is known.
-func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w work) {
+func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 	growth, err := d.leases.reserve(w.leased)
 	if err != nil {
 		a.answer(call, d.backend.Failed(a.ctx, call, err))

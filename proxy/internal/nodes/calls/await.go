@@ -30,8 +30,8 @@ func (a *attempts) ask(to routing.Candidate, table *routing.Table) (*consensusv1
 		return nil, outcomeOf(err)
 	}
 	select {
-	case result := <-r.done: // most reads in the node's own process are answered before launch returns
-		return a.judge(result)
+	case f := <-r.done: // most reads in the node's own process are answered before launch returns
+		return a.judge(f)
 	default:
 		return a.await(r, table)
 	}
@@ -72,8 +72,8 @@ func (a *attempts) await(r *round, table *routing.Table) (*consensusv1.Answer, r
 		giveUpAt := earlier(settleBy, a.quorumLostAt(table))
 		r.timer.Reset(time.Until(earlier(a.over, earlier(hedgeAt, giveUpAt))))
 		select {
-		case result := <-r.done:
-			if answer, outcome, last := a.land(r, result); last {
+		case f := <-r.done:
+			if answer, outcome, last := a.land(r, f); last {
 				return answer, outcome
 			}
 		case <-a.ctx.Done():
@@ -93,15 +93,16 @@ func (a *attempts) await(r *round, table *routing.Table) (*consensusv1.Answer, r
 }
 
 // land takes the result of one flight. last means that it ends the attempt.
-func (a *attempts) land(r *round, result result) (_ *consensusv1.Answer, _ routing.Outcome, last bool) {
-	if result.flight.landed = true; result.flight.ended {
+func (a *attempts) land(r *round, done *flight) (_ *consensusv1.Answer, _ routing.Outcome, last bool) {
+	done.landed = true
+	if done.ended {
 		return nil, routing.Lost, false
 	}
-	answer, outcome := a.judge(result)
+	answer, outcome := a.judge(done)
 	if outcome != routing.Answered {
 		return answer, outcome, r.live() == nil
 	}
-	for _, f := range r.flights[:slices.Index(r.flights, result.flight)] {
+	for _, f := range r.flights[:slices.Index(r.flights, done)] {
 		if !f.ended && a.call.Work != routing.Barrier && answer.GetCode() == 0 { // a barrier's hedge delay is too short to judge a node
 			a.client.config.Topology.Overtaken(f.Endpoint)
 		}
@@ -171,13 +172,14 @@ func (a *attempts) mayHedge(r *round, oldest *flight) bool {
 }
 
 // judge returns the outcome of a flight.
-func (a *attempts) judge(r result) (*consensusv1.Answer, routing.Outcome) {
-	f, answer, code := r.flight, r.answer, codes.Code(r.answer.GetCode())
+func (a *attempts) judge(f *flight) (*consensusv1.Answer, routing.Outcome) {
+	answer := f.answer
+	code := codes.Code(answer.GetCode())
 	f.ended = true
 	outcome := routing.Answered
 	switch {
-	case r.err != nil:
-		outcome = outcomeOf(r.err)
+	case f.err != nil:
+		outcome = outcomeOf(f.err)
 	case answer.GetNotProposed() && code == codes.ResourceExhausted:
 		outcome = routing.Full
 	case routing.Refused(a.call.Class, answer.GetNotProposed(), code, answer.GetMessage(), a.noLeaderIsFinal(f.Candidate)):

@@ -26,7 +26,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}
-	done := make(chan result, 1)
+	done := make(chan *flight, 1)
 	id, err := transport.Go(&consensusv1.Call{
 		Method: call.Method, Request: call.Request, SpanContext: call.SpanContext, RequireLeader: call.RequireLeader, IfNeeded: call.IfNeeded,
 		Credentials: call.Credentials, MinAuthVersion: uint64(c.config.Topology.Table().AuthVersion),

@@ -59,10 +59,10 @@ func TestTheOwnNodeHearsOfCancelledCalls(t *testing.T) {
 func TestSmallCallsFindCapacityBesideLargeOnes(t *testing.T) {
 	limits := batch.DefaultLimits()
 	node := &own{taker: &reading{}, limits: &limits}
-	_, err := node.Go(&consensusv1.Call{}, limits.QueueBytes, &flight{done: make(chan result, 1)})
+	_, err := node.Go(&consensusv1.Call{}, limits.QueueBytes, &flight{done: make(chan *flight, 1)})
 	require.NoError(t, err)
-	_, err = node.Go(&consensusv1.Call{}, 1<<20, &flight{done: make(chan result, 1)})
+	_, err = node.Go(&consensusv1.Call{}, 1<<20, &flight{done: make(chan *flight, 1)})
 	require.ErrorIs(t, err, batch.ErrFull)
-	_, err = node.Go(&consensusv1.Call{}, 100, &flight{done: make(chan result, 1)})
+	_, err = node.Go(&consensusv1.Call{}, 100, &flight{done: make(chan *flight, 1)})
 	require.NoError(t, err)
 }

@@ -103,11 +103,21 @@ func (c *Client) begin(ctx context.Context, call *Call) attempts {
 
 // try makes one attempt.
 func (a *attempts) try(table *routing.Table) (*consensusv1.Answer, routing.Outcome) {
-	var few [8]routing.Candidate // avoids an allocation in most clusters
-	if candidates := a.rank(table, few[:0]); len(candidates) > 0 {
-		return a.ask(candidates[0], table)
+	if to, ok := a.best(table); ok {
+		return a.ask(to, table)
 	}
 	return a.check(table)
+}
+
+// best begins an attempt, and returns its first candidate. It is separate from try so that the list of
+// candidates is off the stack while the attempt runs.
+func (a *attempts) best(table *routing.Table) (routing.Candidate, bool) {
+	var few [8]routing.Candidate // avoids an allocation in most clusters
+	candidates := a.rank(table, few[:0])
+	if len(candidates) == 0 {
+		return routing.Candidate{}, false
+	}
+	return candidates[0], true
 }
 
 // rank begins an attempt, and appends its candidates to list.

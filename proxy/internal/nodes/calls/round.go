@@ -23,35 +23,36 @@ type flight struct {
 	known topology.Position
 	// ended means that the call no longer waits for the flight, and landed that its result has been received.
 	ended, landed bool
-	done          chan<- result
+	// done receives the flight once its result is in answer and err.
+	done   chan<- *flight
+	answer *consensusv1.Answer
+	err    error
 	// began, departed and hedge are for the flight's stage.
 	began    stage.Time
 	departed stage.Mark
 	hedge    bool
 }
 
-type result struct {
-	flight *flight
-	answer *consensusv1.Answer
-	err    error
-}
-
 // Done implements batch.Waiter.
-func (f *flight) Done(answer *consensusv1.Answer, err error) { f.done <- result{f, answer, err} }
+func (f *flight) Done(answer *consensusv1.Answer, err error) {
+	f.answer = answer
+	f.err = err
+	f.done <- f
+}
 
 // round holds the flights of one attempt. A write has one. A read gets another whenever the hedge delay of the latest
 // has passed, and the first response wins.
 type round struct {
 	flights []*flight
 	first   flight
-	done    chan result
+	done    chan *flight
 	timer   *time.Timer
 	// abandoned is set if a result may still arrive, so that no other call can reuse the round.
 	abandoned bool
 }
 
 func newRound() *round {
-	r := &round{done: make(chan result, flightsMax), timer: time.NewTimer(time.Hour)}
+	r := &round{done: make(chan *flight, flightsMax), timer: time.NewTimer(time.Hour)}
 	r.timer.Stop()
 	return r
 }
@@ -87,7 +88,11 @@ func (r *round) abandon(f *flight) (sent bool) {
 
 // close reports whether a round without live flights can be reused.
 func (r *round) close() bool {
+	if r.abandoned {
+		return false
+	}
 	clear(r.flights)
 	r.flights = r.flights[:0]
-	return !r.abandoned
+	r.first.answer = nil // a pooled round must not retain a response
+	return true
 }
