@@ -26,10 +26,10 @@ import (
 
 const usage = `Usage: holdfast top [flags]
 
-Shows the busiest clients and key prefixes and the slowest requests of the last
-30 to 60 seconds, merged over all proxies, and the prefixes that use the most
-storage. On a terminal it refreshes until q or Ctrl-C. With auth it needs the
-root role.
+Shows the busiest clients and key prefixes of the last 30 to 60 seconds and the
+slowest requests of the last 5 minutes, merged over all proxies, and the
+prefixes that use the most storage. On a terminal it refreshes until q or
+Ctrl-C. With auth it needs the root role.
 
 `
 

@@ -139,7 +139,7 @@ type LoadReport struct {
 	// The clients and prefixes with the most calls, bytes or seconds (see Rates), in no order.
 	Clients  []*ClientLoad `protobuf:"bytes,1,rep,name=clients,proto3" json:"clients,omitempty"`
 	Prefixes []*PrefixLoad `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
-	// Slowest first.
+	// Slowest first. They cover the same time as the periods, except in older releases.
 	Slowest []*SlowRequest `protobuf:"bytes,3,rep,name=slowest,proto3" json:"slowest,omitempty"`
 	// Unary calls in consecutive periods of 5 seconds, newest first, for up to 5 minutes.
 	Periods []*Period `protobuf:"bytes,4,rep,name=periods,proto3" json:"periods,omitempty"`

@@ -71,6 +71,8 @@ type Recorder struct {
 	current, previous window
 	periods           []period // newest first; the first is incomplete
 	periodBegan       time.Time
+	// earlier has the slowest calls of each window before the current one, for as long as periods covers them.
+	earlier []slowCall
 	// secondBegan is the start of the current second, samples is the number of samples taken in it, and
 	// estimate is the number of calls that they stand for.
 	secondBegan time.Time
@@ -207,12 +209,19 @@ func (r *Recorder) advance(now time.Time) {
 		r.periodBegan = r.periodBegan.Add(passed * periodLength)
 	}
 	if passed := now.Sub(r.current.began); passed >= windowLength {
+		r.earlier = append(r.earlier, r.current.slowest...)
 		r.previous, r.current = r.current, newWindow(now)
 		if passed >= 2*windowLength {
 			r.previous = newWindow(now)
 		}
+		r.earlier = slices.DeleteFunc(r.earlier, r.tooOld)
 		r.slow.Store(0)
 	}
+}
+
+// tooOld reports whether a call ended before the oldest period.
+func (r *Recorder) tooOld(c slowCall) bool {
+	return r.periodBegan.Sub(c.ended) > periodsMax*periodLength
 }
 
 // Report returns the load as of now, with proxy as the name in its slow requests. idle is true if there was
@@ -229,10 +238,8 @@ func (r *Recorder) Report(now time.Time, proxy string) (report *statusv1.LoadRep
 		for prefix, e := range w.prefixes {
 			sum.prefixes.add(prefix, e.seen, perSecond)
 		}
-		for _, c := range w.slowest {
-			sum.slowest = append(sum.slowest, c.proto(now, proxy))
-		}
 	}
+	slowest := slices.DeleteFunc(slices.Concat(r.earlier, r.current.slowest), r.tooOld)
 	idle = len(sum.clients) == 0
 	for i, p := range r.periods[1:] {
 		total := sum.period(i)
@@ -243,6 +250,9 @@ func (r *Recorder) Report(now time.Time, proxy string) (report *statusv1.LoadRep
 		idle = idle && len(p) == 0
 	}
 	r.mu.Unlock()
+	for _, c := range slowest {
+		sum.slowest = append(sum.slowest, c.proto(now, proxy))
+	}
 	return sum.report(), idle
 }
 

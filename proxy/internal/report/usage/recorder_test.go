@@ -101,9 +101,13 @@ func TestSlowestRequestsAreMergedAndAgeOut(t *testing.T) {
 	require.InEpsilon(t, 20, merged.GetClients()[0].GetRates().GetCalls(), 0.001)
 
 	report, idle := a.Report(start.Add(2*windowLength), "a")
-	require.Empty(t, report.GetSlowest())
 	require.Empty(t, report.GetClients())
 	require.False(t, idle, "the history still has calls")
+	report, _ = a.Report(start.Add(periodsMax*periodLength), "a")
+	require.NotEmpty(t, report.GetPeriods()[periodsMax-1].GetCalls())
+	require.Len(t, report.GetSlowest(), slowestMax, "the chart still shows them")
+	report, _ = a.Report(start.Add((periodsMax+1)*periodLength), "a")
+	require.Empty(t, report.GetSlowest())
 	_, idle = a.Report(start.Add(time.Hour), "a")
 	require.True(t, idle)
 }

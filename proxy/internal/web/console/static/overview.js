@@ -97,7 +97,7 @@ export async function slow(page) {
   every(page, 2, async () => {
     /** @type {{incomplete: string, slowest: {ms: number, age: number, method: string, key: Shown, prefix?: Shown, client: Client, code: string, bytes: number, stage: string, trace: string}[]}} */
     const {incomplete, slowest} = await get(page, 'load');
-    redraw(page.main, card('slow', 'Slowest requests', incomplete || 'last minute, all proxies',
+    redraw(page.main, card('slow', 'Slowest requests', incomplete || 'last 5 minutes, all proxies',
       table(['#Took', '#Ago', 'Method', 'Key', 'Client', 'Result', '#Size', 'Longest stage', 'Trace'], slowest.map(s =>
         [`${number(s.ms)} ms`, `${s.age} s`, s.method, s.prefix ? rangeLink(s.prefix) : s.key.size > 0 && keyLink(s.key),
           client(s.client), s.code, bytes(s.bytes), s.stage, trace(s.trace)]),
