@@ -35,6 +35,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -281,6 +282,9 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 		Stamp:       func(entry *journalv1.Entry) { n.machine.Times.Stamp(entry, n.leads()) },
 	})
 	n.ring = outbox.NewRing(node.RingState(machine.View()), n.feedBufferBytes())
+	if _, off := n.deps.Tracers.(noop.TracerProvider); !off {
+		n.ring.Applied = &stage.Timeline{}
+	}
 	n.origin = outbox.Origin{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
 		status := n.raft.Status()
 		return outbox.Leadership{Term: status.Term, Leader: status.Leader}

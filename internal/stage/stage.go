@@ -26,13 +26,18 @@ const (
 	ApplyWait   = "apply_wait"
 	Attempt     = "attempt"
 	Backoff     = "backoff"
+	Bus         = "bus"
+	CatchUp     = "catch_up"
 	Check       = "check"
+	ClientRead  = "client_read"
 	Commit      = "commit"
 	Compaction  = "compaction"
 	Encode      = "encode"
 	Fsync       = "fsync"
 	Handle      = "handle"
 	Hedge       = "hedge"
+	Hub         = "hub"
+	HubChange   = "hub_change"
 	LeaderWait  = "leader_wait"
 	LeaseOwner  = "lease_owner"
 	LockWait    = "lock_wait"
@@ -48,6 +53,12 @@ const (
 	Transit     = "transit"
 	// Queue is followed by the name of the queue.
 	Queue = "queue:"
+)
+
+// The services that report stages to a proxy.
+const (
+	NodeService = "consensus-node"
+	HubService  = "watch-hub"
 )
 
 // Time is a reading of this process's monotonic clock. The zero Time means "not yet".
@@ -84,6 +95,8 @@ type Stage struct {
 	// that is no member. Without either, the stage belongs to the process that recorded it.
 	Member   uint64
 	Instance string
+	// Service is the service that has spent the time, if it is not the one that has recorded the stage.
+	Service string
 	// End is 0 while the stage lasts.
 	Start, End Time
 	// Outcome says how the stage ended, if it can end in several ways.
@@ -107,6 +120,17 @@ type Stage struct {
 
 // Duration returns the length of a stage that has ended.
 func (s *Stage) Duration() time.Duration { return s.End.Sub(s.Start) }
+
+// Extend adds a child that lasts from the end of s until a time, which becomes the end of s. It does nothing unless
+// that time is later.
+func (s *Stage) Extend(child Stage, until Time) {
+	if until > s.End {
+		child.Start = s.End
+		child.End = until
+		s.Children = append(s.Children, child)
+		s.End = until
+	}
+}
 
 // Settled returns a deep copy of a stage that has ended. In the copy, children are sorted by their
 // start, lie within their parent, and include those of Inner and Reported.

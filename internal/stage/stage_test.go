@@ -33,7 +33,9 @@ func TestANodesStagesArePlacedWithoutItsClock(t *testing.T) {
 	inNode = inNode.Settled()
 	require.Equal(t, []Stage{
 		{Name: Transit, Member: 7, Start: 100, End: 120},
-		{Name: Handle, Member: 7, Start: 120, End: 180, Children: []Stage{{Name: Fsync, Member: 7, Start: 130, End: 180}}},
+		{Name: Handle, Service: NodeService, Member: 7, Start: 120, End: 180, Children: []Stage{
+			{Name: Fsync, Service: NodeService, Member: 7, Start: 130, End: 180},
+		}},
 		{Name: Transit, Member: 7, Start: 180, End: 200},
 	}, Decode(inNode.Encode(), 100, 200))
 	require.Empty(t, Decode(nil, 100, 200), "an older node sends none")

@@ -46,7 +46,7 @@ func decode(m *consensusv1.Stage, arrival Time) Stage {
 	start := arrival + Time(m.GetStartNs())
 	s := Stage{
 		Name: m.GetName(), Member: m.GetMember(), Start: start, End: start + Time(m.GetDurationNs()),
-		Outcome: m.GetOutcome(), Repeats: int(m.GetRepeats()), Unneeded: m.GetUnneeded(),
+		Outcome: m.GetOutcome(), Repeats: int(m.GetRepeats()), Unneeded: m.GetUnneeded(), Service: NodeService,
 	}
 	s.Children = slices.Grow(s.Children, len(m.GetChildren()))
 	for _, child := range m.GetChildren() {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/internal/spanattr"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -142,7 +142,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 			"Comma-separated addresses or CIDR networks of load balancers. "+
 				"Their X-Forwarded-For header gives the client address for the audit log, traces and holdfast top.")
 		c.proxyProtocol.declare(f)
-		c.traceKeys = config.NewChoice(string(spans.FullKeys), string(spans.KeyPrefixes), string(spans.NoKeys))
+		c.traceKeys = config.NewChoice(string(spanattr.FullKeys), string(spanattr.KeyPrefixes), string(spanattr.NoKeys))
 		f.Var(c.traceKeys, "trace-keys",
 			"How much of a key traces show: up to 256 bytes, its first two segments, or nothing.")
 		c.keepalive.declare(f)
@@ -228,9 +228,9 @@ func (c *Config) listensOn(endpoint string) bool {
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }
 
 // shownKeys returns the value of --trace-keys.
-func (c *Config) shownKeys() spans.Keys {
+func (c *Config) shownKeys() spanattr.Keys {
 	if c.traceKeys == nil {
-		return spans.FullKeys
+		return spanattr.FullKeys
 	}
-	return spans.Keys(c.traceKeys.String())
+	return spanattr.Keys(c.traceKeys.String())
 }

@@ -22,6 +22,7 @@ import (
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
@@ -40,6 +41,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/overview"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -200,10 +202,13 @@ func (d Dependencies) listen(ctx context.Context, urls *config.URLs) ([]net.List
 // wire creates the components and connects them.
 func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	var tracer trace.Tracer
+	var written *stage.Timeline
 	if _, off := deps.Tracers.(noop.TracerProvider); deps.Tracers != nil && !off {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/proxy")
+		written = &stage.Timeline{}
 	}
 	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, EnforcesAuth: true, Zone: p.config.Zone}
+	self.TraceKeys = string(p.config.shownKeys())
 	if len(listeners) > 0 {
 		self.Address = listeners[0].Addr().String()
 	}
@@ -232,6 +237,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.observer = edge.NewObserver(p.metrics, tracer)
 	p.hubs = fanout.NewHubs(fanout.HubsConfig{
 		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: p.observer, Memory: deps.Memory, Log: p.log,
+		Written: written,
 	})
 	p.fresh = freshness.New(freshness.Config{Hubs: p.hubs, Topology: p.topology, Calls: p.calls, Log: p.log})
 	p.http = httpapi.New(httpapi.Config{Calls: p.calls, Topology: p.topology, Prober: p.prober, Freshness: p.fresh, Metrics: deps.Metrics})
@@ -245,6 +251,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	events := fanout.NewMemory(deps.Memory, responses.Tracker)
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
 	roots, _ := deps.Tracers.(edge.RootSampler)
+	others, _ := deps.Tracers.(spans.OtherTracers)
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
 	p.edge = edge.New(edge.Config{
@@ -254,7 +261,8 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		}),
 		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders, Stream: movableKeepAlives,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),
-		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: p.config.shownKeys(), Roots: roots,
+		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: spans.Keys(p.config.shownKeys()),
+		Roots: roots, Others: others, Written: written,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
 			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log, Opened: movableWatches,

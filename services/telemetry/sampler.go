@@ -19,6 +19,7 @@ const keptKey = "holdfast.kept"
 // because even a span that is not sampled would cost it several percent of a call's CPU time.
 type provider struct {
 	*sdk.TracerProvider
+	*others
 	roots sdk.Sampler
 }
 

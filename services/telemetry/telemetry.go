@@ -64,6 +64,7 @@ type Telemetry struct {
 	sdk      *sdk.TracerProvider // nil while tracing is off
 	exporter sdk.SpanExporter
 	spans    spanCounts
+	others   *others
 }
 
 // Start sets up tracing without waiting for the receiver, which may be unavailable at any time. An
@@ -92,25 +93,35 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 	t := &Telemetry{exporter: exporter}
 	sampler, roots := newEnvironment(config).samplers(config)
 	t.sdk = t.newProvider(config, sampler)
-	t.provider = provider{t.sdk, roots}
+	t.provider = provider{t.sdk, t.others, roots}
 	hasExemplars.Store(true)
 	return t, nil
 }
 
+// newProvider returns the provider of this process, and lets t.others share its queue and sampler.
 func (t *Telemetry) newProvider(config Config, sampler sdk.Sampler) *sdk.TracerProvider {
+	self := newResource(config)
+	name, _ := self.Set().Value("service.name")
+	queue := newSpanQueue(t.exporter, &t.spans, newEnvironment(config))
+	shared := []sdk.TracerProviderOption{sdk.WithSpanProcessor(queue), sdk.WithSampler(sampler)}
+	t.others = &others{options: shared, name: name.AsString()}
+	return sdk.NewTracerProvider(append(shared, sdk.WithResource(self))...)
+}
+
+func newResource(config Config) *resource.Resource {
 	attrs := append(attributes(config), resource.Environment().Attributes()...) // for a repeated key, the last value wins
-	// One invalid string would make every export fail.
-	for i, a := range attrs {
-		attrs[i] = a.Key.String(strings.ToValidUTF8(a.Value.AsString(), "?"))
-	}
 	if config.FixedName {
 		attrs = append(attrs, attribute.String("service.name", config.ServiceName))
 	}
-	env := newEnvironment(config)
-	return sdk.NewTracerProvider(
-		sdk.WithSpanProcessor(newSpanQueue(t.exporter, &t.spans, env)),
-		sdk.WithResource(resource.NewSchemaless(attrs...)),
-		sdk.WithSampler(sampler))
+	return resource.NewSchemaless(validStrings(attrs)...)
+}
+
+// validStrings makes the values valid UTF-8 and returns attrs. One invalid string would make every export fail.
+func validStrings(attrs []attribute.KeyValue) []attribute.KeyValue {
+	for i, a := range attrs {
+		attrs[i] = a.Key.String(strings.ToValidUTF8(a.Value.AsString(), "?"))
+	}
+	return attrs
 }
 
 func attributes(config Config) []attribute.KeyValue {

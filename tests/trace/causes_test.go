@@ -67,6 +67,10 @@ func newRig(t *testing.T, split bool, flags []string) *rig {
 	if split {
 		start, members = framework.Split, []string{"n1", "n2", "n3"}
 		options.Without = []string{"hub2", "lease2"}
+		world.Current().Machine("hub1").SetClock(-time.Hour)
+		if slices.Contains(flags, rarely) {
+			options.Extra["lease1"] = []string{rarely}
+		}
 	}
 	for i, name := range members {
 		options.Extra[name] = []string{"--avoid-degraded-members=false", "--auto-membership"} // a slow leader stays
@@ -180,6 +184,9 @@ func slowLeaderDisk(t *testing.T, r *rig) {
 	slowDisks(3*slowSync, r.followers[1])
 	spans := r.explains(t, func() { r.put(t, key) }, "fsync", r.leader)
 	require.Contains(t, only(t, named(spans, "handle "+r.leader)).events, "ack "+r.followers[1])
+	for stage, part := range map[string]string{"attempt": "proxy", "handle": "consensus-node", "fsync": "consensus-node"} {
+		require.Equal(t, part, only(t, named(spans, stage+" "+r.leader)).part(), stage)
+	}
 
 	load, err := statusv1.NewUsageClient(r.client.ActiveConnection()).Load(bounded(t), &statusv1.LoadRequest{})
 	require.NoError(t, err)

@@ -96,6 +96,26 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 	})
 }
 
+func TestATransactionIsFoundByTheKeysThatItWrote(t *testing.T) {
+	eachShape(t, nil, func(t *testing.T, r *rig) {
+		put := func(key string) clientv3.Op { return clientv3.OpPut(key, "v") }
+		exists := clientv3.Compare(clientv3.Version("compared"), ">", 0)
+		_, err := r.client.Txn(bounded(t)).If(exists).Then(put("skipped")).Else(
+			clientv3.OpGet("read"), put("put"), clientv3.OpDelete("first"),
+			clientv3.OpTxn(nil, []clientv3.Op{put("then")}, []clientv3.Op{put("not else")}),
+			clientv3.OpTxn([]clientv3.Cmp{exists}, []clientv3.Op{put("not then")}, []clientv3.Op{put("else")}),
+		).Commit()
+		require.NoError(t, err)
+		spans := named(r.collector.all(), "etcdserverpb.KV/Txn")
+		for _, key := range []string{"compared", "put", "first", "then", "else"} {
+			require.Len(t, search(spans, "holdfast.key", key), 1, key)
+		}
+		for _, key := range []string{"skipped", "read", "not else", "not then"} {
+			require.Empty(t, search(spans, "holdfast.key", key), key)
+		}
+	})
+}
+
 func TestTheStepsOfALockNestAndKeysCanBeLeftOut(t *testing.T) {
 	eachShape(t, []string{"--trace-keys=none"}, func(t *testing.T, r *rig) {
 		r.holdLock(t)

@@ -29,7 +29,8 @@ type span struct {
 	start, end          time.Duration
 	failed              bool
 	events              []string
-	links               []string // span ids, each of the same trace unless it says so
+	fields              []*commonv1.KeyValue // of all events
+	links               []string             // span ids, each of the same trace unless it says so
 }
 
 // part is which of our services made the span, in split and in standalone alike.
@@ -107,6 +108,7 @@ func (r *receiver) Export(_ context.Context, request *collectorv1.ExportTraceSer
 				}
 				for _, event := range s.GetEvents() {
 					got.events = append(got.events, event.GetName())
+					got.fields = append(got.fields, event.GetAttributes()...)
 				}
 				for _, link := range s.GetLinks() {
 					name := hex.EncodeToString(link.GetSpanId())
@@ -182,6 +184,14 @@ func (r *receiver) all() []span {
 // having returns the spans with a value of an attribute.
 func having(spans []span, attribute, value string) []span {
 	return slices.DeleteFunc(slices.Clone(spans), func(s span) bool { return s.get(attribute) != value })
+}
+
+// search returns the spans that Jaeger finds for a tag: it may be an attribute of the span or of one of its events.
+func search(spans []span, tag, value string) []span {
+	matches := func(a *commonv1.KeyValue) bool { return text([]*commonv1.KeyValue{a}, tag) == value }
+	return slices.DeleteFunc(slices.Clone(spans), func(s span) bool {
+		return !slices.ContainsFunc(slices.Concat(s.attributes, s.fields), matches)
+	})
 }
 
 // named returns the spans with a name.

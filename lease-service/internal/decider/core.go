@@ -230,6 +230,7 @@ func (c *Core) granted(now time.Duration, id, ttlS int64, span []byte, events []
 	// Another instance may have acknowledged a keepalive for this lease, mistaking it for an
 	// earlier one with the same ID.
 	c.clocks.Start(id, expiry.Deadline(c.base(now, id), ttlS))
+	c.clocks.NoteRenewal(now, id, expiry.ByGrant)
 	return append(events, event)
 }
 
@@ -335,6 +336,7 @@ func (c *Core) restore(now, since time.Duration) {
 
 func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
 	c.clocks.Start(lease.ID, c.takeOverDeadline(now, lease))
+	c.clocks.NoteRenewal(now, lease.ID, expiry.UnknownRenewal)
 	c.clocks.Raise(now, lease.ID, expiry.Moved)
 	c.blocks.reapply(lease.ID)
 }

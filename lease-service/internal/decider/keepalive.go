@@ -48,6 +48,7 @@ func (c *Core) KeepAlive(now, arrived time.Duration, id int64) (Verdict, int64) 
 		return Wait, 0
 	}
 	c.clocks.Renew(id, expiry.Deadline(now, lease.TTLS))
+	c.clocks.NoteRenewal(now, id, expiry.ByKeepAlive)
 	return Known, lease.TTLS
 }
 

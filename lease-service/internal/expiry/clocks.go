@@ -40,6 +40,9 @@ type Lease struct {
 	State      State
 	// Recording is set while a checkpoint may be in flight.
 	Recording bool
+	// renewedMs is the time of renewal. It wraps around, so that the two fields fit into padding.
+	renewal   Renewal
+	renewedMs uint32
 	// Deadline is valid in Live, Stopped and Deciding.
 	Deadline time.Duration
 	// Limit is when the checkpoint runs out. It is valid in every state while RemainingS is not 0.

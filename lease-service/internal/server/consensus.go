@@ -135,11 +135,14 @@ func (c *consensusClient) readPage(ctx context.Context, after int64, least uint6
 	})
 }
 
-func (c *consensusClient) expire(ctx context.Context, decision decider.Decision) (*consensusv1.ExpireLeasesResponse, error) {
+// expire proposes a decision, and asks for the keys of its first traced leases.
+func (c *consensusClient) expire(
+	ctx context.Context, decision decider.Decision, traced int,
+) (*consensusv1.ExpireLeasesResponse, error) {
 	return call(ctx, c, "expire leases at", proposeTimeout, func(ctx context.Context, node nodeclient.Node) (*consensusv1.ExpireLeasesResponse, error) {
 		response, err := node.ExpireLeases(telemetry.Outgoing(ctx), &consensusv1.ExpireLeasesRequest{
 			Ids: decision.IDs, Epoch: decision.Epoch, Name: c.instance.GetName(), Incarnation: c.instance.GetIncarnation(),
-			DecidedSequence: decision.Sequence,
+			DecidedSequence: decision.Sequence, Traced: uint32(traced),
 		})
 		if err == nil && len(response.GetOutcomes()) != len(decision.IDs) {
 			err = fmt.Errorf("server: got %d outcomes for %d expiries", len(response.GetOutcomes()), len(decision.IDs))

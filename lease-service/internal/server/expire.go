@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
-	"go.opentelemetry.io/otel/trace"
-
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -51,7 +48,9 @@ func (s *Service) runTicks(ctx context.Context) error {
 
 func (s *Service) tick(ctx context.Context) {
 	now := s.cfg.Clock.Now()
+	state, _ := s.cfg.Nodes.State()
 	s.mu.Lock()
+	s.expiries.followProxies(state)
 	if s.core.Tick(now) {
 		s.cfg.Logger.Warn("process was paused; keepalives are suspended until a new heartbeat is confirmed")
 		signal(s.beatNow)
@@ -59,10 +58,10 @@ func (s *Service) tick(ctx context.Context) {
 	var events []decider.Event
 	if decision := s.decideLocked(now); len(decision.IDs) > 0 {
 		s.deciding = true
-		deciding, span := s.begin(ctx, decision)
+		deciding, traced := s.expiries.begin(ctx, now, s.core, decision)
 		var encoded []byte
-		if span.IsRecording() {
-			encoded = telemetry.EncodeSpanContext(span.SpanContext())
+		if traced.root.IsRecording() {
+			encoded = telemetry.EncodeSpanContext(traced.root.SpanContext())
 		}
 		sequence, _ := s.core.Sequence()
 		for _, id := range decision.IDs {
@@ -71,7 +70,7 @@ func (s *Service) tick(ctx context.Context) {
 				Kind: leasev1.Kind_KIND_EXPIRING, Lease: id, Sequence: sequence, TTLS: lease.TTLS, Revision: s.revision, Span: encoded,
 			})
 		}
-		s.work.Go(func() { s.expire(deciding, span, decision) })
+		s.work.Go(func() { s.expire(deciding, traced, decision) })
 	}
 	s.tidyLocked(ctx, now)
 	s.revisitLocked()
@@ -131,25 +130,14 @@ func (s *Service) tidyLocked(ctx context.Context, now time.Duration) {
 	s.checkpointsLocked(ctx, now)
 }
 
-// begin starts the trace of an expiry, which covers the proposal, the lease events and the watch
-// events. The caller ends the span.
-func (s *Service) begin(ctx context.Context, decision decider.Decision) (context.Context, trace.Span) {
-	ctx, span := s.cfg.Tracer.Start(ctx, "expire leases", trace.WithSpanKind(trace.SpanKindClient))
-	if span.IsRecording() {
-		span.SetAttributes(attribute.Int("holdfast.lease.count", len(decision.IDs)), attribute.Int64("holdfast.lease.epoch", int64(decision.Epoch)))
-	}
-	return ctx, span
-}
-
 // expire proposes an expiry decision repeatedly until its outcome is known. Retrying is safe: no keepalive of
 // its leases was acknowledged since the decision, and if one attempt is rejected because the epoch changed or
 // the ID was granted again, all later ones are too. A read could not replace the retry, because it may miss a
 // proposal in flight.
-func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.Decision) {
-	defer span.End()
+func (s *Service) expire(ctx context.Context, traced expiryTrace, decision decider.Decision) {
 	began := s.cfg.Clock.Now()
 	for {
-		response, err := s.consensus.expire(ctx, decision)
+		response, err := s.consensus.expire(ctx, decision, len(traced.leases))
 		now := s.cfg.Clock.Now()
 		s.mu.Lock()
 		if err == nil {
@@ -162,9 +150,7 @@ func (s *Service) expire(ctx context.Context, span trace.Span, decision decider.
 			void := !s.core.Holds(now)
 			pause := s.pacing.next(now, len(decision.IDs), now-began, func() int { return s.core.Overdue(now) })
 			s.mu.Unlock()
-			if err != nil {
-				span.RecordError(err)
-			}
+			traced.end(response, err)
 			s.cfg.Metrics.outcomes(response.GetOutcomes())
 			if void {
 				signal(s.beatNow)

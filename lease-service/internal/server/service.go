@@ -79,6 +79,7 @@ type Service struct {
 	// CheckpointLeases calls that clear and record checkpoints.
 	deciding, settling, clearing, recording bool
 	pacing                                  pace
+	expiries                                expiryTracer
 
 	// learner is set while the instance stays passive because the member in its process is a learner.
 	learner atomic.Bool
@@ -108,6 +109,7 @@ func New(cfg Config) *Service {
 		relays:    relayPool{dial: cfg.Dial, open: map[string]*relay{}},
 		loaded:    make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 		waitingMax: cfg.Memory.Scale(waitingMax), streams: map[*stream]struct{}{},
+		expiries: newExpiryTracer(cfg.Tracer),
 	}
 	s.source.service = s
 	s.inbound.log, s.inbound.address = cfg.Logger, s.consensus.advertised

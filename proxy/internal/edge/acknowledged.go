@@ -26,6 +26,7 @@ func (h *highestRevision) raise(revision int64) {
 // so a proxy that can outlive the nodes also includes it in the check for rollbacks.
 func (e *Edge) acknowledge(revision int64) {
 	e.acknowledged.raise(revision)
+	e.config.Written.Pass(revision)
 	if e.config.Topology.Table().Own == "" {
 		e.config.Topology.Committed(revision)
 	}

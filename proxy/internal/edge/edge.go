@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
@@ -64,7 +65,10 @@ type Config struct {
 	Buffers *buffers.Pool
 	// Tracer creates the server spans. If nil, tracing is disabled.
 	Tracer trace.Tracer
-	Roots  RootSampler // may be nil
+	Roots  RootSampler        // may be nil
+	Others spans.OtherTracers // may be nil
+	// Written is fanout.HubsConfig.Written.
+	Written *stage.Timeline
 	// Unary and Stream, if not nil, intercept every call before it is routed; see Chain. The request
 	// of a unary call of etcd's API is a *Request.
 	Unary  grpc.UnaryServerInterceptor
@@ -82,7 +86,11 @@ type Edge struct {
 
 // New returns an Edge.
 func New(config Config) *Edge {
-	return &Edge{config: config, kept: newKeptLimits(config.Tracer)}
+	e := &Edge{config: config, kept: newKeptLimits(config.Tracer)}
+	if e.kept != nil && config.Written != nil {
+		config.Watches.TraceLate(lateTracer{e}, config.SlowAfter)
+	}
+	return e
 }
 
 // Register adds each method of etcd's API that has a route to the chain. The others get gRPC's own

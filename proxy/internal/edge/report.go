@@ -8,13 +8,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/spanattr"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -29,26 +29,20 @@ const (
 	keptSlow     = "slow"
 	keptFailed   = "failed"
 	keptRejected = "rejected"
-
-	keptPerSecond, keptBurst = 10, 100
+	keptLate     = "late"
 )
-
-// keptFor returns the option with which the sampler of package telemetry accepts any span, unless its ratio is 0.
-func keptFor(reason string) trace.SpanStartOption {
-	return trace.WithAttributes(attribute.String("holdfast.kept", reason))
-}
 
 // newKeptLimits returns the limit for each reason, or nil if the tracer, which may be nil, keeps no traces.
 func newKeptLimits(tracer trace.Tracer) map[string]*rate.Limiter {
 	if tracer == nil {
 		return nil
 	}
-	if _, probe := tracer.Start(context.Background(), "probe", keptFor(keptSlow)); !probe.IsRecording() {
+	if _, probe := tracer.Start(context.Background(), "probe", spanattr.Kept(keptSlow)); !probe.IsRecording() {
 		return nil // the probe is never ended, and so never exported
 	}
 	limits := map[string]*rate.Limiter{}
-	for _, reason := range []string{keptSlow, keptFailed, keptRejected} {
-		limits[reason] = rate.NewLimiter(keptPerSecond, keptBurst)
+	for _, reason := range []string{keptSlow, keptFailed, keptRejected, keptLate} {
+		limits[reason] = rate.NewLimiter(spanattr.KeptPerSecond, spanattr.KeptBurst)
 	}
 	return limits
 }
@@ -140,7 +134,7 @@ func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err e
 	if !parent.IsValid() { // a node may have logged this trace ID
 		parent = parent.WithTraceID(r.traceID)
 	}
-	out.span = e.startSpan(r, parent, keptFor(reason))
+	out.span = e.startSpan(r, parent, spanattr.Kept(reason))
 }
 
 // loggedRequest returns the encoded request, and the method by which the slow log finds its key. The name of a
@@ -179,6 +173,14 @@ func (e *Edge) describe(r *record, span trace.Span, err error) {
 			attrs = append(attrs, spans.Response(method, x.reply.Data, r.responseBytes, x.reply.Revision)...)
 		}
 	}
+	if x.call.Method == consensusv1.Method_METHOD_TXN {
+		var response []byte
+		if err == nil {
+			response = x.reply.Data
+		}
+		received := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.received))
+		shown.List(span, "write", spans.WrittenKeys(x.call.Request, response), received)
+	}
 	var login pb.AuthenticateRequest // only an accepted name is certain not to be a mistyped password
 	loggedIn := x.call.Method == consensusv1.Method_METHOD_AUTHENTICATE && err == nil
 	if loggedIn && proto.Unmarshal(x.call.Request, &login) == nil {
@@ -206,7 +208,9 @@ func (e *Edge) writeSoon(ctx context.Context, out report, incomplete bool) {
 func (e *Edge) writeReport(out *report) {
 	whole := out.whole.Settled()
 	longest, took := whole.Longest()
-	writer := spans.Writer{Tracer: e.config.Tracer, Keys: e.config.TraceKeys, Member: e.memberOf, Now: out.now}
+	writer := spans.Writer{
+		Tracer: e.config.Tracer, Others: e.config.Others, Keys: e.config.TraceKeys, Member: e.memberOf, Now: out.now,
+	}
 	var exported trace.SpanContext
 	if out.span != nil {
 		exported = out.span.SpanContext()
@@ -226,12 +230,12 @@ func (e *Edge) writeReport(out *report) {
 // memberOf returns the name of the process that a stage belongs to.
 func (e *Edge) memberOf(s *stage.Stage) string {
 	if s.Member == 0 {
-		return spans.Text(cmp.Or(s.Instance, e.config.Name))
+		return spanattr.Text(cmp.Or(s.Instance, e.config.Name))
 	}
 	state, _ := e.config.Topology.State()
 	for i := range state.Members {
 		if m := &state.Members[i]; m.ID == s.Member && m.Name != "" {
-			return spans.Text(m.Name)
+			return spanattr.Text(m.Name)
 		}
 	}
 	return strconv.FormatUint(s.Member, 16)

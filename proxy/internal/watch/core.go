@@ -158,7 +158,7 @@ type entry struct {
 // isAnswer reports whether e responds to a client request.
 func (e *entry) isAnswer() bool { return e.control != nil || e.creates != nil || e.all }
 
-// Watch is one client watch. Only the Core may access fields other than Spec. There may be a great
+// Watch is one client watch. Only Spec may be used concurrently with the Core. There may be a great
 // many idle watches, so temporary state that few of them need is stored elsewhere.
 type Watch struct {
 	Spec
@@ -255,6 +255,18 @@ func (c *Core) Close() {
 	c.answers, c.bytes, c.live = 0, 0, 0
 	c.asked, c.due, c.wanted = 0, 0, false
 }
+
+// Replays reports whether the watch still needs revisions from before its creation.
+func (w *Watch) Replays() bool { return w.covered < w.sentRevision }
+
+// CatchesUp reports whether the watch has started in the past or been suspended, and has not caught up since.
+func (w *Watch) CatchesUp() bool { return w.catchesUp }
+
+// Registered reports whether reg is the watch's current registration.
+func (w *Watch) Registered(reg uint64) bool { return w.reg == reg }
+
+// Done reports whether the watch has ended and has no events left to send.
+func (w *Watch) Done() bool { return w.ended && w.last == nil }
 
 // position returns the revision up to which the watch needs nothing more from a hub.
 func (w *Watch) position() int64 {

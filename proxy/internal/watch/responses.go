@@ -18,6 +18,9 @@ type Response struct {
 	// Events is the number of events in the response. All events of a fragmented revision are
 	// counted in its first fragment.
 	Events int
+	// Watch is the watch of a response with events, and First the revision of the first one.
+	Watch *Watch
+	First int64
 }
 
 // Next returns the next response, or false if none is ready.
@@ -128,7 +131,7 @@ func (c *Core) events(w *Watch) Response {
 		bound = min(bound, c.limits.FragmentBytes)
 	}
 	bound -= wire.HeadBytesMax
-	response := Response{Parts: c.parts[:0], Held: c.held[:0]}
+	response := Response{Parts: c.parts[:0], Held: c.held[:0], Watch: w, First: w.sent() + 1}
 	size, last := 0, int64(0)
 	for r := w.first(); r != nil; r = w.first() {
 		to, n := fit(r, bound-size)
@@ -213,7 +216,7 @@ func (c *Core) nextFragment(w *Watch) Response {
 	head := c.head(w)
 	head.Header.Revision = c.fragmentRevision
 	head.Fragment = len(c.fragments) > 0
-	return Response{Head: head, Parts: parts, Held: []*wire.Events{events}}
+	return Response{Head: head, Parts: parts, Held: []*wire.Events{events}, Watch: w, First: c.fragmentRevision}
 }
 
 // sent updates the state for an outgoing response and resumes suspended watches if possible.

@@ -59,6 +59,7 @@ type Engine struct {
 	started chan struct{}
 	stopped chan struct{}
 	tasks   sync.WaitGroup
+	times   *times
 	// looking and lookingFew are semaphores for running lookups. lookingFew is reserved for lookups
 	// of at most fewKeys keys.
 	looking, lookingFew chan struct{}
@@ -96,6 +97,9 @@ func New(config Config) *Engine {
 	e := &Engine{
 		config: config, calls: make(chan func(), callsMax), started: make(chan struct{}), stopped: make(chan struct{}),
 		streams: map[uint64]*stream{}, scans: map[uint64]*scanTask{}, looking: make(chan struct{}, lookUpsMax-1), lookingFew: make(chan struct{}, 1),
+	}
+	if config.Tracer != nil {
+		e.times = &times{}
 	}
 	config.Memory.Track("hub_history", e.windowBytes.Load)
 	config.Memory.Track("hub_deliveries", e.queuedBytes.Load)
@@ -176,6 +180,7 @@ func (e *Engine) loop(ctx context.Context, failed <-chan error) error {
 			call()
 			e.takeMore()
 		case <-ticker.C():
+			e.times.running(len(e.calls) < callsMax/2)
 			e.core.Tick()
 			e.judge(time.Now())
 		case <-ready:
@@ -220,6 +225,7 @@ func (e *Engine) post(ctx context.Context, call func()) bool {
 func (e *Engine) receive(ctx context.Context, m *feedv1.Message, header bus.Header) {
 	e.post(ctx, func() {
 		started := time.Now()
+		e.times.running(false) // a delivery may be sent before a tick notices a stall
 		e.core.Receive(e.sawAuth(m))
 		e.trace(ctx, started, header)
 		e.following.Store(true)

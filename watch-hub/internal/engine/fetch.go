@@ -182,6 +182,7 @@ func (e *Engine) fill(ctx context.Context) {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
 			closed := make(chan bool, 1)
 			e.post(ctx, func() {
+				e.times.fetched(m)
 				e.core.Backfill(backfill, e.sawAuth(m))
 				e.trace(ctx, time.Now(), nil)
 				closed <- e.core.Stats().Position >= need.UpTo

@@ -7,6 +7,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -23,6 +24,7 @@ func (e *Engine) trace(ctx context.Context, started time.Time, header bus.Header
 		e.config.Metrics.revisions.Add(float64(len(d.Revisions)))
 		e.config.Metrics.deliveries.Add(float64(d.Deliveries))
 		if e.config.Tracer != nil {
+			e.times.received.PassAt(d.To, stage.At(started))
 			e.span(ctx, started, header, d)
 		}
 	}

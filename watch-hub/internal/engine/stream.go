@@ -165,6 +165,7 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 		}
 		response.Taken, response.HasLeader, response.Unfit = batch.Taken, e.hasLeader.Load(), s.unfit.Load()
 		response.AuthVersion = e.authVersion.Load()
+		response.Times = e.times.report(response.GetDeliveries())
 		if err := server.Send(response); err != nil {
 			return fmt.Errorf("engine: send: %w", err)
 		}

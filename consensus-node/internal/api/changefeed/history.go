@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
@@ -263,6 +264,12 @@ func (h *history) message(from, to int64, revisions []*feedv1.Revision) *feedv1.
 	message := h.source.ring.Cursor(h.source.publisher, h.bytesMax).Heartbeat()
 	message.PreviousRevision, message.LastRevision, message.Revisions = from, to, revisions
 	message.HeadRevision = max(message.GetHeadRevision(), to) // the store may briefly be ahead of the ring
+	if applied := h.source.ring.Applied; applied != nil && h.wanted == nil {
+		now := stage.Now()
+		for _, r := range revisions {
+			message.AgesNs = append(message.AgesNs, int64(now-applied.When(r.GetRevision(), now)))
+		}
+	}
 	return message
 }
 

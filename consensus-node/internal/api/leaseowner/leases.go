@@ -22,8 +22,8 @@ func (c *Coordinator) ExpireLeases(ctx context.Context, request *consensusv1.Exp
 		return nil, c.backend.MapError(ctx, "ExpireLeases", err)
 	}
 	pieces := splitExpiries(request.GetIds(), view.Leases.KeysUpTo)
+	response := &consensusv1.ExpireLeasesResponse{Keys: tracedKeys(view.Leases, request)}
 	view.Release()
-	response := &consensusv1.ExpireLeasesResponse{}
 	for _, ids := range pieces {
 		// An error also hides the outcomes of earlier pieces, so the owner retries all of them.
 		answer, err := c.expireLeases(ctx, request, ids)
@@ -31,6 +31,9 @@ func (c *Coordinator) ExpireLeases(ctx context.Context, request *consensusv1.Exp
 			return nil, err
 		}
 		response.Sequence, response.Outcomes = answer.GetSequence(), append(response.GetOutcomes(), answer.GetOutcomes()...)
+		if request.GetTraced() > 0 {
+			response.Revisions = append(response.Revisions, answer.GetRevisions()...)
+		}
 	}
 	return response, nil
 }

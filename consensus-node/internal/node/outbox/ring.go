@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
+	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
@@ -25,6 +26,9 @@ const leaseStepsMax = 1 << 16
 // Ring holds the newest changes in memory. It is safe for concurrent use, but calls to Append and
 // Reset must be serialized.
 type Ring struct {
+	// Applied, if it is set before the first Append, records when revisions are appended.
+	Applied *stage.Timeline
+
 	bytesMax int
 
 	mu        sync.Mutex
@@ -55,6 +59,7 @@ func NewRing(state State, bytesMax int) *Ring {
 // Append adds the changes of one or more entries. Revisions and lease changes must continue from
 // the current state without gaps. next is the state after them.
 func (r *Ring) Append(next State, runs []packed.Run, leases []*feedv1.LeaseChange) {
+	r.Applied.Pass(next.Head)
 	r.mu.Lock()
 	for _, run := range runs {
 		r.bytes += run.Memory()

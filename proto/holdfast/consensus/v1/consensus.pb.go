@@ -1556,6 +1556,8 @@ type Announcement struct {
 	// Set by a proxy that checks permissions for watches and keepalives. While auth is enabled, nodes
 	// refuse other proxies.
 	EnforcesAuth bool `protobuf:"varint,15,opt,name=enforces_auth,json=enforcesAuth,proto3" json:"enforces_auth,omitempty"`
+	// A proxy's --trace-keys, which lease-services follow. Older proxies omit it.
+	TraceKeys string `protobuf:"bytes,60,opt,name=trace_keys,json=traceKeys,proto3" json:"trace_keys,omitempty"`
 	// Set by a proxy that requires client certificates: hashes that identify the CAs that it trusts. Other
 	// processes warn if their peer ports accept the same certificates, or need none.
 	ClientAuthorities []uint64 `protobuf:"fixed64,30,rep,packed,name=client_authorities,json=clientAuthorities,proto3" json:"client_authorities,omitempty"`
@@ -1663,6 +1665,13 @@ func (x *Announcement) GetEnforcesAuth() bool {
 		return x.EnforcesAuth
 	}
 	return false
+}
+
+func (x *Announcement) GetTraceKeys() string {
+	if x != nil {
+		return x.TraceKeys
+	}
+	return ""
 }
 
 func (x *Announcement) GetClientAuthorities() []uint64 {
@@ -3084,8 +3093,10 @@ type ExpireLeasesRequest struct {
 	// Lease sequence of the table that the decision was based on. Leases granted later are
 	// rejected. 0 disables this check.
 	DecidedSequence uint64 `protobuf:"varint,5,opt,name=decided_sequence,json=decidedSequence,proto3" json:"decided_sequence,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The number of leases, from the first, that the response should describe for a trace. Older nodes ignore it.
+	Traced        uint32 `protobuf:"varint,6,opt,name=traced,proto3" json:"traced,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExpireLeasesRequest) Reset() {
@@ -3153,13 +3164,22 @@ func (x *ExpireLeasesRequest) GetDecidedSequence() uint64 {
 	return 0
 }
 
+func (x *ExpireLeasesRequest) GetTraced() uint32 {
+	if x != nil {
+		return x.Traced
+	}
+	return 0
+}
+
 type ExpireLeasesResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// Outcome per id, in order.
 	Outcomes []ExpireOutcome `protobuf:"varint,2,rep,packed,name=outcomes,proto3,enum=holdfast.consensus.v1.ExpireOutcome" json:"outcomes,omitempty"`
-	// Per id, the revision that deleted its keys; 0 if none did. Only the node's own audit log uses it.
-	Revisions     []int64 `protobuf:"varint,3,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	// Per id, the revision that deleted its keys; 0 if none did. A node sends it only if leases are traced.
+	Revisions []int64 `protobuf:"varint,3,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	// Per traced lease, its keys just before the expiry.
+	Keys          []*LeaseKeys `protobuf:"bytes,4,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3215,6 +3235,66 @@ func (x *ExpireLeasesResponse) GetRevisions() []int64 {
 	return nil
 }
 
+func (x *ExpireLeasesResponse) GetKeys() []*LeaseKeys {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+type LeaseKeys struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As many keys, and as much of each, as a span can show.
+	First         [][]byte `protobuf:"bytes,1,rep,name=first,proto3" json:"first,omitempty"`
+	Count         int64    `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseKeys) Reset() {
+	*x = LeaseKeys{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseKeys) ProtoMessage() {}
+
+func (x *LeaseKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseKeys.ProtoReflect.Descriptor instead.
+func (*LeaseKeys) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *LeaseKeys) GetFirst() [][]byte {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *LeaseKeys) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 type CheckpointLeasesRequest struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Checkpoints []*v1.LeaseCheckpoint  `protobuf:"bytes,1,rep,name=checkpoints,proto3" json:"checkpoints,omitempty"`
@@ -3231,7 +3311,7 @@ type CheckpointLeasesRequest struct {
 
 func (x *CheckpointLeasesRequest) Reset() {
 	*x = CheckpointLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3243,7 +3323,7 @@ func (x *CheckpointLeasesRequest) String() string {
 func (*CheckpointLeasesRequest) ProtoMessage() {}
 
 func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3256,7 +3336,7 @@ func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesRequest.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckpointLeasesRequest) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -3303,7 +3383,7 @@ type CheckpointLeasesResponse struct {
 
 func (x *CheckpointLeasesResponse) Reset() {
 	*x = CheckpointLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3395,7 @@ func (x *CheckpointLeasesResponse) String() string {
 func (*CheckpointLeasesResponse) ProtoMessage() {}
 
 func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3408,7 @@ func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesResponse.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckpointLeasesResponse) GetSequence() uint64 {
@@ -3347,7 +3427,7 @@ type ReadLeasesRequest struct {
 
 func (x *ReadLeasesRequest) Reset() {
 	*x = ReadLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3359,7 +3439,7 @@ func (x *ReadLeasesRequest) String() string {
 func (*ReadLeasesRequest) ProtoMessage() {}
 
 func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3372,7 +3452,7 @@ func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ReadLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReadLeasesRequest) GetIds() []int64 {
@@ -3393,7 +3473,7 @@ type ReadLeasesResponse struct {
 
 func (x *ReadLeasesResponse) Reset() {
 	*x = ReadLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3485,7 @@ func (x *ReadLeasesResponse) String() string {
 func (*ReadLeasesResponse) ProtoMessage() {}
 
 func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3498,7 @@ func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ReadLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadLeasesResponse) GetSequence() uint64 {
@@ -3546,7 +3626,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xfc\x03\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x9b\x04\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3556,7 +3636,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1b\n" +
 	"\tmember_id\x18\a \x01(\x04R\bmemberId\x12<\n" +
 	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\x12#\n" +
-	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12-\n" +
+	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12\x1d\n" +
+	"\n" +
+	"trace_keys\x18< \x01(\tR\ttraceKeys\x12-\n" +
 	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x12%\n" +
 	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
 	"\x04zone\x18\x11 \x01(\tR\x04zone\x12+\n" +
@@ -3693,17 +3775,22 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\aheld_us\x18\x05 \x01(\rH\x00R\x06heldUs\x88\x01\x01\x12\x16\n" +
 	"\x06fenced\x18\x06 \x01(\bR\x06fencedB\n" +
 	"\n" +
-	"\b_held_us\"\x9e\x01\n" +
+	"\b_held_us\"\xb6\x01\n" +
 	"\x13ExpireLeasesRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12)\n" +
-	"\x10decided_sequence\x18\x05 \x01(\x04R\x0fdecidedSequence\"\x92\x01\n" +
+	"\x10decided_sequence\x18\x05 \x01(\x04R\x0fdecidedSequence\x12\x16\n" +
+	"\x06traced\x18\x06 \x01(\rR\x06traced\"\xc8\x01\n" +
 	"\x14ExpireLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12@\n" +
 	"\boutcomes\x18\x02 \x03(\x0e2$.holdfast.consensus.v1.ExpireOutcomeR\boutcomes\x12\x1c\n" +
-	"\trevisions\x18\x03 \x03(\x03R\trevisions\"\xd5\x01\n" +
+	"\trevisions\x18\x03 \x03(\x03R\trevisions\x124\n" +
+	"\x04keys\x18\x04 \x03(\v2 .holdfast.consensus.v1.LeaseKeysR\x04keys\"7\n" +
+	"\tLeaseKeys\x12\x14\n" +
+	"\x05first\x18\x01 \x03(\fR\x05first\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\"\xd5\x01\n" +
 	"\x17CheckpointLeasesRequest\x12C\n" +
 	"\vcheckpoints\x18\x01 \x03(\v2!.holdfast.feed.v1.LeaseCheckpointR\vcheckpoints\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -3812,7 +3899,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -3851,17 +3938,18 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*LeaseHeartbeatResponse)(nil),   // 34: holdfast.consensus.v1.LeaseHeartbeatResponse
 	(*ExpireLeasesRequest)(nil),      // 35: holdfast.consensus.v1.ExpireLeasesRequest
 	(*ExpireLeasesResponse)(nil),     // 36: holdfast.consensus.v1.ExpireLeasesResponse
-	(*CheckpointLeasesRequest)(nil),  // 37: holdfast.consensus.v1.CheckpointLeasesRequest
-	(*CheckpointLeasesResponse)(nil), // 38: holdfast.consensus.v1.CheckpointLeasesResponse
-	(*ReadLeasesRequest)(nil),        // 39: holdfast.consensus.v1.ReadLeasesRequest
-	(*ReadLeasesResponse)(nil),       // 40: holdfast.consensus.v1.ReadLeasesResponse
-	nil,                              // 41: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	nil,                              // 42: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	nil,                              // 43: holdfast.consensus.v1.Topology.DegradedEntry
-	(*v1.View)(nil),                  // 44: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 45: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 46: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 47: holdfast.feed.v1.Message
+	(*LeaseKeys)(nil),                // 37: holdfast.consensus.v1.LeaseKeys
+	(*CheckpointLeasesRequest)(nil),  // 38: holdfast.consensus.v1.CheckpointLeasesRequest
+	(*CheckpointLeasesResponse)(nil), // 39: holdfast.consensus.v1.CheckpointLeasesResponse
+	(*ReadLeasesRequest)(nil),        // 40: holdfast.consensus.v1.ReadLeasesRequest
+	(*ReadLeasesResponse)(nil),       // 41: holdfast.consensus.v1.ReadLeasesResponse
+	nil,                              // 42: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	nil,                              // 43: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	nil,                              // 44: holdfast.consensus.v1.Topology.DegradedEntry
+	(*v1.View)(nil),                  // 45: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 46: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 47: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 48: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -3882,51 +3970,52 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	18, // 15: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
 	20, // 16: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
 	19, // 17: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	41, // 18: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	42, // 19: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	42, // 18: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	43, // 19: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
 	22, // 20: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
 	17, // 21: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	44, // 22: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	43, // 23: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	45, // 22: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
+	44, // 23: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
 	26, // 24: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
 	28, // 25: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	44, // 26: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
+	45, // 26: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
 	32, // 27: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	45, // 28: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	44, // 29: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	46, // 28: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	45, // 29: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
 	2,  // 30: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	46, // 31: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 32: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	13, // 33: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	17, // 34: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	24, // 35: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	25, // 36: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	27, // 37: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	30, // 38: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	33, // 39: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	35, // 40: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	37, // 41: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	22, // 42: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	39, // 43: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 44: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	10, // 45: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	14, // 46: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	21, // 47: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	47, // 48: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	47, // 49: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	29, // 50: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	31, // 51: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	34, // 52: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	36, // 53: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	38, // 54: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	23, // 55: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	40, // 56: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	11, // 57: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	45, // [45:58] is the sub-list for method output_type
-	32, // [32:45] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	37, // 31: holdfast.consensus.v1.ExpireLeasesResponse.keys:type_name -> holdfast.consensus.v1.LeaseKeys
+	47, // 32: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 33: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	13, // 34: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	17, // 35: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	24, // 36: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	25, // 37: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	27, // 38: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	30, // 39: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	33, // 40: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	35, // 41: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	38, // 42: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	22, // 43: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	40, // 44: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 45: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 46: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	14, // 47: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	21, // 48: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	48, // 49: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	48, // 50: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	29, // 51: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	31, // 52: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	34, // 53: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	36, // 54: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	39, // 55: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	23, // 56: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	41, // 57: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 58: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	46, // [46:59] is the sub-list for method output_type
+	33, // [33:46] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -3948,7 +4037,7 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -66,6 +66,9 @@ type Message struct {
 	LeaseChanges          []*LeaseChange `protobuf:"bytes,19,rep,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
 	// The publisher's auth version after this message. Older nodes omit it.
 	AuthVersion uint64 `protobuf:"varint,20,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	// In a History response for all keys: how long ago the node applied each of the revisions, at least.
+	// Older nodes and those with tracing off omit it.
+	AgesNs []int64 `protobuf:"varint,21,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"`
 	// On the bus: the publisher's View.lineage. Older nodes omit it.
 	Lineage       *uint64 `protobuf:"varint,30,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -240,6 +243,13 @@ func (x *Message) GetAuthVersion() uint64 {
 		return x.AuthVersion
 	}
 	return 0
+}
+
+func (x *Message) GetAgesNs() []int64 {
+	if x != nil {
+		return x.AgesNs
+	}
+	return nil
 }
 
 func (x *Message) GetLineage() uint64 {
@@ -916,7 +926,7 @@ var File_holdfast_feed_v1_feed_proto protoreflect.FileDescriptor
 
 const file_holdfast_feed_v1_feed_proto_rawDesc = "" +
 	"\n" +
-	"\x1bholdfast/feed/v1/feed.proto\x12\x10holdfast.feed.v1\"\xfa\x05\n" +
+	"\x1bholdfast/feed/v1/feed.proto\x12\x10holdfast.feed.v1\"\x93\x06\n" +
 	"\aMessage\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -940,7 +950,8 @@ const file_holdfast_feed_v1_feed_proto_rawDesc = "" +
 	"\trevisions\x18\x11 \x03(\v2\x1a.holdfast.feed.v1.RevisionR\trevisions\x126\n" +
 	"\x17previous_lease_sequence\x18\x12 \x01(\x04R\x15previousLeaseSequence\x12B\n" +
 	"\rlease_changes\x18\x13 \x03(\v2\x1d.holdfast.feed.v1.LeaseChangeR\fleaseChanges\x12!\n" +
-	"\fauth_version\x18\x14 \x01(\x04R\vauthVersion\x12\x1d\n" +
+	"\fauth_version\x18\x14 \x01(\x04R\vauthVersion\x12\x17\n" +
+	"\aages_ns\x18\x15 \x03(\x03R\x06agesNs\x12\x1d\n" +
 	"\alineage\x18\x1e \x01(\x04H\x00R\alineage\x88\x01\x01B\n" +
 	"\n" +
 	"\b_lineage\"\xa2\x01\n" +

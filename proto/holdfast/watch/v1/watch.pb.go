@@ -239,7 +239,9 @@ type HubResponse struct {
 	Unfit bool `protobuf:"varint,10,opt,name=unfit,proto3" json:"unfit,omitempty"`
 	// The highest auth version in the feed messages that the hub has received. A proxy that is disconnected
 	// from all nodes uses it to detect that auth is enabled. Older hubs omit it.
-	AuthVersion   uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	AuthVersion uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
+	// Older hubs and those with tracing off omit it.
+	Times         *HubTimes `protobuf:"bytes,12,opt,name=times,proto3" json:"times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,93 @@ func (x *HubResponse) GetAuthVersion() uint64 {
 	return 0
 }
 
+func (x *HubResponse) GetTimes() *HubTimes {
+	if x != nil {
+		return x.Times
+	}
+	return nil
+}
+
+// HubTimes lets a proxy explain a late delivery. All fields are readings of the hub's monotonic clock.
+type HubTimes struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	SentNs int64                  `protobuf:"varint,1,opt,name=sent_ns,json=sentNs,proto3" json:"sent_ns,omitempty"`
+	// For the first revision of each delivery: the earliest time at which a node is known to have applied it, and when
+	// the hub received it.
+	AppliedNs  []int64 `protobuf:"varint,2,rep,packed,name=applied_ns,json=appliedNs,proto3" json:"applied_ns,omitempty"`
+	ReceivedNs []int64 `protobuf:"varint,3,rep,packed,name=received_ns,json=receivedNs,proto3" json:"received_ns,omitempty"`
+	// The last interval in which the hub did not run or did not keep up with its input; 0 if there was none.
+	StalledFromNs int64 `protobuf:"varint,4,opt,name=stalled_from_ns,json=stalledFromNs,proto3" json:"stalled_from_ns,omitempty"`
+	StalledToNs   int64 `protobuf:"varint,5,opt,name=stalled_to_ns,json=stalledToNs,proto3" json:"stalled_to_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HubTimes) Reset() {
+	*x = HubTimes{}
+	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HubTimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HubTimes) ProtoMessage() {}
+
+func (x *HubTimes) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HubTimes.ProtoReflect.Descriptor instead.
+func (*HubTimes) Descriptor() ([]byte, []int) {
+	return file_holdfast_watch_v1_watch_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *HubTimes) GetSentNs() int64 {
+	if x != nil {
+		return x.SentNs
+	}
+	return 0
+}
+
+func (x *HubTimes) GetAppliedNs() []int64 {
+	if x != nil {
+		return x.AppliedNs
+	}
+	return nil
+}
+
+func (x *HubTimes) GetReceivedNs() []int64 {
+	if x != nil {
+		return x.ReceivedNs
+	}
+	return nil
+}
+
+func (x *HubTimes) GetStalledFromNs() int64 {
+	if x != nil {
+		return x.StalledFromNs
+	}
+	return 0
+}
+
+func (x *HubTimes) GetStalledToNs() int64 {
+	if x != nil {
+		return x.StalledToNs
+	}
+	return 0
+}
+
 // Delivery is one interval's matching events for all registrations that want the same (range, filter, previous values).
 type Delivery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -365,7 +454,7 @@ type Delivery struct {
 
 func (x *Delivery) Reset() {
 	*x = Delivery{}
-	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[3]
+	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +466,7 @@ func (x *Delivery) String() string {
 func (*Delivery) ProtoMessage() {}
 
 func (x *Delivery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[3]
+	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +479,7 @@ func (x *Delivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivery.ProtoReflect.Descriptor instead.
 func (*Delivery) Descriptor() ([]byte, []int) {
-	return file_holdfast_watch_v1_watch_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_watch_v1_watch_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Delivery) GetFrom() int64 {
@@ -435,7 +524,7 @@ type Ended struct {
 
 func (x *Ended) Reset() {
 	*x = Ended{}
-	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[4]
+	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +536,7 @@ func (x *Ended) String() string {
 func (*Ended) ProtoMessage() {}
 
 func (x *Ended) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[4]
+	mi := &file_holdfast_watch_v1_watch_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +549,7 @@ func (x *Ended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ended.ProtoReflect.Descriptor instead.
 func (*Ended) Descriptor() ([]byte, []int) {
-	return file_holdfast_watch_v1_watch_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_watch_v1_watch_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Ended) GetId() uint64 {
@@ -505,7 +594,7 @@ const file_holdfast_watch_v1_watch_proto_rawDesc = "" +
 	"\x06no_put\x18\x05 \x01(\bR\x05noPut\x12\x1b\n" +
 	"\tno_delete\x18\x06 \x01(\bR\bnoDelete\x12\x1f\n" +
 	"\vprevious_kv\x18\a \x01(\bR\n" +
-	"previousKv\"\xef\x02\n" +
+	"previousKv\"\xa2\x03\n" +
 	"\vHubResponse\x12\x14\n" +
 	"\x05taken\x18\x01 \x01(\x04R\x05taken\x12;\n" +
 	"\n" +
@@ -522,7 +611,16 @@ const file_holdfast_watch_v1_watch_proto_rawDesc = "" +
 	"mark_alone\x18\t \x01(\bR\tmarkAlone\x12\x14\n" +
 	"\x05unfit\x18\n" +
 	" \x01(\bR\x05unfit\x12!\n" +
-	"\fauth_version\x18\v \x01(\x04R\vauthVersion\"\x8e\x01\n" +
+	"\fauth_version\x18\v \x01(\x04R\vauthVersion\x121\n" +
+	"\x05times\x18\f \x01(\v2\x1b.holdfast.watch.v1.HubTimesR\x05times\"\xaf\x01\n" +
+	"\bHubTimes\x12\x17\n" +
+	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x12\x1d\n" +
+	"\n" +
+	"applied_ns\x18\x02 \x03(\x03R\tappliedNs\x12\x1f\n" +
+	"\vreceived_ns\x18\x03 \x03(\x03R\n" +
+	"receivedNs\x12&\n" +
+	"\x0fstalled_from_ns\x18\x04 \x01(\x03R\rstalledFromNs\x12\"\n" +
+	"\rstalled_to_ns\x18\x05 \x01(\x03R\vstalledToNs\"\x8e\x01\n" +
 	"\bDelivery\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x03R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x03R\x02to\x12$\n" +
@@ -547,27 +645,29 @@ func file_holdfast_watch_v1_watch_proto_rawDescGZIP() []byte {
 	return file_holdfast_watch_v1_watch_proto_rawDescData
 }
 
-var file_holdfast_watch_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_holdfast_watch_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_holdfast_watch_v1_watch_proto_goTypes = []any{
 	(*HubRequest)(nil),   // 0: holdfast.watch.v1.HubRequest
 	(*Registration)(nil), // 1: holdfast.watch.v1.Registration
 	(*HubResponse)(nil),  // 2: holdfast.watch.v1.HubResponse
-	(*Delivery)(nil),     // 3: holdfast.watch.v1.Delivery
-	(*Ended)(nil),        // 4: holdfast.watch.v1.Ended
-	(*v1.Revision)(nil),  // 5: holdfast.feed.v1.Revision
+	(*HubTimes)(nil),     // 3: holdfast.watch.v1.HubTimes
+	(*Delivery)(nil),     // 4: holdfast.watch.v1.Delivery
+	(*Ended)(nil),        // 5: holdfast.watch.v1.Ended
+	(*v1.Revision)(nil),  // 6: holdfast.feed.v1.Revision
 }
 var file_holdfast_watch_v1_watch_proto_depIdxs = []int32{
 	1, // 0: holdfast.watch.v1.HubRequest.register:type_name -> holdfast.watch.v1.Registration
-	3, // 1: holdfast.watch.v1.HubResponse.deliveries:type_name -> holdfast.watch.v1.Delivery
-	4, // 2: holdfast.watch.v1.HubResponse.ended:type_name -> holdfast.watch.v1.Ended
-	5, // 3: holdfast.watch.v1.Delivery.revisions:type_name -> holdfast.feed.v1.Revision
-	0, // 4: holdfast.watch.v1.Hub.Watch:input_type -> holdfast.watch.v1.HubRequest
-	2, // 5: holdfast.watch.v1.Hub.Watch:output_type -> holdfast.watch.v1.HubResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4, // 1: holdfast.watch.v1.HubResponse.deliveries:type_name -> holdfast.watch.v1.Delivery
+	5, // 2: holdfast.watch.v1.HubResponse.ended:type_name -> holdfast.watch.v1.Ended
+	3, // 3: holdfast.watch.v1.HubResponse.times:type_name -> holdfast.watch.v1.HubTimes
+	6, // 4: holdfast.watch.v1.Delivery.revisions:type_name -> holdfast.feed.v1.Revision
+	0, // 5: holdfast.watch.v1.Hub.Watch:input_type -> holdfast.watch.v1.HubRequest
+	2, // 6: holdfast.watch.v1.Hub.Watch:output_type -> holdfast.watch.v1.HubResponse
+	6, // [6:7] is the sub-list for method output_type
+	5, // [5:6] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_watch_v1_watch_proto_init() }
@@ -581,7 +681,7 @@ func file_holdfast_watch_v1_watch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_watch_v1_watch_proto_rawDesc), len(file_holdfast_watch_v1_watch_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,62 +1,28 @@
 package spans
 
 import (
-	"bytes"
-	"fmt"
-	"strings"
-	"unicode"
-	"unicode/utf8"
+	"iter"
 
 	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/internal/spanattr"
 )
 
-// keyBytesMax is the most bytes of a key, or of other text from a client, that a span shows.
-const keyBytesMax = 256
+// Keys describes messages, and shows as much of their keys as its value says.
+type Keys spanattr.Keys
 
-// prefixDepth is the number of segments that KeyPrefixes shows.
-const prefixDepth = 2
-
-// Keys says how much of a key spans show. The zero value is FullKeys.
-type Keys string
-
-// The values of --trace-keys.
-const (
-	FullKeys    Keys = "full"
-	KeyPrefixes Keys = "prefix"
-	NoKeys      Keys = "none"
-)
-
-// attribute returns the attribute for a key, if there is anything to show.
 func (k Keys) attribute(name string, key []byte) []attribute.KeyValue {
-	if k == KeyPrefixes {
-		key = keys.Prefix(key, prefixDepth)
-		key = key[:bytes.LastIndexAny(key, "/:")+1] // a key without a separator would be its own prefix
-	}
-	if k == NoKeys || len(key) == 0 {
-		return nil
-	}
-	return []attribute.KeyValue{attribute.String(name, Text(key))}
+	return spanattr.Keys(k).Attribute(name, key)
 }
 
-// Text returns the first keyBytesMax bytes of a client's text, followed by "..." if there are more. Each byte that
-// is not part of a printable character is written as \xNN: a collector rejects a whole batch of spans for
-// one string that is not UTF-8.
-func Text[T string | []byte](raw T) string {
-	var text strings.Builder
-	for rest := string(raw[:min(len(raw), keyBytesMax)]); rest != ""; {
-		char, size := utf8.DecodeRuneInString(rest)
-		if char == utf8.RuneError || !unicode.IsPrint(char) {
-			size = 1
-			fmt.Fprintf(&text, `\x%02x`, rest[0])
-		} else {
-			text.WriteRune(char)
-		}
-		rest = rest[size:]
-	}
-	if len(raw) > keyBytesMax {
-		text.WriteString("...")
-	}
-	return text.String()
+// List calls spanattr.Keys.List.
+func (k Keys) List(span trace.Span, event string, all iter.Seq[[]byte], at trace.EventOption) {
+	spanattr.Keys(k).List(span, event, all, at)
+}
+
+// Watch returns the attributes that identify a watch on its stream.
+func (k Keys) Watch(id int64, key, end string) []attribute.KeyValue {
+	attrs := append(k.attribute("holdfast.watch.key", []byte(key)), attribute.Int64("holdfast.watch.id", id))
+	return append(attrs, k.attribute("holdfast.watch.range_end", []byte(end))...)
 }

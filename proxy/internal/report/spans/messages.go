@@ -1,13 +1,12 @@
 package spans
 
 import (
-	"fmt"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.opentelemetry.io/otel/attribute"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/holdfastdb/holdfast/internal/spanattr"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/keys"
@@ -25,12 +24,12 @@ type field struct {
 
 // The attributes that several kinds of call have.
 const (
-	keyName  = "holdfast.key"
+	keyName  = spanattr.Key
 	rangeEnd = "holdfast.range_end"
 	asked    = "holdfast.request.revision"
 	previous = "holdfast.request.prev_kv"
-	leaseID  = "holdfast.lease.id"
-	leaseTTL = "holdfast.lease.ttl_s"
+	leaseID  = spanattr.LeaseID
+	leaseTTL = spanattr.LeaseTTL
 )
 
 var (
@@ -76,11 +75,10 @@ func number(name string, value int64) []attribute.KeyValue {
 	if value == 0 {
 		return nil
 	}
-	attrs := []attribute.KeyValue{attribute.Int64(name, value)}
 	if name == leaseID {
-		attrs = append(attrs, attribute.String("holdfast.lease.hex", fmt.Sprintf("%016x", value)))
+		return spanattr.Lease(value)
 	}
-	return attrs
+	return []attribute.KeyValue{attribute.Int64(name, value)}
 }
 
 func (k Keys) keyRange(key, end []byte) []attribute.KeyValue {

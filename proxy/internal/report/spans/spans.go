@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/spanattr"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
@@ -21,9 +22,15 @@ import (
 // did not wait for, is an event of the span around it. That costs less, and leaves only the causes as long bars.
 const spanLeast = time.Millisecond
 
+// OtherTracers is an optional interface of a tracer provider, which exports spans in the name of other processes.
+type OtherTracers interface {
+	TracerOf(service, instance string) trace.Tracer
+}
+
 // Writer adds the stages of one call to its span.
 type Writer struct {
 	Tracer trace.Tracer
+	Others OtherTracers // may be nil
 	Keys   Keys
 	// Member returns the name of the process that a stage belongs to.
 	Member func(*stage.Stage) string
@@ -70,10 +77,18 @@ func (w Writer) write(parent trace.Span, stages []stage.Stage) {
 			continue
 		}
 		ctx := trace.ContextWithSpan(context.Background(), parent)
-		_, span := w.Tracer.Start(ctx, w.Label(s), start, trace.WithAttributes(attrs...))
+		_, span := w.tracerOf(s).Start(ctx, w.Label(s), start, trace.WithAttributes(attrs...))
 		w.write(span, s.Children)
 		span.End(trace.WithTimestamp(w.Date(s.End)))
 	}
+}
+
+// tracerOf returns the tracer of the service that has spent the time of a stage.
+func (w Writer) tracerOf(s *stage.Stage) trace.Tracer {
+	if s.Service == "" || w.Others == nil {
+		return w.Tracer
+	}
+	return w.Others.TracerOf(s.Service, w.Member(s))
 }
 
 func (w Writer) attributes(s *stage.Stage) []attribute.KeyValue {
@@ -93,7 +108,8 @@ func (w Writer) attributes(s *stage.Stage) []attribute.KeyValue {
 
 // SetOutcome records how a call has ended. A client's own mistake does not make the span an error.
 func SetOutcome(span trace.Span, err error) {
-	attrs, message := telemetry.RPCStatusAttributes(status.Code(err)), Text(status.Convert(err).Message())
+	attrs := telemetry.RPCStatusAttributes(status.Code(err))
+	message := spanattr.Text(status.Convert(err).Message())
 	if stage.ServerFault(err) {
 		span.SetStatus(otelcodes.Error, message)
 	} else if err != nil {
@@ -110,10 +126,10 @@ func Client(user, address string) (attrs []attribute.KeyValue) {
 		attrs = append(attrs, attribute.Int("client.port", int(parsed.Port())))
 	}
 	if address != "" {
-		attrs = append(attrs, attribute.String("client.address", Text(address)))
+		attrs = append(attrs, attribute.String("client.address", spanattr.Text(address)))
 	}
 	if user != "" {
-		attrs = append(attrs, attribute.String("user.name", Text(user)))
+		attrs = append(attrs, attribute.String("user.name", spanattr.Text(user)))
 	}
 	return attrs
 }

@@ -1,7 +1,6 @@
 package spans
 
 import (
-	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -12,28 +11,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-func TestKeysAreCutAndEscaped(t *testing.T) {
-	long := strings.Repeat("k", keyBytesMax-1)
-	for _, c := range []struct {
-		shown     Keys
-		key, want string
-	}{
-		{FullKeys, "/größe 1", "/größe 1"},
-		{FullKeys, "a\x00\n\xff\u202e", `a\x00\x0a\xff\xe2\x80\xae`},
-		{FullKeys, long + "ö", long + `\xc3...`},
-		{KeyPrefixes, "/registry/secrets/team/name", "/registry/secrets/"},
-		{KeyPrefixes, "user:alice", "user:"},
-		{KeyPrefixes, "alice", ""},
-		{NoKeys, "/a/b", ""},
-	} {
-		got := ""
-		for _, a := range c.shown.attribute(keyName, []byte(c.key)) {
-			got = a.Value.AsString()
-		}
-		require.Equal(t, c.want, got)
-	}
-}
-
 func FuzzAttributesAreValidText(f *testing.F) {
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("\xff"), Lease: 1}}}
 	txn, err := proto.Marshal(&pb.TxnRequest{Success: []*pb.RequestOp{put}, Failure: []*pb.RequestOp{{}}})
@@ -43,7 +20,7 @@ func FuzzAttributesAreValidText(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
 		for m := range methods.All() {
-			for _, a := range append(FullKeys.Request(m.ID, message), Response(m.ID, message, 0, 0)...) {
+			for _, a := range append(Keys("full").Request(m.ID, message), Response(m.ID, message, 0, 0)...) {
 				require.True(t, utf8.ValidString(a.Value.AsString()), a.Key)
 			}
 		}

@@ -31,6 +31,7 @@ type sampled struct {
 
 // know records that a revision exists.
 func (h *Hubs) know(revision int64) {
+	h.config.Written.Pass(revision)
 	for known := h.known.Load(); revision > known; known = h.known.Load() {
 		if h.known.CompareAndSwap(known, revision) {
 			return

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -43,6 +44,8 @@ type HubsConfig struct {
 	Seen     Seen         // may be nil
 	Memory   *fair.Budget // may be nil
 	Log      *slog.Logger
+	// Written records when the proxy learns that a revision exists. It is nil while tracing is off.
+	Written *stage.Timeline
 }
 
 // Seen receives hub statistics for metrics.
@@ -116,11 +119,17 @@ type registration struct {
 type placement struct {
 	id uint64
 	registration
+	link *link
 }
 
 // broken makes the watch register with a hub again, unless it has already replaced this registration.
 func (r placement) broken() {
-	r.owner.with(false, func(c *watch.Core) { c.Broken(r.watch, r.id) })
+	r.owner.with(false, func(c *watch.Core) {
+		if r.watch.Registered(r.id) {
+			r.owner.delays.left(r.watch, r.link.hub.Name)
+		}
+		c.Broken(r.watch, r.id)
+	})
 }
 
 // request is a registration to be made.

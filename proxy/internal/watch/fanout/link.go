@@ -117,6 +117,8 @@ type link struct {
 	// feed is the revision up to which the hub has sent all events of its caught-up registrations. Only the
 	// receiving goroutine uses the field; the value that it points to is shared with the Cores.
 	feed *watch.Position
+	// clock is used only by the receiving goroutine.
+	clock hubClock
 }
 
 func newLink(h *Hubs, hub routing.Hub, cancel context.CancelFunc) *link {
@@ -161,7 +163,7 @@ func (l *link) registrations() []placement {
 	defer l.mu.Unlock()
 	all := make([]placement, 0, len(l.regs))
 	for id, reg := range l.regs {
-		all = append(all, placement{id, reg})
+		all = append(all, placement{id, reg, l})
 	}
 	return all
 }
@@ -302,8 +304,9 @@ func (l *link) take(r *watchv1.HubResponse) {
 	if version := access.Version(r.GetAuthVersion()); version.Enabled() { // only a node can turn the checks off
 		l.hubs.config.Topology.SawAuth(version)
 	}
-	for _, d := range r.GetDeliveries() {
-		l.deliver(d)
+	l.clock.observe(r.GetTimes())
+	for i, d := range r.GetDeliveries() {
+		l.deliver(d, l.arrivalOf(r, i))
 	}
 	for _, e := range r.GetEnded() {
 		l.ended(e)
@@ -314,7 +317,12 @@ func (l *link) take(r *watchv1.HubResponse) {
 		reg, ok := l.regs[id]
 		l.mu.Unlock()
 		if ok {
-			reg.owner.with(false, func(c *watch.Core) { c.Joined(reg.watch, id, r.GetLiveTo(), l.feed) })
+			reg.owner.with(false, func(c *watch.Core) {
+				if reg.watch.Registered(id) {
+					reg.owner.delays.joined(reg.watch, max(r.GetLiveTo(), l.hubs.known.Load()))
+				}
+				c.Joined(reg.watch, id, r.GetLiveTo(), l.feed)
+			})
 		}
 	}
 	if r.GetLeaving() && !l.leaving.Swap(true) {
@@ -361,8 +369,8 @@ const pieceBytes = 60 << 10
 // costs each stream about referenceBytes, so values are still copied if that takes less memory.
 const borrowedLeast, referenceBytes = 4 << 20, 256
 
-// deliver passes a delivery to its streams piece by piece, for as long as any of them takes it.
-func (l *link) deliver(d *watchv1.Delivery) {
+// deliver passes a delivery to its streams piece by piece, for as long as any of them takes it. arrival may be nil.
+func (l *link) deliver(d *watchv1.Delivery, arrival *arrival) {
 	regs := make([]placement, 0, len(d.GetRegistrations()))
 	for from, rest := d.GetFrom(), d.GetRevisions(); ; {
 		if regs = l.appendCurrent(regs[:0], d.GetRegistrations()); len(regs) == 0 {
@@ -374,11 +382,11 @@ func (l *link) deliver(d *watchv1.Delivery) {
 			copiedMax = referenceBytes * len(regs)
 		}
 		if n == len(rest) {
-			deliverPiece(regs, from, d.GetTo(), rest, bytes, copiedMax)
+			deliverPiece(regs, from, d.GetTo(), rest, bytes, copiedMax, arrival)
 			return
 		}
 		to := rest[n-1].GetRevision()
-		deliverPiece(regs, from, to, rest[:n], bytes, copiedMax)
+		deliverPiece(regs, from, to, rest[:n], bytes, copiedMax, arrival)
 		from, rest = max(from, to), rest[n:]
 	}
 }
@@ -389,7 +397,7 @@ func (l *link) appendCurrent(regs []placement, ids []uint64) []placement {
 	defer l.mu.Unlock()
 	for _, id := range ids {
 		if reg, ok := l.regs[id]; ok {
-			regs = append(regs, placement{id, reg})
+			regs = append(regs, placement{id, reg, l})
 		}
 	}
 	return regs
@@ -414,9 +422,12 @@ func firstPiece(revisions []*feedv1.Revision) (n, bytes int) {
 	return len(revisions), bytes
 }
 
-func deliverPiece(regs []placement, from, to int64, revisions []*feedv1.Revision, bytes, copiedMax int) {
+func deliverPiece(
+	regs []placement, from, to int64, revisions []*feedv1.Revision, bytes, copiedMax int, arrival *arrival,
+) {
 	// All registrations of a delivery have the same options, so they share one encoding.
 	events := encodePiece(revisions, regs[0].watch.PreviousKV, copiedMax, bytes >= reusedLeast*len(regs))
+	events.Charge.(*charge).arrival = arrival
 	events.Hold()
 	defer events.Release()
 	if len(regs) > 1 {

@@ -56,6 +56,8 @@ type charge struct {
 	reusable atomic.Pointer[wire.Events]
 	// admitted is true once a stream has paid for the events. Only the goroutine that delivers them uses it.
 	admitted bool
+	// arrival is nil while tracing is off.
+	arrival *arrival
 
 	mu    sync.Mutex
 	queue *fair.Queue // nil before admission and after the last Release

@@ -136,7 +136,9 @@ func TestALargeRevisionIsNotCopied(t *testing.T) {
 		revision.Events = append(revision.Events, &feedv1.Event{Deleted: true, PreviousKv: make([]byte, valueBytes)})
 	}
 	before := liveBytes()
-	l.deliver(&watchv1.Delivery{From: 9, To: 10, Registrations: slices.Collect(maps.Keys(l.regs)), Revisions: []*feedv1.Revision{revision}})
+	l.deliver(&watchv1.Delivery{
+		From: 9, To: 10, Registrations: slices.Collect(maps.Keys(l.regs)), Revisions: []*feedv1.Revision{revision},
+	}, nil)
 	require.Less(t, liveBytes()-before, keys*valueBytes/10)
 	runtime.KeepAlive(revision)
 	cs.core.Next() // the created response

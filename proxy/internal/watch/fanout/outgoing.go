@@ -36,12 +36,13 @@ type parcel struct {
 	message      *transit.Message
 	events       []*wire.Events
 	parts, bytes int
+	departure    *departure // may be nil
 }
 
-// wrap makes the frame release the events once it has been written.
-func (o *outgoing) wrap(frame *wire.Frame, events []*wire.Events) {
+// wrap makes the frame end the departure and release the events once it has been written.
+func (o *outgoing) wrap(frame *wire.Frame, events []*wire.Events, departure *departure) {
 	parts := append([][]byte{frame.Data}, frame.Shared...)
-	p := &parcel{stream: o, events: slices.Clone(events), parts: len(parts), bytes: frame.Size()}
+	p := &parcel{stream: o, events: slices.Clone(events), parts: len(parts), bytes: frame.Size(), departure: departure}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	*frame = wire.Frame{}
@@ -55,6 +56,7 @@ func (p *parcel) Written(_, to int, abandoned bool) {
 	if to < p.parts {
 		return
 	}
+	p.departure.end(abandoned)
 	if abandoned {
 		preventReuse(p.events)
 	}

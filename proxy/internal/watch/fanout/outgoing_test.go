@@ -43,7 +43,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 				events := &wire.Events{Charge: &charge{bytes: bytes, queue: memory.CatchUp}}
 				events.Hold()
 				frame := &wire.Frame{Shared: [][]byte{make([]byte, bytes)}}
-				sending.wrap(frame, []*wire.Events{events})
+				sending.wrap(frame, []*wire.Events{events}, nil)
 				require.Equal(t, bytes, frame.Size())
 				require.True(t, sending.full(nil), "the next response stays in the queue")
 

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -72,6 +73,8 @@ type Server struct {
 	streams    streamSet
 	awaiting   atomic.Int64 // streams that wait for a turn
 	reclaiming atomic.Bool  // reclaim is scheduled or running
+	late       LateTracer   // may be nil
+	lateAfter  time.Duration
 }
 
 // NewServer returns a Server. As in etcd, a notify interval that is not positive selects the
@@ -101,6 +104,7 @@ type clientStream struct {
 	inbox         chan *wire.Frame // client requests; capacity 1
 	err           error            // set when the task ends the stream
 	outgoing      outgoing
+	delays        *delays
 
 	mu                 sync.Mutex
 	core               *watch.Core
@@ -131,6 +135,9 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 	}
 	cs := &clientStream{
 		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
+	}
+	if s.late != nil {
+		cs.delays = &delays{}
 	}
 	cs.outgoing.memory = s.config.Memory
 	cs.outgoing.conn = s.config.Memory.ConnOf(stream.Context())
@@ -249,6 +256,7 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 // denied watches, read barriers and progress requests. The caller holds cs.mu.
 func (cs *clientStream) settle(later bool) {
 	effects := cs.core.Take()
+	cs.delays.registered(effects.Register, cs.core.Watches())
 	cs.server.config.Hubs.apply(cs, effects, later)
 	if denied := cs.server.config.Denied; denied != nil {
 		for _, denial := range effects.Denied {
@@ -295,11 +303,14 @@ func (cs *clientStream) next() (s step, err error) {
 		return s, err
 	}
 	if s.wanted, err = cs.withhold(); s.wanted {
+		cs.delays.waitFor(stage.Check)
 		return s, err
 	}
 	if cs.turns.sending = cs.outgoing.full(&cs.task); cs.turns.sending {
+		cs.delays.waitFor(stage.ClientRead)
 		return s, nil
 	}
+	cs.delays.waitFor("")
 	resumed := cs.core.Resume()
 	cs.turns.sending = true // a client that leaves this response unread must not have queued for another turn
 	s.response, s.found = cs.core.Next()

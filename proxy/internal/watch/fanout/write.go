@@ -3,6 +3,7 @@ package fanout
 import (
 	"slices"
 
+	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
@@ -15,19 +16,29 @@ func (cs *clientStream) write(response *watch.Response) error {
 	cs.stamp(&response.Head)
 	frame, bytes := frameOf(response)
 	if len(response.Parts) == 0 {
-		return cs.grpc.SendMsg(frame)
+		return cs.send(frame)
 	}
+	departure := cs.depart(response, frame)
 	if bytes > freeBytes || frame.Shared != nil && slices.ContainsFunc(response.Held, reusable) {
-		cs.outgoing.wrap(frame, response.Held)
+		cs.outgoing.wrap(frame, response.Held, departure.detach())
 	} else {
 		release(response.Held)
 	}
 	clear(response.Held)
 	done := cs.server.config.Observer.Sent(cs.grpc.Context(), bytes, response.Events, response.Spans)
-	err := cs.grpc.SendMsg(frame)
+	err := cs.send(frame)
+	departure.end(err != nil)
 	if done != nil {
 		done()
 	}
+	return err
+}
+
+// send passes a frame to the transport, which blocks while the client does not read.
+func (cs *clientStream) send(frame *wire.Frame) error {
+	cs.delays.waitFor(stage.ClientRead)
+	err := cs.grpc.SendMsg(frame)
+	cs.delays.waitFor("")
 	return err
 }
 

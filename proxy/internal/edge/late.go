@@ -1,0 +1,58 @@
+package edge
+
+import (
+	"context"
+	"time"
+
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/holdfastdb/holdfast/internal/spanattr"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/services/telemetry"
+)
+
+// A stream that had a trace within lateRepeat may not use the last lateReserve traces of the limit, so that one
+// slow watcher does not hide the others.
+const (
+	lateRepeat  = time.Second
+	lateReserve = spanattr.KeptBurst / 4
+)
+
+// lateLinksMax limits the links from a late delivery to its sampled writes.
+const lateLinksMax = 16
+
+// lateTracer gives each late delivery a trace of its own, so that the trace of a write does not grow with its
+// watchers. It implements fanout.LateTracer.
+type lateTracer struct{ edge *Edge }
+
+// AllowLate implements fanout.LateTracer.
+func (t lateTracer) AllowLate(sinceLast time.Duration) bool {
+	limit := t.edge.kept[keptLate]
+	return (sinceLast >= lateRepeat || limit.Tokens() > lateReserve) && limit.Allow()
+}
+
+// TraceLate implements fanout.LateTracer.
+func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
+	shown := t.edge.config.TraceKeys
+	attrs := append(shown.Watch(late.WatchID, late.Watch.Key, late.Watch.End),
+		attribute.Int64("holdfast.revision", late.Revision), attribute.Int("holdfast.response.count", late.Events),
+		attribute.Int("holdfast.response.bytes", late.Response.Size()))
+	if agents := metadata.ValueFromIncomingContext(ctx, "user-agent"); len(agents) > 0 {
+		attrs = append(attrs, attribute.String("user_agent.original", spanattr.Text(agents[0])))
+	}
+	if late.Abandoned {
+		attrs = append(attrs, attribute.String("holdfast.outcome", "not delivered"))
+	}
+	out := report{whole: late.Stages, now: time.Now()}
+	written := trace.WithTimestamp(spans.Writer{Now: out.now}.Date(late.Stages.Start))
+	_, out.span = t.edge.config.Tracer.Start(ctx, "deliver etcdserverpb.Watch", trace.WithNewRoot(), written,
+		spanattr.Kept(keptLate), trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attrs...))
+	for _, write := range late.Writes[:min(len(late.Writes), lateLinksMax)] {
+		out.span.AddLink(trace.Link{SpanContext: telemetry.DecodeSpanContext(write)})
+	}
+	shown.List(out.span, "event", late.Response.EventKeys, written)
+	t.edge.writeSoon(ctx, out, false)
+}
