@@ -99,12 +99,17 @@ $(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
 $(eval $(call tool,protoc-gen-go,protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
 $(eval $(call tool,protoc-gen-go-grpc,protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
 $(eval $(call tool,protoc-gen-go-vtproto,protoc-gen,github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto))
-# Without its version, an API server does not meet a chart's kubeVersion.
-KUBERNETES_VERSION := -ldflags=-X=k8s.io/component-base/version.gitVersion=$(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools/kubernetes/go.mod 2>/dev/null)
-$(eval $(call tool,kube-apiserver,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-apiserver))
-$(eval $(call tool,kube-controller-manager,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-controller-manager))
-$(eval $(call tool,kube-scheduler,kubernetes,$(KUBERNETES_VERSION) k8s.io/kubernetes/cmd/kube-scheduler))
-$(eval $(call tool,helm,kubernetes,helm.sh/helm/v4/cmd/helm))
+# The Kubernetes programs share one compilation, which is much faster without inlining and debug information.
+# kubeadm and a chart's kubeVersion need their version.
+KUBERNETES_VERSION := $(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools/kubernetes/go.mod 2>/dev/null)
+KUBERNETES_FLAGS := -gcflags="all=-l -dwarf=false" -ldflags="-s -w $(addprefix -X=k8s.io/component-base/version.,\
+	gitVersion=$(KUBERNETES_VERSION) gitMajor=1 gitMinor=$(word 2,$(subst ., ,$(KUBERNETES_VERSION))))"
+KUBERNETES_COMMANDS := kube-apiserver kube-controller-manager kube-scheduler kubeadm kubelet kubectl kube-proxy
+$(foreach p,$(addprefix k8s.io/kubernetes/cmd/,$(KUBERNETES_COMMANDS)) helm.sh/helm/v4/cmd/helm ./coredns ./conformance \
+	k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver github.com/onsi/ginkgo/v2/ginkgo,\
+	$(eval $(call tool,$(notdir $(p)),kubernetes,$(KUBERNETES_FLAGS) $(p))))
+$(OUT)/coredns: tools/kubernetes/coredns/main.go
+$(OUT)/conformance: tools/kubernetes/conformance/main.go
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 
 bin/haproxy bin/nginx:
