@@ -91,7 +91,8 @@ func TestInPlaceSurvivesKillsAndCanBeUndone(t *testing.T) {
 	}
 	use(t, c, "s1", "holdfast", dir)
 	const half = "member.converting/member.restoring"
-	for _, path := range []string{half, half + "/snap/db.replayed", half + "/log", "member.converting/member", "member/log"} {
+	steps := []string{half, half + "/snap/db.replayed", half + "/log", "member.converting/member", "member/log"}
+	for _, path := range steps {
 		cmd := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), inPlace(dir)...)
 		require.NoError(t, cmd.Start())
 		require.Eventually(t, func() bool { return exists(path) || exists("member/log") }, timeout, 50*time.Microsecond)
