@@ -106,10 +106,9 @@ KUBERNETES_FLAGS := -gcflags="all=-l -dwarf=false" -ldflags="-s -w $(addprefix -
 	gitVersion=$(KUBERNETES_VERSION) gitMajor=1 gitMinor=$(word 2,$(subst ., ,$(KUBERNETES_VERSION))))"
 KUBERNETES_COMMANDS := kube-apiserver kube-controller-manager kube-scheduler kubeadm kubelet kubectl kube-proxy
 $(foreach p,$(addprefix k8s.io/kubernetes/cmd/,$(KUBERNETES_COMMANDS)) helm.sh/helm/v4/cmd/helm ./coredns ./conformance \
-	k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver github.com/onsi/ginkgo/v2/ginkgo,\
+	k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver github.com/onsi/ginkgo/v2/ginkgo ./pause,\
 	$(eval $(call tool,$(notdir $(p)),kubernetes,$(KUBERNETES_FLAGS) $(p))))
-$(OUT)/coredns: tools/kubernetes/coredns/main.go
-$(OUT)/conformance: tools/kubernetes/conformance/main.go
+$(foreach p,coredns conformance pause,$(eval $(OUT)/$(p): tools/kubernetes/$(p)/main.go))
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 
 bin/haproxy bin/nginx:
@@ -500,6 +499,13 @@ test-dockerfile:
 	@deploy/images/builder.sh
 	@HOLDFAST_TAG=test deploy/images/offline.sh --missing nats
 	cd tests && go test -count=1 -v -timeout 40m -tags dockerfile -run TestBuildFromSource ./compose -compose
+
+# What tests/clientgo/internal/realnode needs.
+NODE_PROGRAMS := node-installed $(addprefix bin/,$(KUBERNETES_COMMANDS) coredns pause etcd etcdctl etcdutl)
+.PHONY: node-installed
+node-installed:
+	@PATH=$$PATH:/usr/sbin; $(call need,command -v containerd,containerd) $(call need,command -v iptables,iptables) \
+	$(call need,command -v ip,iproute2) $(call need,test -x /usr/lib/cni/ptp,containernetworking-plugins) $(needed)
 
 ## test-chart: Install and operate the Helm chart on a stand-in Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
