@@ -456,6 +456,12 @@ tidy:
 bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASES)
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
+## figures: Measure the figures of docs/performance.md and the README, and write their tables; ONLY=calls,idle repeats parts
+.PHONY: figures
+figures: build bin/cluster bin/nats-server bin/etcd bin/haproxy bin/recording.jsonl
+	go build -o bin/bench ./tests/bench
+	go run ./tests/bench/figures -only='$(ONLY)'
+
 ## recording: Record a real Kubernetes control plane's writes for the replay rows of bench; RECORD_FLAGS='-seed=2' adds flags
 .PHONY: recording
 recording: bin/holdfast bin/kube-apiserver bin/kube-controller-manager bin/kube-scheduler

@@ -25,11 +25,13 @@ func tracingRows() []row {
 			load: closedLoop(rangeAnyKey(false)), proxyArgs: ratio, traced: true, oursOnly: true, threeOnly: true,
 		},
 	}
+	for i := range rows {
+		rows[i].compose = true
+	}
 	for _, r := range slices.Clone(rows) {
 		r.name += "-all"
 		r.about = r.base + ", with tracing at a sample ratio of 1, as in Compose"
 		r.proxyArgs = func(string) []string { return []string{"--otlp-sample-ratio=1"} }
-		r.compose = true
 		rows = append(rows, r)
 	}
 	return rows

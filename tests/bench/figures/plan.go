@@ -1,0 +1,161 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+)
+
+// The benchmark's systems.
+const (
+	etcd       = "etcd"
+	standalone = "standalone"
+	split      = "split"
+	compose    = "compose"
+)
+
+// Fields of the benchmark's results. Only for rate is a higher value better.
+const (
+	rate   = "ops_per_s"
+	cpu    = "cpu_us_per_op"
+	p99    = "p99_ms"
+	memory = "anonymous_mb"
+)
+
+// parts returns what is measured. No row may be in two parts, or a ratio could compare runs that were not paired.
+func parts() []part {
+	const short = "-seconds=2 -warmup=0.6"
+	return []part{
+		{"calls", "put-1000-equal|range-1000", short},
+		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
+		{"replay", "replay-highest(-compressed)?", ""},
+		{"control-plane", "control-plane(-flood)?", "-seconds=4"},
+		{"idle", "light-watch", "-warmup=6 -seconds=3"},
+		{"slow-leader", "sick-disk", ""},
+		{"restart", "large", "-large-gb=1 -runs=1"},
+		{"recovery", "standby|undo|backup|cutover", short + " -systems=standalone"},
+		{"tracing", "put-(1000|traced|traced-all)", short + " -systems=compose"},
+		{"scaling", "scale-(events|keepalives|lists)-.*", short + " -data=/dev/shm -chart=docs/images/scaling.svg"},
+		{"sizing", "list-(fleet|distinct)|idle-(streams|watches)", short + " -systems=split -runs=1"},
+	}
+}
+
+// tables returns the tables by the names that the pages use.
+func tables() map[string]table {
+	const systems = "Measure | etcd | Standalone | Split"
+	return map[string]table{
+		"readme": headlines(),
+		"calls": {head: systems + " | Compose", lines: []line{
+			versus("Puts per second", "put-1000-equal", rate, "", compose),
+			versus("p99 of a put", "put-1000-equal", p99, " ms", compose),
+			versus("CPU time per put", "put-1000-equal", cpu, " µs", compose),
+			versus("Memory after 100,000 puts", "put-1000-equal", memory, " MB", compose),
+			versus("Gets per second", "range-1000", rate, "", compose),
+			versus("p99 of a get", "range-1000", p99, " ms", compose),
+			versus("CPU time per get", "range-1000", cpu, " µs", compose),
+			versus("CPU time per event", "watch-1000", cpu, " µs"),
+			versus("CPU time per keepalive", "keepalive-1000", cpu, " µs"),
+		}},
+		"replay": {head: systems, lines: []line{
+			versus("Writes per second", "replay-highest", rate, ""),
+			versus("Memory", "replay-highest", memory, " MB"),
+			versus("Writes per second, with compression", "replay-highest-compressed", rate, ""),
+			versus("Database file, with compression", "replay-highest-compressed", "file_mb", " MB"),
+			versus("Bytes to disk per write, with compression", "replay-highest-compressed", "disk_bytes_per_op", ""),
+		}},
+		"control-plane": {head: systems, lines: []line{
+			versus("Median latency of a write", "control-plane", "p50_ms", " ms"),
+			versus("p99 of a write", "control-plane", p99, " ms"),
+			versus("CPU time per call", "control-plane", cpu, " µs"),
+			versus("Memory", "control-plane", memory, " MB"),
+			versus("p99 of a write during a flood of lists", "control-plane-flood", p99, " ms"),
+			versus("Memory during that flood", "control-plane-flood", memory, " MB"),
+			versus("CPU time to create a watch", "watch-create", cpu, " µs"),
+		}},
+		"idle": {head: systems, lines: []line{
+			versus("CPU time per second", "light-watch", "cpu_ms_per_s", " ms"),
+			versus("Traffic between servers", "light-watch", "peer_kb_per_s", " kB/s"),
+		}},
+		"faults": {head: systems, lines: []line{
+			versus("Calls over 100 ms, with a slow leader", "sick-disk", "bad_percent", "%"),
+			versus("Start after `kill -9`, with 1 GB", "large", "start_ms", " ms"),
+			versus("Start after a clean stop, with 1 GB", "large", "clean_start_ms", " ms"),
+		}},
+		"recovery": {head: "Measure | Result", lines: []line{
+			alone("Longest time until a backup has an acknowledged put", series{"backup", standalone, "lag_ms"}, " ms"),
+			alone("Pause in writes at a cutover with 100,000 keys", series{"cutover", standalone, "gap_ms"}, " ms"),
+			alone("p99 of a standby's lag", series{"standby", standalone, "lag_p99_ms"}, " ms"),
+			alone("Forced promotion, until the first write", series{"standby", standalone, "promote_s"}, " s"),
+			alone("Peak memory of `standby run`", series{"standby", standalone, "copier_mb"}, " MB"),
+			alone("Undo of 100,000 deleted keys of 1 kB", series{"undo", standalone, "command_s"}, " s"),
+			alone("Peak memory of that undo", series{"undo", standalone, "command_mb"}, " MB"),
+		}},
+		"tracing": {head: "Measure | Tracing off | Sample ratio 0.01 | Sample ratio 1", lines: []line{
+			across("Puts per second", compose, "put-1000", "put-traced", "put-traced-all"),
+		}},
+		"scaling": {head: "Per second | 1 proxy | 2 | 4 | 8", lines: []line{
+			scaled("Events delivered", "events"),
+			scaled("Keepalives", "keepalives"),
+			scaled("Equal lists of 1 MB", "lists"),
+		}},
+		"reads": {head: "CPU time | Result", lines: []line{
+			alone("Of all processes, per shared list of 1 MB", series{"list-fleet", split, cpu}, " µs"),
+			alone("Of all processes, per unshared list of 10 MB", series{"list-distinct", split, cpu}, " µs"),
+			alone("The nodes' part of the latter", series{"list-distinct", split, "nodes_cpu_us_per_op"}, " µs"),
+		}},
+		"watches": {head: "Cost | Result", lines: []line{
+			alone("M: memory of an idle stream with one watch", series{"idle-streams", split, "bytes_each"}, " bytes"),
+			alone("Memory of each further watch on a stream", series{"idle-watches", split, "bytes_each"}, " bytes"),
+			alone("E: CPU time per event and watch, with eight proxies", series{"scale-events-8", split, cpu}, " µs"),
+		}},
+	}
+}
+
+// headlines returns the README's table, which has no column for etcd.
+func headlines() table {
+	lines := []line{
+		versus("Writes per second, from 1,000 clients", "put-1000-equal", rate, "", compose),
+		versus("Reads per second, from 1,000 clients", "range-1000", rate, "", compose),
+		versus("Memory after 100,000 writes, without cached files", "put-1000-equal", memory, "", compose),
+		versus("Database size for Kubernetes objects, with compression on", "replay-highest-compressed", "file_mb", ""),
+		versus("Time to restart after a crash, with 1 GB of data", "large", "start_ms", ""),
+		versus("Traffic between idle servers", "light-watch", "peer_kb_per_s", ""),
+	}
+	for i := range lines {
+		lines[i].cells = lines[i].cells[1:]
+	}
+	return table{head: "Measure | Standalone | Split | Split behind Compose's balancer", lines: lines, ratiosOnly: true}
+}
+
+// versus compares both shapes, and any further systems, with etcd.
+func versus(label, row, field, unit string, further ...string) line {
+	base := series{strings.TrimSuffix(row, "-compressed"), etcd, field} // etcd has no compression
+	cells := []cell{{value: base}}
+	for _, system := range append([]string{standalone, split}, further...) {
+		cells = append(cells, cell{series{row, system, field}, base})
+	}
+	return line{label, unit, cells}
+}
+
+// alone shows a figure that etcd has no equivalent of.
+func alone(label string, s series, unit string) line {
+	return line{label, unit, []cell{{value: s}}}
+}
+
+// across compares the rates of rows on one system with the first of them.
+func across(label, system string, rows ...string) line {
+	base := series{rows[0], system, rate}
+	cells := []cell{{value: base}}
+	for _, row := range rows[1:] {
+		cells = append(cells, cell{series{row, system, rate}, base})
+	}
+	return line{label: label, cells: cells}
+}
+
+// scaled compares the rates of one kind of work with 1, 2, 4 and 8 proxies.
+func scaled(label, work string) line {
+	var rows []string
+	for proxies := 1; proxies <= 8; proxies *= 2 {
+		rows = append(rows, fmt.Sprintf("scale-%s-%d", work, proxies))
+	}
+	return across(label, split, rows...)
+}
