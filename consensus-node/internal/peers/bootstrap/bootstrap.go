@@ -191,10 +191,15 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 	return d.restart(ctx)
 }
 
-// warnIfShared warns, as etcd does, about an existing data directory that other users can access.
+// warnIfShared warns, as etcd does, about an existing data directory that other users can access. It accepts the
+// group of a setgid directory: the kubelet sets that mode for a pod's fsGroup at each mount, so chmod would not last.
 func warnIfShared(dir string, log *slog.Logger) {
-	const groupAndOthers = 0o077
-	if info, err := os.Stat(dir); err == nil && info.Mode().Perm()&groupAndOthers != 0 {
+	info, err := os.Stat(dir)
+	if err != nil {
+		return
+	}
+	const group, others = 0o070, 0o007
+	if mode := info.Mode(); mode&others != 0 || mode&group != 0 && mode&fs.ModeSetgid == 0 {
 		log.Warn("other users can access the data directory: run chmod 700 on it", "path", dir, "mode", info.Mode().Perm().String())
 	}
 }
