@@ -22,6 +22,7 @@ import (
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/cause"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -291,19 +292,20 @@ var retiredQueues = []string{"json_responses", "compressed_responses"}
 func (p *Proxy) status() (lag uint64, problem error) {
 	state, _ := p.topology.State()
 	condition, _ := p.fresh.Condition()
-	switch unreachable := p.prober.Problem(); {
+	switch unreachable := p.prober.Err(); {
 	case p.http.Draining():
 		problem = errors.New("shutting down")
 	case state.Conflict() != nil:
 		problem = state.Conflict()
 	case state.Leader == 0:
-		problem = errors.New("RAFT NO LEADER")
+		problem = cause.Wrap(errors.New("RAFT NO LEADER"), &consensusv1.Causes{NoLeader: true})
 	case state.LeaderErr() != nil:
-		problem = state.LeaderErr()
-	case unreachable != "":
-		problem = errors.New(unreachable)
+		problem = cause.Wrap(state.LeaderErr(), &consensusv1.Causes{CutOff: true})
+	case unreachable != nil:
+		problem = unreachable
 	case condition != freshness.Current:
-		problem = errors.New(condition.String())
+		noHub := condition == freshness.NoHub
+		problem = cause.Wrap(errors.New(condition.String()), &consensusv1.Causes{NoHub: noHub, CutOff: !noHub})
 	}
 	return p.observer.LastLag(), problem
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -111,8 +112,18 @@ func (c *Client) checkHealth() *consensusv1.ServiceHealth {
 	}
 	if problem != nil {
 		health.Problem = strings.ToValidUTF8(problem.Error(), "?")
+		health.Causes = &consensusv1.Causes{}
+		if typed, ok := errors.AsType[typedProblem](problem); ok {
+			health.Causes = typed.Causes()
+		}
 	}
 	return health
+}
+
+// typedProblem is an error of the package internal/cause, which this module cannot import.
+type typedProblem interface {
+	error
+	Causes() *consensusv1.Causes
 }
 
 // leave announces the shutdown and waits until the reachable nodes have recorded it. Without that

@@ -3,6 +3,7 @@ package peers
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -139,6 +140,9 @@ func (c *HashChecker) Forget(id uint64) {
 	}
 }
 
+// ErrNoMajority is wrapped by the error of Dispute until a majority has decided which data is right.
+var ErrNoMajority = errors.New("neither side has a majority")
+
 // Dispute returns an error while a voter differs from this member and neither side has a majority, and
 // once the member is outvoted.
 func (c *HashChecker) Dispute() error {
@@ -177,8 +181,8 @@ func (c *HashChecker) Run(ctx context.Context) error {
 			c.setDispute(nil)
 			release()
 		case due:
-			c.setDispute(fmt.Errorf("this member's data differs from that of %s, and neither side has a majority: start or upgrade the other voters "+
-				"or, to choose a side, stop all members and start one with --force-new-cluster", differing))
+			c.setDispute(fmt.Errorf("this member's data differs from that of %s, and %w: start or upgrade the other voters "+
+				"or, to choose a side, stop all members and start one with --force-new-cluster", differing, ErrNoMajority))
 			release()
 		case settled == nil:
 			settled = time.After(c.Settle)

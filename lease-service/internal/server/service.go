@@ -10,10 +10,12 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfastdb/holdfast/internal/cause"
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
@@ -146,7 +148,8 @@ func (s *Service) Unreachable() error {
 	if s.inbound.check(s.cfg.Clock.Now()) {
 		return nil
 	}
-	return fmt.Errorf("%s at %s: %s", unreachableProblem, s.consensus.advertised(), unreachableRemedy)
+	err := fmt.Errorf("%s at %s: %s", unreachableProblem, s.consensus.advertised(), unreachableRemedy)
+	return cause.Wrap(err, &consensusv1.Causes{Relayed: true})
 }
 
 // Lag returns how many lease changes are known to exist and have not been applied here.

@@ -3,6 +3,7 @@
 package describe
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -95,7 +96,9 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	if s.Backend.Conflict != nil {
 		response.Conflict, _ = s.Backend.Conflict()
 	}
-	for _, alarm := range s.Backend.Alarms(view, pb.AlarmType_NONE) {
+	alarms := s.Backend.Alarms(view, pb.AlarmType_NONE)
+	response.Causes = causesOf(cmp.Or(s.Backend.Raft.Fault(), s.Backend.Joining()), alarms)
+	for _, alarm := range alarms {
 		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
 	}
 	// The list of a member that has no leader, or has just joined, may be stale.

@@ -1061,7 +1061,9 @@ type DescribeResponse struct {
 	// Older releases omit it.
 	Memory *v1.MemoryBudget `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Set while the cluster is a standby.
-	Standby       *Standby `protobuf:"bytes,70,opt,name=standby,proto3" json:"standby,omitempty"`
+	Standby *Standby `protobuf:"bytes,70,opt,name=standby,proto3" json:"standby,omitempty"`
+	// The causes of the errors in the member's Status. Releases up to 0.6 omit it.
+	Causes        *v1.Causes `protobuf:"bytes,71,opt,name=causes,proto3" json:"causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1274,6 +1276,13 @@ func (x *DescribeResponse) GetMemory() *v1.MemoryBudget {
 func (x *DescribeResponse) GetStandby() *Standby {
 	if x != nil {
 		return x.Standby
+	}
+	return nil
+}
+
+func (x *DescribeResponse) GetCauses() *v1.Causes {
+	if x != nil {
+		return x.Causes
 	}
 	return nil
 }
@@ -1890,8 +1899,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\fauth_version\x18\x01 \x01(\x04R\vauthVersion\x12\x12\n" +
 	"\x04auth\x18\x02 \x01(\aR\x04auth\x12%\n" +
 	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\x16\n" +
-	"\x06leases\x18\x04 \x01(\aR\x06leases\"\xd5\n" +
-	"\n" +
+	"\x06leases\x18\x04 \x01(\aR\x06leases\"\x8c\v\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1923,7 +1931,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\n" +
 	"no_history\x182 \x01(\bR\tnoHistory\x12;\n" +
 	"\x06memory\x18< \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memory\x125\n" +
-	"\astandby\x18F \x01(\v2\x1b.holdfast.status.v1.StandbyR\astandby\x1a>\n" +
+	"\astandby\x18F \x01(\v2\x1b.holdfast.status.v1.StandbyR\astandby\x125\n" +
+	"\x06causes\x18G \x01(\v2\x1d.holdfast.consensus.v1.CausesR\x06causes\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -2049,7 +2058,8 @@ var file_holdfast_status_v1_status_proto_goTypes = []any{
 	nil,                      // 24: holdfast.status.v1.DescribeResponse.ClockOffsetMsEntry
 	(*v1.MemoryBudget)(nil),  // 25: holdfast.consensus.v1.MemoryBudget
 	(*v1.BusLink)(nil),       // 26: holdfast.consensus.v1.BusLink
-	(*v1.Announcement)(nil),  // 27: holdfast.consensus.v1.Announcement
+	(*v1.Causes)(nil),        // 27: holdfast.consensus.v1.Causes
+	(*v1.Announcement)(nil),  // 28: holdfast.consensus.v1.Announcement
 }
 var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	9,  // 0: holdfast.status.v1.OverviewResponse.instances:type_name -> holdfast.status.v1.Instance
@@ -2077,19 +2087,20 @@ var file_holdfast_status_v1_status_proto_depIdxs = []int32{
 	12, // 22: holdfast.status.v1.DescribeResponse.table_sums:type_name -> holdfast.status.v1.TableSums
 	25, // 23: holdfast.status.v1.DescribeResponse.memory:type_name -> holdfast.consensus.v1.MemoryBudget
 	14, // 24: holdfast.status.v1.DescribeResponse.standby:type_name -> holdfast.status.v1.Standby
-	18, // 25: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
-	27, // 26: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
-	3,  // 27: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
-	11, // 28: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
-	18, // 29: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
-	5,  // 30: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
-	13, // 31: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
-	19, // 32: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
-	30, // [30:33] is the sub-list for method output_type
-	27, // [27:30] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	27, // 25: holdfast.status.v1.DescribeResponse.causes:type_name -> holdfast.consensus.v1.Causes
+	18, // 26: holdfast.status.v1.BackupRecord.report:type_name -> holdfast.status.v1.ReportRequest
+	28, // 27: holdfast.status.v1.Registration.announcement:type_name -> holdfast.consensus.v1.Announcement
+	3,  // 28: holdfast.status.v1.Cluster.Overview:input_type -> holdfast.status.v1.OverviewRequest
+	11, // 29: holdfast.status.v1.Node.Describe:input_type -> holdfast.status.v1.DescribeRequest
+	18, // 30: holdfast.status.v1.Backups.Report:input_type -> holdfast.status.v1.ReportRequest
+	5,  // 31: holdfast.status.v1.Cluster.Overview:output_type -> holdfast.status.v1.OverviewResponse
+	13, // 32: holdfast.status.v1.Node.Describe:output_type -> holdfast.status.v1.DescribeResponse
+	19, // 33: holdfast.status.v1.Backups.Report:output_type -> holdfast.status.v1.ReportResponse
+	31, // [31:34] is the sub-list for method output_type
+	28, // [28:31] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_status_v1_status_proto_init() }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/cause"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -30,21 +32,31 @@ const (
 // advertised address before the first watch or keepalive does. It only reports; routing does not use it.
 type Prober struct {
 	follower *Follower
-	problem  atomic.Pointer[string]
+	problem  atomic.Pointer[error]
 }
 
 // target is one announced service.
 type target struct{ kind, name, address string }
 
+const hubKind = "watch-hub"
+
 // NewProber returns a Prober that reports no problem until it runs.
 func NewProber(follower *Follower) *Prober {
 	p := &Prober{follower: follower}
-	p.problem.Store(new(""))
+	p.problem.Store(new(error))
 	return p
 }
 
 // Problem names each unreachable service with its address and the cause, or is empty.
-func (p *Prober) Problem() string { return *p.problem.Load() }
+func (p *Prober) Problem() string {
+	if err := p.Err(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// Err returns the Problem with its typed causes, or nil.
+func (p *Prober) Err() error { return *p.problem.Load() }
 
 // Run probes until ctx ends.
 func (p *Prober) Run(ctx context.Context) {
@@ -69,7 +81,7 @@ func (p *Prober) Run(ctx context.Context) {
 		}
 		current := p.targets() // a service that left during its probe is no problem
 		maps.DeleteFunc(logs, func(t target, _ *cluster.OutageLog) bool { return !slices.Contains(current, t) })
-		var problems []string
+		var problems, hubs []string
 		for i, t := range targets {
 			if !slices.Contains(current, t) {
 				continue
@@ -79,9 +91,16 @@ func (p *Prober) Run(ctx context.Context) {
 			}
 			if logs[t].Observe(errs[i]); errs[i] != nil {
 				problems = append(problems, fmt.Sprintf("%s %q at %s is unreachable: %v", t.kind, t.name, t.address, errs[i]))
+				if t.kind == hubKind {
+					hubs = append(hubs, t.name)
+				}
 			}
 		}
-		p.problem.Store(new(strings.Join(problems, "; ")))
+		var problem error
+		if len(problems) > 0 {
+			problem = cause.Wrap(errors.New(strings.Join(problems, "; ")), &consensusv1.Causes{UnreachableHubs: hubs})
+		}
+		p.problem.Store(&problem)
 	}
 }
 
@@ -90,7 +109,7 @@ func (p *Prober) Run(ctx context.Context) {
 func (p *Prober) targets() (targets []target) {
 	table := p.follower.Table()
 	for _, hub := range table.Hubs {
-		targets = append(targets, target{"watch-hub", hub.Name, hub.Address})
+		targets = append(targets, target{hubKind, hub.Name, hub.Address})
 	}
 	state, _ := p.follower.State()
 	for _, instance := range table.View.GetInstances() {

@@ -207,12 +207,31 @@ func memberRows(members []member) []verdict.Instance {
 			}
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, strings.Join(problems, "; "))
 		}
-		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description}
+		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description, Causes: m.causes(members)}
 	}
 	slices.SortFunc(rows, func(a, b verdict.Instance) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetMemberId(), b.GetMemberId()))
 	})
 	return rows
+}
+
+// causes returns the causes of the member's problems, or nil if it did not answer.
+func (m member) causes(members []member) *consensusv1.Causes {
+	if m.Err != nil {
+		return nil
+	}
+	causes := proto.CloneOf(m.description.GetCauses())
+	if causes == nil {
+		ids := map[string]uint64{}
+		for _, other := range members {
+			ids[other.Name] = other.ID
+		}
+		causes = verdict.LegacyCauses(strings.Join(nameAlarms(m.status.GetErrors(), members), "; "), ids)
+	}
+	causes.NoLeader = m.status.GetLeader() == 0
+	causes.Stalled = m.stalled
+	causes.Degraded = m.Degraded != ""
+	return causes
 }
 
 // alarmError matches an alarm among the errors of a Status, which have the protobuf text format.

@@ -41,6 +41,26 @@ func TestMemberRows(t *testing.T) {
 	})))
 }
 
+func TestOnlyTheTextOfAnEarlierReleaseIsParsed(t *testing.T) {
+	errs := []string{"holdfast: member is unhealthy: low on disk space", "memberID:7 alarm:NOSPACE"}
+	m := member{Member: cluster.Member{ID: 7, Name: "n"}, status: &pb.StatusResponse{Leader: 7, Errors: errs}}
+	causes := memberRows([]member{m})[0].Causes
+	require.True(t, causes.GetLowDiskSpace())
+	require.Equal(t, []uint64{7}, causes.GetNoSpaceAlarms())
+
+	proxy := seen(consensusv1.ServiceKind_SERVICE_KIND_PROXY, 1, 0, `watch-hub "a\"b" at h:1 is unreachable`)
+	m.description = &statusv1.DescribeResponse{
+		Causes: &consensusv1.Causes{Damaged: true}, Services: []*statusv1.Registration{proxy},
+	}
+	causes = memberRows([]member{m})[0].Causes
+	require.True(t, causes.GetDamaged())
+	require.False(t, causes.GetLowDiskSpace())
+
+	require.Equal(t, []string{`a"b`}, serviceRows(&cluster.State{}, []member{m})[0].Causes.GetUnreachableHubs())
+	proxy.Announcement.Health.Causes = &consensusv1.Causes{}
+	require.Empty(t, serviceRows(&cluster.State{}, []member{m})[0].Causes.GetUnreachableHubs())
+}
+
 func TestOnlyAFarReplicaGetsItsLongerTimeout(t *testing.T) {
 	state := &cluster.State{Reports: map[string]*consensusv1.Topology{"voter:1": {ElectionMs: 1000}, "replica:1": {ElectionMs: 6000}}}
 	for address, want := range map[string]time.Duration{"voter:1": 2 * time.Second, "silent:1": 2 * time.Second, "replica:1": 12 * time.Second} {

@@ -57,6 +57,7 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 			continue // older nodes also register the callers that only ask for the topology
 		}
 		row := &statusv1.Instance{Name: a.GetName(), Role: serviceRole(a.GetKind()), Address: a.GetAddress(), Version: a.GetVersion()}
+		var causes *consensusv1.Causes
 		switch {
 		case !p.joined:
 			setHealth(row, statusv1.Health_HEALTH_DOWN, "disconnected without shutting down")
@@ -66,11 +67,12 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, "shutting down")
 		default:
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, a.GetHealth().GetProblem())
+			causes = cmp.Or(a.GetHealth().GetCauses(), verdict.LegacyCauses(row.GetReason(), nil))
 		}
 		if p.running() && a.GetHealth() != nil {
 			row.Lag, row.Warnings, row.Memory = new(a.GetHealth().GetLag()), a.GetHealth().GetWarnings(), a.GetHealth().GetMemory()
 		}
-		rows = append(rows, verdict.Instance{Instance: row, Announcement: a})
+		rows = append(rows, verdict.Instance{Instance: row, Announcement: a, Causes: causes})
 	}
 	slices.SortFunc(rows, func(a, b verdict.Instance) int {
 		return cmp.Or(cmp.Compare(a.GetRole(), b.GetRole()), cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetAddress(), b.GetAddress()))

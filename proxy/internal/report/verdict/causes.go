@@ -12,7 +12,7 @@ import (
 func (c cluster) causes(rows []*statusv1.Instance) []*statusv1.Finding {
 	findings, voters := c.experience(), c.voters()
 	lost := voters.where(func(m Instance) bool { return !m.replicates() })
-	slow := voters.where(func(m Instance) bool { return m.reports(DegradedPrefix) })
+	slow := voters.where(func(m Instance) bool { return m.Causes.GetDegraded() })
 	stopped, troubled := withHealth(rows, down), withHealth(rows, unhealthy).without(lost).without(slow)
 	if findings[0].GetSeverity() != ok && findings[0].GetText() != c.importing().GetText() {
 		troubled = nil // they report that same problem

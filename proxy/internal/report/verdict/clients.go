@@ -4,11 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
-	"github.com/holdfastdb/holdfast/services/health"
 )
 
 // experience returns what does not work for clients, or else one finding that everything does.
@@ -48,7 +44,7 @@ func (c cluster) otherCluster() *statusv1.Finding {
 
 // failsClients reports whether a proxy has a problem that it cannot route around.
 func (i Instance) failsClients() bool {
-	return i.reports("RAFT NO LEADER", `leader "`, freshness.NoRoute.String(), freshness.NoHub.String(), freshness.NoQuorum.String())
+	return i.Causes.GetNoLeader() || i.Causes.GetCutOff() || i.Causes.GetNoHub()
 }
 
 func (c cluster) noLeader() *statusv1.Finding {
@@ -59,12 +55,12 @@ func (c cluster) noLeader() *statusv1.Finding {
 	// not reach all of it.
 	confirmed := func(m Instance) bool { return m.replicates() && m.Status != nil }
 	switch {
-	case len(leaders) > 0 && !leaders[0].reports(Stalled) && (leaders[0].Status != nil || running >= c.quorum()):
+	case len(leaders) > 0 && !leaders[0].Causes.GetStalled() && (leaders[0].Status != nil || running >= c.quorum()):
 		return nil
 	case len(leaders) == 0 && running < len(voters) && slices.ContainsFunc(voters, confirmed):
 		return finding(failed, "If this lasts longer than an election, check the network between the endpoint and the members.",
 			"Writes fail at this endpoint: it reaches no leader")
-	case len(leaders) == 0 && slices.ContainsFunc(voters, func(m Instance) bool { return m.reports("neither side has a majority") }):
+	case len(leaders) == 0 && slices.ContainsFunc(voters, func(m Instance) bool { return m.Causes.GetDisputed() }):
 		return finding(failed, "See the reasons below.", fail+"the members' data differs")
 	case running < c.quorum():
 		return finding(failed, `Start or reconnect the voters that are down. If their data is lost, see docs/recovery.md.`,
@@ -76,14 +72,11 @@ func (c cluster) noLeader() *statusv1.Finding {
 	return finding(failed, "If this lasts longer than an election, check the network between the members' peer URLs.", fail+"there is no leader")
 }
 
-// damagedDatabase is part of the reason of a member that has found damage in its database.
-const damagedDatabase = "the database is damaged"
-
 // damagedLeader returns a finding if the leader serves no stored values, or nil. The cluster must have a leader.
 func (c cluster) damagedLeader() *statusv1.Finding {
 	leader := c.withRole(statusv1.Role_ROLE_LEADER)[0]
 	switch {
-	case !leader.reports(damagedDatabase):
+	case !leader.Causes.GetDamaged():
 		return nil
 	case slices.ContainsFunc(c.voters(), Instance.replicates):
 		return finding(degraded, "If this lasts longer than an election, run `holdfast ctl move-leader`.",
@@ -97,12 +90,15 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 // refusedWrites returns why the leader refuses writes, or nil. The cluster must have a leader.
 func (c cluster) refusedWrites() *statusv1.Finding {
 	leader, voters := c.withRole(statusv1.Role_ROLE_LEADER)[0], c.voters().running()
-	low := voters.where(func(m Instance) bool { return m.reports(health.LowDiskSpace) })
-	alarmed := c.where(func(m Instance) bool { return leader.reports("NOSPACE on " + m.GetName()) }) // learners of earlier releases raise it too
-	noSpace, fullest := leader.reports("NOSPACE"), slices.Concat(c.voters(), alarmed).closestToQuota()
+	low := voters.where(func(m Instance) bool { return m.Causes.GetLowDiskSpace() })
+	alarmed := c.where(func(m Instance) bool { // learners of earlier releases raise it too
+		return m.GetMemberId() != 0 && slices.Contains(leader.Causes.GetNoSpaceAlarms(), m.GetMemberId())
+	})
+	noSpace := leader.reportsNoSpace()
+	fullest := slices.Concat(c.voters(), alarmed).closestToQuota()
 	switch {
-	case leader.reports("CORRUPT"):
-		return corruptAlarm(leader)
+	case len(leader.Causes.GetCorruptAlarms()) > 0:
+		return corruptAlarm(leader.Causes.GetCorruptAlarms())
 	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareHigh:
 		return finding(failed, "Run `holdfast ctl alarm disarm`.",
 			WritesRefused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
@@ -122,7 +118,7 @@ func (c cluster) noWatches() *statusv1.Finding {
 	hubs, proxies := c.withRole(statusv1.Role_ROLE_WATCH_HUB).running(), c.withRole(statusv1.Role_ROLE_PROXY).running()
 	delivers := func(hub Instance) bool {
 		receives := func(proxy Instance) bool {
-			return !proxy.reports(freshness.NoHub.String(), fmt.Sprintf("watch-hub %q at ", hub.GetName()))
+			return !proxy.Causes.GetNoHub() && !slices.Contains(proxy.Causes.GetUnreachableHubs(), hub.GetName())
 		}
 		return hub.GetHealth() != unhealthy && (len(proxies) == 0 || slices.ContainsFunc(proxies, receives))
 	}
@@ -138,7 +134,7 @@ func (c cluster) noWatches() *statusv1.Finding {
 func (c cluster) noKeepalives() *statusv1.Finding {
 	instances := c.withRole(statusv1.Role_ROLE_LEASE_SERVICE).running()
 	// Keepalives reach an instance that proxies cannot dial through a node.
-	serves := func(i Instance) bool { return i.GetHealth() != unhealthy || i.reports("proxies cannot reach") }
+	serves := func(i Instance) bool { return i.GetHealth() != unhealthy || i.Causes.GetRelayed() }
 	switch {
 	case len(instances) == 0:
 		return finding(failed, "Start a lease-service.", "Keepalives fail and leases do not expire: no lease-service is running")
@@ -156,7 +152,7 @@ func (c cluster) quorum() int { return len(c.voters())/2 + 1 }
 
 // replicates reports whether a member can help to commit writes. An alarm does not keep it from that.
 func (i Instance) replicates() bool {
-	return i.GetHealth() != down && !i.reports(rpctypes.ErrNoLeader.Error(), health.MemberFaultPrefix, Stalled)
+	return i.GetHealth() != down && !i.Causes.GetNoLeader() && !i.Causes.GetFaulty() && !i.Causes.GetStalled()
 }
 
 // margin says how many more voters may fail.

@@ -103,7 +103,7 @@ func (c cluster) freeSpace(m Instance) string {
 // nearQuota warns of the fullest voter or, if the voters have room, of a learner that would stop writes once it votes.
 func (c cluster) nearQuota() *statusv1.Finding {
 	m, effect := c.fullest(), ""
-	if m.quotaShare() >= 1 || m.reports("NOSPACE") {
+	if m.quotaShare() >= 1 || m.reportsNoSpace() {
 		return nil
 	}
 	if m.quotaShare() < quotaShareHigh {
@@ -128,7 +128,7 @@ func (c cluster) uncompacted() *statusv1.Finding {
 	free := m.Status.GetDbSizeQuota() - m.Status.GetDbSizeInUse()
 	compacts := c.current().GetGrowth().GetAutoCompaction() || growth.GetCompacted() && period < compactionOverdue
 	evident := period >= growthPeriodLeast && growth.GetSuperseded() >= supersededMin && growth.GetBytes() > 0
-	if compacts || !evident || free <= 0 || m.reports("NOSPACE") {
+	if compacts || !evident || free <= 0 || m.reportsNoSpace() {
 		return nil
 	}
 	periodsLeft := float64(free) / float64(growth.GetBytes())

@@ -2,7 +2,7 @@
 // source of the findings in `holdfast status` and the console, and does no I/O.
 //
 // Any process may be of an older release that omits details, and a member that is cut off reports stale
-// state. So the rules for what clients experience use only the rows, which all releases produce, and take
+// state. So the rules for what clients experience use only the rows and their causes, and take
 // replicated state such as alarms from the leader. A missing detail never counts as a problem.
 package verdict
 
@@ -45,6 +45,8 @@ type Instance struct {
 	Description *statusv1.DescribeResponse
 	// Announcement is that of a service.
 	Announcement *consensusv1.Announcement
+	// Causes are those of the row's reason. No rule reads the reason itself.
+	Causes *consensusv1.Causes
 }
 
 // Overview returns the overview of the instances, without the cluster ID.
@@ -62,9 +64,15 @@ func Overview(instances []Instance) *statusv1.OverviewResponse {
 
 // OfRows returns the verdict for the rows from a proxy whose release sends none.
 func OfRows(rows []*statusv1.Instance) *statusv1.Verdict {
+	memberIDs := map[string]uint64{}
+	for _, row := range rows {
+		if row.GetMemberId() != 0 {
+			memberIDs[row.GetName()] = row.GetMemberId()
+		}
+	}
 	c := make(cluster, len(rows))
 	for i, row := range rows {
-		c[i].Instance = row
+		c[i] = Instance{Instance: row, Causes: LegacyCauses(row.GetReason(), memberIDs)}
 	}
 	v := c.verdict()
 	v.Findings = append(v.Findings, finding(warning, "Upgrade it, or name another in --endpoints.",
@@ -118,10 +126,8 @@ func (c cluster) names() string {
 	return strings.Join(names, ", ")
 }
 
-// reports reports whether the instance's reason contains any of the texts.
-func (i Instance) reports(texts ...string) bool {
-	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(i.GetReason(), text) })
-}
+// reportsNoSpace reports whether the member knows of a NOSPACE alarm.
+func (i Instance) reportsNoSpace() bool { return len(i.Causes.GetNoSpaceAlarms()) > 0 }
 
 // current returns the description of an up-to-date member whose release has all details, or nil.
 func (c cluster) current() *statusv1.DescribeResponse {

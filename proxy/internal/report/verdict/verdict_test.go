@@ -55,6 +55,7 @@ func (c cluster) kill(indexes ...int) {
 func (c cluster) complain(reason string, indexes ...int) {
 	for _, n := range indexes {
 		c[n].Health, c[n].Reason = unhealthy, reason
+		c[n].Causes = LegacyCauses(reason, map[string]uint64{"n1": 1, "n2": 2, "n3": 3})
 	}
 }
 
@@ -179,6 +180,10 @@ func TestFindings(t *testing.T) {
 			c := split()
 			test.change(c)
 			v := c.verdict()
+			for _, i := range c.where(func(i Instance) bool { return i.GetReason() != "" }) {
+				i.Reason = "other words"
+			}
+			require.Equal(t, lines(v), lines(c.verdict()), "a finding depends on the wording of a reason")
 			require.Regexp(t, test.want, lines(v))
 			require.False(t, slices.ContainsFunc(v.GetFindings(), func(f *statusv1.Finding) bool { return f.GetSeverity() == failed && f.GetNextStep() == "" }))
 		})
