@@ -99,6 +99,7 @@ spec:
           livenessProbe:
             httpGet: {path: /healthz, port: monitor}
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
           volumeMounts:
             - mountPath: /etc/nats

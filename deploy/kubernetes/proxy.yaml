@@ -98,10 +98,10 @@ spec:
             timeoutSeconds: 5
           livenessProbe:
             # A Service never ends the connections of a frozen proxy, so only killing it moves its
-            # watches and keepalives in time for a short lease. A proxy keeps no state.
+            # watches and keepalives. A slow proxy must survive, because all may be slow at once.
             httpGet: {path: /version, port: metrics}
             periodSeconds: 1
-            timeoutSeconds: 1
+            timeoutSeconds: 10
             failureThreshold: 2
             terminationGracePeriodSeconds: 1
           volumeMounts:

@@ -133,6 +133,7 @@ balancer:
   # The longest time for which that DNS caches an answer. A new proxy becomes ready only after that.
   dnsCacheSeconds: 30
   livenessFailures: 2 # as for a proxy
+  livenessTimeoutSeconds: 10
   resources:
     requests: {cpu: 250m, memory: 128Mi}
     limits: {memory: 512Mi}
@@ -141,8 +142,10 @@ balancer:
 proxy:
   replicas: 2 # without autoscaling
   autoscaling: {enabled: true, minReplicas: 2, maxReplicas: 20, cpuPercent: 70}
-  # A proxy is killed when it has not answered this many probes, one a second. Leases of 10 s need 2.
+  # A proxy is killed when it has not answered this many probes in a row, each within the timeout. A timeout
+  # of 1 saves the 10 s leases of a frozen proxy's clients, but a slowdown can then kill all proxies at once.
   livenessFailures: 2
+  livenessTimeoutSeconds: 10
   resources:
     requests: {cpu: 500m, memory: 256Mi}
     limits: {memory: 1Gi}

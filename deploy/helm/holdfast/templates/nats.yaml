@@ -59,6 +59,7 @@ spec:
           livenessProbe:
             httpGet: {path: /healthz, port: monitor}
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
       {{- include "holdfast.mount" (list $w "config" "/etc/nats" (dict "configMap" (dict "name" $name))) }}
       {{- include "holdfast.volumes" $w }}
