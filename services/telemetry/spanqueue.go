@@ -12,9 +12,31 @@ import (
 // full queues must not keep the garbage collector busy.
 const limitBytesPerSpan = 64 << 10
 
+// A span that lists many keys is much larger. It takes one more place in the queue for each eventBytesPerPlace of its
+// events. One export has about exportEventBytesMax of events, because collectors reject a request above 4 MiB.
+const (
+	eventBytesPerPlace  = 8 << 10
+	exportEventBytesMax = 2 << 20
+)
+
+// eventBytes returns about how much memory the events of a span take. Their encoding is smaller.
+func eventBytes(span sdk.ReadOnlySpan) (bytes int64) {
+	const bytesPerEvent, bytesPerAttribute = 72, 64
+	for _, event := range span.Events() {
+		bytes += bytesPerEvent
+		for _, a := range event.Attributes {
+			bytes += bytesPerAttribute + int64(len(a.Value.AsString()))
+		}
+	}
+	return bytes
+}
+
+// placesFor returns the places in the queue that a span with this many bytes of events takes.
+func placesFor(eventBytes int64) int64 { return 1 + eventBytes/eventBytesPerPlace }
+
 // spanCounts tracks the sampled spans that have ended.
 type spanCounts struct {
-	pending atomic.Int64 // queued or being exported
+	pending atomic.Int64 // the places of those that are queued or being exported
 	dropped atomic.Uint64
 }
 
@@ -40,8 +62,10 @@ func (q spanQueue) OnEnd(span sdk.ReadOnlySpan) {
 	if !span.SpanContext().IsSampled() {
 		return
 	}
-	if q.counts.pending.Add(1) > q.spansMax {
-		q.counts.pending.Add(-1)
+	places := placesFor(eventBytes(span))
+	pending := q.counts.pending.Add(places)
+	if pending > q.spansMax {
+		q.counts.pending.Add(-places)
 		q.counts.dropped.Add(1)
 		return
 	}
@@ -53,12 +77,30 @@ type countingExporter struct {
 	counts *spanCounts
 }
 
-// ExportSpans counts the spans of a failed export as dropped.
+// ExportSpans exports the spans in parts that a collector accepts, and counts those of a failed part as dropped.
 func (e countingExporter) ExportSpans(ctx context.Context, spans []sdk.ReadOnlySpan) error {
-	err := e.SpanExporter.ExportSpans(ctx, spans)
-	e.counts.pending.Add(-int64(len(spans)))
-	if err != nil {
-		e.counts.dropped.Add(uint64(len(spans)))
+	var failed error
+	for len(spans) > 0 {
+		n, places := firstExport(spans)
+		err := e.SpanExporter.ExportSpans(ctx, spans[:n])
+		e.counts.pending.Add(-places)
+		if err != nil {
+			e.counts.dropped.Add(uint64(n))
+			failed = err
+		}
+		spans = spans[n:]
 	}
-	return err
+	return failed
+}
+
+// firstExport returns how many of the spans go into one export, and their places in the queue.
+func firstExport(spans []sdk.ReadOnlySpan) (n int, places int64) {
+	var total int64
+	for n < len(spans) && total < exportEventBytesMax {
+		bytes := eventBytes(spans[n])
+		total += bytes
+		places += placesFor(bytes)
+		n++
+	}
+	return n, places
 }
