@@ -48,20 +48,61 @@ func (k Keys) AtMost(other string) Keys {
 	return NoKeys
 }
 
-// List adds an event with the attribute Key to a span for each of the first distinct keys. Jaeger searches the
-// fields of events, but not the elements of an array.
+// Page holds the attribute Key for as many distinct keys as one span lists.
+type Page []attribute.KeyValue
+
+// AddTo adds an event to a span for each key. Jaeger searches the fields of events, but not the elements of an array.
+func (p Page) AddTo(span trace.Span, event string, options ...trace.EventOption) {
+	for _, key := range p {
+		span.AddEvent(event, append(options, trace.WithAttributes(key))...)
+	}
+}
+
+// List adds the first page of the keys to a span.
 func (k Keys) List(span trace.Span, event string, all iter.Seq[[]byte], options ...trace.EventOption) {
-	listed := map[string]bool{}
-	size := 0
-	for key := range all {
-		if k == NoKeys || len(listed) == ListedMax || size >= listedBytesMax {
+	k.Pages(all)(func(first Page) bool {
+		first.AddTo(span, event, options...)
+		return false
+	})
+}
+
+// Pages divides the distinct keys into pages, none of which is empty.
+func (k Keys) Pages(all iter.Seq[[]byte]) iter.Seq[Page] {
+	return func(yield func(Page) bool) {
+		var page Page
+		size := 0
+		for key := range k.distinct(all) {
+			page = append(page, key)
+			size += len(key.Value.AsString())
+			if len(page) < ListedMax && size < listedBytesMax {
+				continue
+			}
+			if !yield(page) {
+				return
+			}
+			page = nil
+			size = 0
+		}
+		if len(page) > 0 {
+			yield(page)
+		}
+	}
+}
+
+// distinct yields the attribute Key for each key that shows something new.
+func (k Keys) distinct(all iter.Seq[[]byte]) iter.Seq[attribute.KeyValue] {
+	return func(yield func(attribute.KeyValue) bool) {
+		if k == NoKeys {
 			return
 		}
-		for _, a := range k.Attribute(Key, key) {
-			if text := a.Value.AsString(); !listed[text] {
-				listed[text] = true
-				size += len(text)
-				span.AddEvent(event, append(options, trace.WithAttributes(a))...)
+		seen := map[string]bool{}
+		for key := range all {
+			for _, a := range k.Attribute(Key, key) {
+				text := a.Value.AsString()
+				if !seen[text] && !yield(a) {
+					return
+				}
+				seen[text] = true
 			}
 		}
 	}

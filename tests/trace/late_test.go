@@ -119,6 +119,9 @@ func TestALateEventNamesItsCause(t *testing.T) {
 	t.Parallel()
 	for name, scenario := range map[string]func(*testing.T, *rig, watcher){
 		"split/a paused hub":             pausedHub,
+		"split/a long pause of the hub":  longPausedHub,
+		"split/a paused proxy":           pausedProxy,
+		"split/a large response":         largeResponse,
 		"split/a hub that is restarted":  restartedHub,
 		"split/a lost bus":               lostBus,
 		"split/a slow link from the hub": slowHubLink,
@@ -140,6 +143,35 @@ func pausedHub(t *testing.T, r *rig, w watcher) {
 	cause := r.explainsEvent(t, w, "hub", "hub1")
 	has(t, cause, ".outcome", "stalled")
 	require.Equal(t, "watch-hub", cause.service)
+}
+
+// The watch leaves the only hub after 2.5 s, and returns to it.
+func longPausedHub(t *testing.T, r *rig, w watcher) {
+	r.pause(t, "hub1", 5*time.Second)
+	has(t, r.explainsEvent(t, w, "hub", "hub1"), ".outcome", "stalled")
+}
+
+// The later events wait in the hub, but only because the proxy has not taken the first ones.
+func pausedProxy(t *testing.T, r *rig, w watcher) {
+	r.client = r.ClientAt(t, r.ClientURL("proxy2"))
+	r.pause(t, r.proxy, 2*time.Second)
+	r.fill(t, 10, 100_000)
+	w.read(t, 10, 0)
+	r.blames(t, key+"/9", "transit", "hub1")
+}
+
+func largeResponse(t *testing.T, r *rig, w watcher) {
+	const keys = 250
+	r.fill(t, keys, 0)
+	w.read(t, keys, 0)
+	r.pause(t, "hub1", time.Second)
+	_, err := r.client.Delete(bounded(t), key, clientv3.WithPrefix())
+	require.NoError(t, err)
+	w.read(t, keys, 0)
+	late := r.collector.of(only(t, named(r.collector.all(), lateDelivery)).trace)
+	for i := range keys {
+		only(t, search(late, "holdfast.key", fmt.Sprint(key, "/", i)))
+	}
 }
 
 func restartedHub(t *testing.T, r *rig, w watcher) {

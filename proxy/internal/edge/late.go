@@ -21,6 +21,9 @@ const (
 	lateReserve = spanattr.KeptBurst / 4
 )
 
+// Each further page of a response's keys counts as a trace, and may not use the last pagesReserve traces of the limit.
+const pagesReserve = spanattr.KeptBurst / 2
+
 // lateLinksMax limits the links from a late delivery to its sampled writes.
 const lateLinksMax = 16
 
@@ -53,6 +56,25 @@ func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
 	for _, write := range late.Writes[:min(len(late.Writes), lateLinksMax)] {
 		out.span.AddLink(trace.Link{SpanContext: telemetry.DecodeSpanContext(write)})
 	}
-	shown.List(out.span, "event", late.Response.EventKeys, written)
+	t.listKeys(trace.ContextWithSpan(ctx, out.span), late, written)
 	t.edge.writeSoon(ctx, out, false)
+}
+
+// listKeys adds the first page of a response's keys to the span of ctx, and each further page to a child.
+func (t lateTracer) listKeys(ctx context.Context, late *fanout.Late, written trace.SpanEventOption) {
+	limit := t.edge.kept[keptLate]
+	first := true
+	for page := range spanattr.Keys(t.edge.config.TraceKeys).Pages(late.Response.EventKeys) {
+		if first {
+			page.AddTo(trace.SpanFromContext(ctx), "event", written)
+			first = false
+			continue
+		}
+		if limit.Tokens() <= pagesReserve || !limit.Allow() {
+			return
+		}
+		_, child := t.edge.config.Tracer.Start(ctx, "more events", written)
+		page.AddTo(child, "event", written)
+		child.End(written)
+	}
 }

@@ -18,13 +18,9 @@ type hubClock struct {
 	windowBegan       stage.Time
 }
 
-// observe takes the times of a response that has just arrived, which may be nil.
-func (c *hubClock) observe(times *watchv1.HubTimes) {
-	if times == nil {
-		return
-	}
-	now := stage.Now()
-	difference := now - stage.Time(times.GetSentNs())
+// observe takes the reading at which the hub sent a response that has arrived now.
+func (c *hubClock) observe(reading int64, now stage.Time) {
+	difference := now - stage.Time(reading)
 	switch {
 	case c.windowBegan == 0:
 		*c = hubClock{current: difference, previous: difference, windowBegan: now}
@@ -39,6 +35,35 @@ func (c *hubClock) local(reading int64) stage.Time {
 	return stage.Time(reading) + min(c.current, c.previous)
 }
 
+// slowTransit is the delay of a response from which its link counts as congested.
+const slowTransit = 10 * time.Millisecond
+
+// congestion is the last interval in which a hub's responses were slow to arrive, because of the network or the
+// proxy. The hub holds back further responses meanwhile, through no fault of its own.
+type congestion struct{ from, to stage.Time }
+
+// observe takes the times at which a response was sent and has arrived.
+func (c *congestion) observe(sent, arrived stage.Time) {
+	transit := arrived.Sub(sent)
+	if transit < slowTransit {
+		return
+	}
+	if c.to == 0 || sent.Sub(c.to) > transit {
+		c.from = sent
+	}
+	c.to = arrived
+}
+
+// observeTimes takes the times of a response that has just arrived, which may be nil.
+func (l *link) observeTimes(times *watchv1.HubTimes) {
+	if times == nil {
+		return
+	}
+	now := stage.Now()
+	l.clock.observe(times.GetSentNs(), now)
+	l.congestion.observe(l.clock.local(times.GetSentNs()), now)
+}
+
 // arrival says how the first revision of a delivery came to the proxy. It is immutable.
 type arrival struct {
 	hub      routing.Hub
@@ -48,6 +73,7 @@ type arrival struct {
 	// These are 0 if the hub does not report them; see watchv1.HubTimes.
 	stalledFrom, stalledTo, received stage.Time
 	sent, arrived                    stage.Time
+	congestion                       congestion
 }
 
 // arrivalOf returns the arrival of the i-th delivery of a response, or nil if tracing is off.
@@ -67,6 +93,7 @@ func (l *link) arrivalOf(r *watchv1.HubResponse, i int) *arrival {
 	a.written = min(a.written, l.clock.local(times.GetAppliedNs()[i]))
 	a.received = l.clock.local(times.GetReceivedNs()[i])
 	a.sent = l.clock.local(times.GetSentNs())
+	a.congestion = l.congestion
 	if times.GetStalledToNs() != 0 {
 		a.stalledFrom = l.clock.local(times.GetStalledFromNs())
 		a.stalledTo = l.clock.local(times.GetStalledToNs())
@@ -74,21 +101,30 @@ func (l *link) arrivalOf(r *watchv1.HubResponse, i int) *arrival {
 	return a
 }
 
-// addStages extends whole until the arrival.
-func (a *arrival) addStages(whole *stage.Stage, table *routing.Table) {
+func (a *arrival) hubStage(outcome string) stage.Stage {
+	return stage.Stage{Name: stage.Hub, Service: stage.HubService, Instance: a.hub.Name, Outcome: outcome}
+}
+
+// addWayToHub extends whole until the hub has received the revision.
+func (a *arrival) addWayToHub(whole *stage.Stage, table *routing.Table) {
 	feed := stage.Stage{Name: stage.Bus, Service: stage.HubService, Instance: a.hub.Name}
 	if member := table.Node(a.hub.Address).ID; member != 0 { // a standalone member feeds its own hub
 		feed = stage.Stage{Name: stage.ApplyWait, Service: stage.NodeService, Member: member}
 	}
-	hub := stage.Stage{Name: stage.Hub, Service: stage.HubService, Instance: a.hub.Name}
+	whole.Extend(feed, min(a.stalledFrom, a.received))
+	whole.Extend(a.hubStage("stalled"), min(a.stalledTo, a.received))
+	whole.Extend(feed, a.received)
+}
+
+// addWayFromHub extends whole until the arrival.
+func (a *arrival) addWayFromHub(whole *stage.Stage) {
+	hub := a.hubStage("")
 	if a.received == 0 {
 		hub.Outcome = "not reported"
 	}
-	stalled := hub
-	stalled.Outcome = "stalled"
-	whole.Extend(feed, min(a.stalledFrom, a.received))
-	whole.Extend(stalled, min(a.stalledTo, a.received))
-	whole.Extend(feed, a.received)
+	transit := stage.Stage{Name: stage.Transit, Instance: a.hub.Name}
+	whole.Extend(hub, a.congestion.from)
+	whole.Extend(transit, a.congestion.to)
 	whole.Extend(hub, a.sent)
-	whole.Extend(stage.Stage{Name: stage.Transit, Instance: a.hub.Name}, a.arrived)
+	whole.Extend(transit, a.arrived)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 )
 
@@ -40,7 +41,8 @@ type wait struct {
 // detour is the last time in which a watch was not live at a hub.
 type detour struct {
 	// name is that of the stage, and hub the hub that the watch has left, if any.
-	name, hub string
+	name string
+	hub  routing.Hub
 	// end is untilJoined while the detour lasts.
 	end stage.Time
 	// replayedTo is the last revision that the watch got as history, or untilJoined while it replays.
@@ -95,7 +97,7 @@ func (d *delays) registered(registrations []watch.Registration, watches int) {
 }
 
 // left starts the detour of a watch that has left a hub.
-func (d *delays) left(w *watch.Watch, hub string) {
+func (d *delays) left(w *watch.Watch, hub routing.Hub) {
 	if d == nil {
 		return
 	}

@@ -126,7 +126,7 @@ type placement struct {
 func (r placement) broken() {
 	r.owner.with(false, func(c *watch.Core) {
 		if r.watch.Registered(r.id) {
-			r.owner.delays.left(r.watch, r.link.hub.Name)
+			r.owner.delays.left(r.watch, r.link.hub)
 		}
 		c.Broken(r.watch, r.id)
 	})

@@ -110,11 +110,16 @@ func (d *departure) report(now stage.Time, abandoned bool) {
 func (d *departure) stages(written, now stage.Time, detour detour) stage.Stage {
 	whole := stage.Stage{Name: stage.Handle, Start: written, End: written}
 	waits := d.stream.delays.stages()
+	table := d.stream.server.config.Hubs.config.Topology.Table()
+	if detour.hub == d.arrival.hub { // the watch found no other hub, so it has waited for this one
+		d.arrival.addWayToHub(&whole, table)
+	}
 	if detour.name != "" {
-		away := stage.Stage{Name: detour.name, Instance: detour.hub, Children: waits}
+		away := stage.Stage{Name: detour.name, Instance: detour.hub.Name, Children: waits}
 		whole.Extend(away, min(detour.end, d.arrival.arrived))
 	}
-	d.arrival.addStages(&whole, d.stream.server.config.Hubs.config.Topology.Table())
+	d.arrival.addWayToHub(&whole, table)
+	d.arrival.addWayFromHub(&whole)
 	whole.Extend(stage.Stage{Name: stage.Queue + "deliver", Children: waits}, d.began)
 	whole.Extend(stage.Stage{Name: stage.ClientRead}, now)
 	return whole

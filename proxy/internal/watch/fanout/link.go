@@ -117,8 +117,9 @@ type link struct {
 	// feed is the revision up to which the hub has sent all events of its caught-up registrations. Only the
 	// receiving goroutine uses the field; the value that it points to is shared with the Cores.
 	feed *watch.Position
-	// clock is used only by the receiving goroutine.
-	clock hubClock
+	// clock and congestion are used only by the receiving goroutine.
+	clock      hubClock
+	congestion congestion
 }
 
 func newLink(h *Hubs, hub routing.Hub, cancel context.CancelFunc) *link {
@@ -304,7 +305,7 @@ func (l *link) take(r *watchv1.HubResponse) {
 	if version := access.Version(r.GetAuthVersion()); version.Enabled() { // only a node can turn the checks off
 		l.hubs.config.Topology.SawAuth(version)
 	}
-	l.clock.observe(r.GetTimes())
+	l.observeTimes(r.GetTimes())
 	for i, d := range r.GetDeliveries() {
 		l.deliver(d, l.arrivalOf(r, i))
 	}
