@@ -82,7 +82,7 @@ bin/certs:
 # for all checkouts, and again when its go.mod or go.sum changes.
 define tool # name of the program, directory in tools/, package
 $(OUT)/$(1): tools/$(2)/go.mod tools/$(2)/go.sum
-	@GOWORK=off tools/cached.sh $$@ "$$$$(git hash-object $$^)" sh -c 'go build -C tools/$(2) -mod=readonly -o "$$$$0" $(3)'
+	@GOWORK=off tools/cached.sh $$@ "$$$$(tools/hash.sh $$^)" sh -c 'go build -C tools/$(2) -mod=readonly -o "$$$$0" $(3)'
 endef
 $(eval $(call tool,etcdctl,etcdctl,go.etcd.io/etcd/etcdctl/v3))
 $(eval $(call tool,etcdutl,etcdutl,go.etcd.io/etcd/etcdutl/v3))

@@ -6,7 +6,10 @@ set -euo pipefail
 target=$1 key=$2
 shift 2
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/holdfast
-entry=$cache/${target##*/}-$({ echo "$key"; go env GOVERSION GOOS GOARCH; } | git hash-object --stdin)
+inputs=$(mktemp)
+{ echo "$key"; go env GOVERSION GOOS GOARCH; } >"$inputs"
+entry=$cache/${target##*/}-$("$(dirname "$0")/hash.sh" "$inputs")
+rm "$inputs"
 
 mkdir -p "$entry" "$(dirname "$target")"
 built=$(mktemp -d "$entry/tmp.XXXXXX") copy=$(mktemp -d "$target.XXXXXX")

@@ -2,10 +2,13 @@ package sim
 
 import (
 	"fmt"
+	"go/version"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
+	"strings"
 	"sync"
 )
 
@@ -15,8 +18,12 @@ var waitForLocksDurably func()
 // buildFlags are those of a test binary that can run a world. The Makefile passes them too.
 var buildFlags = []string{"-tags=simulation,invariants", "-ldflags=-checklinkname=0"}
 
-// executable returns this test binary. After a plain `go test`, it returns one that it builds from the
-// same package with buildFlags.
+// toolchain builds the simulations if the installed Go is of a later series, whose runtime locks.go may not fit.
+// The go command downloads it.
+const toolchain = "go1.26.8"
+
+// executable returns this test binary. After a plain `go test`, or with a later Go, it returns one that it builds
+// from the same package with buildFlags.
 var executable = sync.OnceValues(func() (string, error) {
 	self, err := os.Executable()
 	if err != nil || waitForLocksDurably != nil {
@@ -31,7 +38,11 @@ var executable = sync.OnceValues(func() (string, error) {
 			}
 		}
 	}
-	if output, err := exec.Command("go", args...).CombinedOutput(); err != nil {
+	build := exec.Command("go", args...)
+	if !strings.HasPrefix(runtime.Version(), version.Lang(toolchain)) {
+		build.Env = append(os.Environ(), "GOTOOLCHAIN="+toolchain, "GOROOT=")
+	}
+	if output, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the tests for simulated time: %w\n%s", err, output)
 	}
 	return path, nil

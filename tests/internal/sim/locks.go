@@ -1,4 +1,4 @@
-//go:build simulation
+//go:build simulation && !go1.27
 
 package sim
 
@@ -8,7 +8,8 @@ import (
 )
 
 // These are two tables of the Go runtime, both indexed by the reason for which a goroutine waits. Only their
-// first entries are declared. Referring to them needs the linker flag -checklinkname=0.
+// first entries are declared. Referring to them needs the linker flag -checklinkname=0. A later Go may
+// have other tables, so the build constraint must agree with toolchain in executable.go.
 
 //go:linkname waitReasons runtime.waitReasonStrings
 var waitReasons [32]string

@@ -13,7 +13,7 @@ func TestAMemberIsGoneWhenItsAddressesRefuse(t *testing.T) {
 	silent, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0") // takes connections and says nothing
 	require.NoError(t, err)
 	defer silent.Close()
-	free, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.2:0") // where nobody else is given the port meanwhile
+	free, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", ownHost()+":0")
 	require.NoError(t, err)
 	nobody := "http://" + free.Addr().String()
 	require.NoError(t, free.Close())

@@ -127,9 +127,16 @@ func serve(t *testing.T, cfg Config, n Node, addr string) (string, func()) {
 	return "http://" + lis.Addr().String(), stop
 }
 
-// ownHost is a host of this machine that nobody else listens on: a port of it that is closed is still free when it is opened again.
+// ownHost returns a loopback address that no other test uses, so that a closed port stays free. It returns
+// 127.0.0.1 on a machine that has no other, such as a Mac.
 func ownHost() string {
-	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
+	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
+	listener, err := net.Listen("tcp", host+":0")
+	if err != nil {
+		return "127.0.0.1"
+	}
+	listener.Close()
+	return host
 }
 
 // pair is member 1, which sends, and member 2, which receives.
