@@ -20,8 +20,12 @@ export GOFLAGS := $(filter-out -trimpath -buildvcs=false,$(shell go env GOFLAGS)
 RELEASE_LIST := tests/framework/releases.txt
 RELEASES := $(shell awk '/^[0-9]/ {print "bin/" $$4}' $(RELEASE_LIST) 2>/dev/null)
 LATEST_RELEASE := $(lastword $(shell awk '/^[0-9]/ {print $$3}' $(RELEASE_LIST) 2>/dev/null))
+# The tests run the oldest and the latest release, and with ALL_RELEASES=1 also those in between.
+export ALL_RELEASES
+TESTED_RELEASES := $(if $(ALL_RELEASES),$(RELEASES),$(firstword $(RELEASES)) $(lastword $(RELEASES)))
+RELEASED_SOURCES := $(shell awk '/^[0-9]/ {print "bin/source-" $$2}' $(RELEASE_LIST) 2>/dev/null)
 # The other programs that the tests run.
-TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(RELEASES)
+TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(TESTED_RELEASES)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
 SIMULATION_FLAGS := -tags=simulation,invariants -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
@@ -117,6 +121,10 @@ bin/haproxy bin/nginx:
 $(RELEASES): COMMIT = $(shell awk '$$4 == "$(@F)" {print $$3}' $(RELEASE_LIST))
 $(RELEASES):
 	@tools/cached.sh $@ "$(COMMIT) $$(git hash-object tools/released.sh)" tools/released.sh $(COMMIT)
+
+$(RELEASED_SOURCES): bin/source-%:
+	@git cat-file -e '$*^{commit}' || { echo "released commit $* is not in this clone: run 'git fetch --unshallow'" >&2; exit 1; }
+	@tools/cached.sh $@ $* bash -o pipefail -c 'mkdir "$$0" && git archive $* | tar -x -C "$$0"'
 
 # ---- Running ------------------------------------------------------------------------------------
 
@@ -272,7 +280,7 @@ test-all:
 test-race: test-programs
 	@$(GO_TEST_RACE) $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(if $(ALL),$(QUICK_RACED)),$(RACED)))
 
-## test-suites: Run the suites that start real processes, and the single-threaded simulations
+## test-suites: Run the suites that start real processes, and the single-threaded simulations; ALL_RELEASES=1 runs every release
 .PHONY: test-suites
 test-suites: test-programs
 	@$(GO_TEST) $(GO_TEST_FLAGS) $(addprefix ./,$(SUITES))
@@ -401,9 +409,9 @@ gen-check: $(GEN_TOOLS)
 
 ## compat-check: Check the exported Go API and the protobuf contracts against the released commits
 .PHONY: compat-check
-compat-check: bin/apidiff bin/buf $(RELEASES)
-	for r in $(RELEASES); do bin/buf breaking proto --against $$r/src/proto; done
-	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(addsuffix /src,$(RELEASES))
+compat-check: bin/apidiff bin/buf $(RELEASED_SOURCES)
+	for r in $(RELEASED_SOURCES); do bin/buf breaking proto --against $$r/proto; done
+	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(RELEASED_SOURCES)
 
 ## compose-check: Validate docker-compose.yml and its overrides
 .PHONY: compose-check

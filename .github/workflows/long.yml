@@ -23,6 +23,21 @@ jobs:
           cache: false
       - run: sudo --preserve-env env "PATH=$PATH" make test-long
 
+  all-releases:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the upgrade tests build the released commits
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: sudo apt-get update -qq
+      - run: sudo --preserve-env env "PATH=$PATH" make test-all ALL_RELEASES=1
+
   kubernetes:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

@@ -39,9 +39,13 @@ func Releases() []Release {
 var building sync.Mutex
 
 // Program returns the path of one of our programs as released. It builds the release from git history
-// if necessary.
+// if necessary. For a release between the oldest and the latest, it skips the test unless the variable
+// ALL_RELEASES is set, as it is on the schedule. So give each release a subtest.
 func (r Release) Program(tb testing.TB, name string) string {
 	tb.Helper()
+	if all := Releases(); r != all[0] && r != all[len(all)-1] && os.Getenv("ALL_RELEASES") == "" {
+		tb.Skipf("release %s runs only with ALL_RELEASES=1", r.Commit)
+	}
 	strict.AllowReleases()
 	root, err := Root()
 	if err != nil {

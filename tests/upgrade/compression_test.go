@@ -107,14 +107,16 @@ func TestCompressedDataIsRefusedByOthers(t *testing.T) {
 	c.Wait(t, "s1")
 	require.NoError(t, os.RemoveAll(filepath.Join(c.Data, "s1", "member", "wal"))) // as for any rollback to 0.1
 	for _, release := range releasesWithoutCompression() {
-		output, err := run(t, release.Program(t, "holdfast"), "snapshot", "restore", snapshot, "--data-dir", t.TempDir())
-		require.Error(t, err, output)
-		old := framework.Standalone(t, framework.Options{Build: release.Program})
-		old.Kill(t, "s1", syscall.SIGKILL)
-		old.Wait(t, "s1")
-		code, stderr := old.Exits(t, "s1", "--data-dir", filepath.Join(c.Data, "s1"))
-		require.NotZero(t, code)
-		require.Regexp(t, "unsupported raft log format version|unknown version of the raft log", stderr)
+		t.Run(release.Commit, func(t *testing.T) {
+			output, err := run(t, release.Program(t, "holdfast"), "snapshot", "restore", snapshot, "--data-dir", t.TempDir())
+			require.Error(t, err, output)
+			old := framework.Standalone(t, framework.Options{Build: release.Program})
+			old.Kill(t, "s1", syscall.SIGKILL)
+			old.Wait(t, "s1")
+			code, stderr := old.Exits(t, "s1", "--data-dir", filepath.Join(c.Data, "s1"))
+			require.NotZero(t, code)
+			require.Regexp(t, "unsupported raft log format version|unknown version of the raft log", stderr)
+		})
 	}
 	c.Start(t, "s1")
 	require.Equal(t, want, read(t, c, compacted))
@@ -151,8 +153,11 @@ func TestCompressedSnapshotRestoresAndExports(t *testing.T) {
 	etcd := framework.Etcd(t, framework.Options{Before: restoreWith(framework.Program(t, "etcdutl"), exported)})
 	require.Equal(t, want, read(t, etcd, compacted), "with etcd's HashKV")
 	for _, release := range releasesWithoutCompression() {
-		old := framework.Standalone(t, framework.Options{Build: release.Program, Before: restoreWith(release.Program(t, "holdfast"), exported)})
-		require.Equal(t, want, read(t, old, compacted), release.Commit)
+		t.Run(release.Commit, func(t *testing.T) {
+			restore := restoreWith(release.Program(t, "holdfast"), exported)
+			old := framework.Standalone(t, framework.Options{Build: release.Program, Before: restore})
+			require.Equal(t, want, read(t, old, compacted), release.Commit)
+		})
 	}
 }
 

@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -46,6 +48,17 @@ type contents struct {
 	Hash                      uint32
 }
 
+// summarize returns a text that covers all fields. Unlike protobuf's own, it is the same in every build, as the
+// archives of TestStoredData require.
+func summarize(kvs ...*mvccpb.KeyValue) string {
+	var text strings.Builder
+	for _, kv := range kvs {
+		fmt.Fprintf(&text, " %q=%.20q crc:%x create:%d mod:%d version:%d lease:%x",
+			kv.Key, kv.Value, crc32.ChecksumIEEE(kv.Value), kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+	}
+	return text.String()
+}
+
 func read(t *testing.T, c *framework.Cluster, compacted int64) (all contents) {
 	t.Helper()
 	ctx, client := bounded(t), c.Client(t)
@@ -57,7 +70,7 @@ func read(t *testing.T, c *framework.Cluster, compacted int64) (all contents) {
 	for revision := compacted; revision <= head; revision++ {
 		got, err := client.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(revision))
 		require.NoError(t, err)
-		all.Revisions = append(all.Revisions, fmt.Sprint(got.Kvs))
+		all.Revisions = append(all.Revisions, summarize(got.Kvs...))
 	}
 	events := client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(compacted+1))
 	for seen := compacted; seen < head; {
@@ -65,7 +78,7 @@ func read(t *testing.T, c *framework.Cluster, compacted int64) (all contents) {
 		require.True(t, open)
 		for _, event := range response.Events {
 			seen = event.Kv.ModRevision
-			all.Events = append(all.Events, fmt.Sprint(event.Type, event.Kv))
+			all.Events = append(all.Events, event.Type.String()+summarize(event.Kv))
 		}
 	}
 	leases, err := client.Leases(ctx)

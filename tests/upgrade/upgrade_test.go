@@ -41,6 +41,7 @@ func eachOf(t *testing.T, releases []framework.Release, test func(*testing.T, fr
 	for _, release := range releases {
 		t.Run(release.Commit, func(t *testing.T) {
 			t.Parallel()
+			release.Program(t, "holdfast") // skips before the test starts a cluster
 			test(t, release)
 		})
 	}

@@ -12,16 +12,16 @@ import (
 
 func TestReleasesWithTLSOpenADirectoryWithThePlaceholderWAL(t *testing.T) {
 	t.Parallel()
-	c := framework.Standalone(t, framework.Options{TLS: true})
-	_, err := c.Client(t).Put(bounded(t), "key", "value")
-	require.NoError(t, err)
-	require.DirExists(t, filepath.Join(c.Data, "s1", "member", "wal"))
-	for _, release := range framework.Releases()[1:] {
+	eachOf(t, framework.Releases()[1:], func(t *testing.T, release framework.Release) {
+		c := framework.Standalone(t, framework.Options{TLS: true})
+		_, err := c.Client(t).Put(bounded(t), "key", "value")
+		require.NoError(t, err)
+		require.DirExists(t, filepath.Join(c.Data, "s1", "member", "wal"))
 		restartWith(t, c, "s1", release.Program)
 		got, err := c.Client(t).Get(bounded(t), "key")
 		require.NoError(t, err)
 		require.Len(t, got.Kvs, 1)
-	}
+	})
 }
 
 // prepareRollback takes the manual's step for members that the current build created.
