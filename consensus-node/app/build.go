@@ -318,7 +318,8 @@ func (n *Node) buildAPI() {
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
-		QuotaBytes: n.space.QuotaBytes, ActiveSince: n.transport.ActiveSince,
+		AutoMembership: n.cfg.auto.Enabled,
+		QuotaBytes:     n.space.QuotaBytes, ActiveSince: n.transport.ActiveSince,
 		Warnings: n.warnings, ClockOffset: n.transport.ClockOffset,
 		RunID: rand.Uint64(), Events: &n.eventLog, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}

@@ -50,7 +50,10 @@ func TestBackupRecords(t *testing.T) {
 func TestCompareInitialCluster(t *testing.T) {
 	t.Parallel()
 	actual := []string{"http://b:1", "http://a:1"}
-	require.Empty(t, compareInitialCluster("", actual))
-	require.Empty(t, compareInitialCluster("a=http://a:1,b=http://b:1,", actual))
-	require.Contains(t, compareInitialCluster("a=http://a:1,c=http://c:1", actual), "(missing: http://b:1; not in the cluster: http://c:1)")
+	require.Empty(t, compareInitialCluster("", actual, true))
+	require.Empty(t, compareInitialCluster("a=http://a:1,b=http://b:1,", actual, true))
+	require.Contains(t, compareInitialCluster("a=http://a:1,c=http://c:1", actual, false),
+		"(missing: http://b:1; not in the cluster: http://c:1)")
+	require.Empty(t, compareInitialCluster("a=http://a:1", actual, false), "as kubeadm sets it")
+	require.Contains(t, compareInitialCluster("a=http://a:1", actual, true), "(missing: http://b:1)")
 }

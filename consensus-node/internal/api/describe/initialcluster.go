@@ -8,18 +8,23 @@ import (
 )
 
 // compareInitialCluster returns a warning if the value of --initial-cluster lists other peer URLs than the
-// members have, and otherwise "".
-func compareInitialCluster(flag string, actual []string) string {
+// members have, and otherwise "". Unless mustBeComplete is set, the flag may leave members out: it does after every
+// `member add`, and kubeadm rewrites it at each upgrade to list only the member itself.
+func compareInitialCluster(flag string, actual []string, mustBeComplete bool) string {
 	cluster, err := config.ParseCluster(flag)
 	if err != nil { // the flag is not set
 		return ""
 	}
 	listed := cluster.PeerURLs("")
+	extra := without(listed, actual)
+	if extra == "" && !mustBeComplete {
+		return ""
+	}
 	var differences []string
 	if missing := without(actual, listed); missing != "" {
 		differences = append(differences, "missing: "+missing)
 	}
-	if extra := without(listed, actual); extra != "" {
+	if extra != "" {
 		differences = append(differences, "not in the cluster: "+extra)
 	}
 	if differences == nil {

@@ -34,6 +34,8 @@ type Service struct {
 	Bus bus.Bus // may be nil
 	// InitialCluster is the value of --initial-cluster, or empty if the flag is not set.
 	InitialCluster string
+	// AutoMembership is the value of --auto-membership, with which a member rejoins by InitialCluster.
+	AutoMembership bool
 	AutoCompaction bool
 	QuotaBytes     int64
 	// Warnings, if set, returns those about the data directory and the members' addresses.
@@ -114,7 +116,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		if s.Backend.Replica && !self.Learner {
 			response.Warnings = append(response.Warnings, "--replica has no effect on a voter: drop the flag, or remove the member and let it join again")
 		}
-		if warning := compareInitialCluster(s.InitialCluster, urls); warning != "" && !moved {
+		if warning := compareInitialCluster(s.InitialCluster, urls, s.AutoMembership); warning != "" && !moved {
 			response.Warnings = append(response.Warnings, warning)
 		}
 	}

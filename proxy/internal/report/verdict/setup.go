@@ -50,13 +50,3 @@ func (i Instance) build() string {
 	}
 	return cmp.Or(i.GetVersion(), "an older release")
 }
-
-// ownWarnings returns what the processes say about their own settings. Each text includes its remedy.
-func ownWarnings(rows []*statusv1.Instance) (findings []*statusv1.Finding) {
-	for _, row := range rows {
-		for _, text := range row.GetWarnings() {
-			findings = append(findings, finding(warning, "", "%s: %s", label(row), text))
-		}
-	}
-	return findings
-}
