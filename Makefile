@@ -528,6 +528,20 @@ test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-man
 	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 3 -timeout 45m ./chart -run 'TestChart/$(STEPS)'
 
+test-kubeadm test-conformance: export HOLDFAST_TAG := test
+KUBEADM_TEST = image=$$(VERSION='$(VERSION)' deploy/images/ours.sh etcd); \
+	GOWORK=off go test -C tests/clientgo -count=1 -v -vet=off -timeout 90m ./kubeadm -image "$$image"
+
+## test-kubeadm: Run the commands of docs/kubeadm.md on real nodes; needs Docker and root; STEPS=three/move selects
+.PHONY: test-kubeadm
+test-kubeadm: $(NODE_PROGRAMS)
+	$(KUBEADM_TEST) -run 'TestKubeadm/$(STEPS)'
+
+## test-conformance: Run Kubernetes' conformance tests of sig-api-machinery; needs Docker and root; FOCUS=Watchers selects
+.PHONY: test-conformance
+test-conformance: $(NODE_PROGRAMS) bin/conformance bin/ginkgo bin/agnhost bin/sample-apiserver
+	$(KUBEADM_TEST) -run TestConformance -focus '$(FOCUS)'
+
 ## test-old-etcd: Test history, diff and undo on etcd 3.5 to 3.7, and on OLD_ETCD (the etcd in PATH, such as Debian's 3.4)
 .PHONY: test-old-etcd
 OLD_ETCD ?= $(shell command -v etcd)

@@ -39,8 +39,12 @@ jobs:
       - run: sudo --preserve-env env "PATH=$PATH" make test-all ALL_RELEASES=1
 
   kubernetes:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-kubernetes, test-chart, test-kubeadm, test-conformance]
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v6
         with:
@@ -53,9 +57,9 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/holdfast
-          key: kubernetes-${{ hashFiles('tools/*/go.sum', 'Makefile') }}
-      - run: make test-kubernetes
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-chart
+          key: ${{ matrix.target }}-${{ hashFiles('tools/*/go.sum', 'Makefile') }}
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq containernetworking-plugins
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
       - run: sudo chown -R "$USER" ~/.cache/holdfast # for the cache action
 
   # Runs on Debian, whose Patroni and qemu-user these targets are tested with.

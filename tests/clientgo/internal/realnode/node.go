@@ -64,7 +64,7 @@ func (n *Node) Path(path string) string { return filepath.Join(n.cluster.Dir, n.
 
 // Command returns a command that runs in root's home on the node. The programs of bin/ are on its PATH.
 func (n *Node) Command(ctx context.Context, program string, args ...string) *exec.Cmd {
-	return n.machine.command(ctx, append([]string{"env", "--chdir", home, program}, args...)...)
+	return n.machine.command(ctx, append([]string{"session", program}, args...)...)
 }
 
 // Try runs a Bash script on the node up to its first failing command, and returns its trimmed standard output.
@@ -98,7 +98,7 @@ func (n *Node) Await(t *testing.T, script string) string {
 		if time.Now().After(deadline) {
 			t.Fatal("gave up waiting:", err)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(2 * time.Second)
 	}
 }
 
