@@ -521,12 +521,12 @@ node-installed:
 	@PATH=$$PATH:/usr/sbin; $(call need,command -v containerd,containerd) $(call need,command -v iptables,iptables) \
 	$(call need,command -v ip,iproute2) $(call need,test -x /usr/lib/cni/ptp,containernetworking-plugins) $(needed)
 
-## test-chart: Install and operate the Helm chart on a stand-in Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
+## test-chart: Install and operate the Helm chart on a real Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
-test-chart: images bin/certs bin/helm bin/kube-apiserver bin/kube-controller-manager bin/golangci-lint bin/released-8cfe286f
+test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
-	go test -count=1 -v -vet=off -parallel 3 -timeout 45m ./chart -run 'TestChart/$(STEPS)'
+	go test -count=1 -v -vet=off -parallel 2 -timeout 60m ./chart -run 'TestChart/$(STEPS)'
 
 test-kubeadm test-conformance: export HOLDFAST_TAG := test
 KUBEADM_TEST = image=$$(VERSION='$(VERSION)' deploy/images/ours.sh etcd); \

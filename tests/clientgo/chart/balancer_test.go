@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,8 +14,6 @@ import (
 
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/holdfastdb/holdfast/tests/clientgo/internal/node"
 )
 
 // dnsCache is the default of balancer.dnsCacheSeconds.
@@ -48,7 +45,8 @@ func withoutFailures(run func(*testing.T, *release)) func(*testing.T, *release) 
 // addBalancer follows the manual. It also keeps the node from killing a silent proxy, so that only a
 // balancer can end its connections.
 func addBalancer(t *testing.T, r *release) {
-	const values = "balancer.enabled=true,balancer.proxyProtocolFrom={0.0.0.0/0},balancer.image=holdfast/haproxy:" + imageTag
+	const values = "balancer.enabled=true,balancer.proxyProtocolFrom={10.244.0.0/16}," +
+		"balancer.resources.requests.cpu=40m,balancer.image=holdfast/haproxy:" + imageTag
 	if _, err := r.tryHelm(upgrade(values)...); err == nil || !strings.Contains(err.Error(), "balancer.standby=true") {
 		t.Fatalf("without the standby step, got the error %v", err)
 	}
@@ -74,20 +72,19 @@ func (r *release) replacePods(t *testing.T, app, values string) {
 }
 
 // silenceProxy returns a step in which the leases and watches of a proxy's clients must survive its fault.
-func silenceProxy(fault func(*node.Node, context.Context, *corev1.Pod) (func() error, error)) func(*testing.T, *release) {
+func silenceProxy(inject fault) func(*testing.T, *release) {
 	return func(t *testing.T, r *release) {
 		r.awaitBalancedProxies(t)
 		proxies, h := r.pods(t, "proxy"), r.startHolders(t)
 		writer := r.connectWith(t, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", proxies[1].Status.PodIP+":2379")
+			return r.node.DialContext(ctx, "tcp", proxies[1].Status.PodIP+":2379")
 		}))
 		defer writer.Close()
 		h.awaitEvent(t, writer)
 
 		began := time.Now()
-		heal, err := fault(r.node, r.ctx, &proxies[0])
-		must(t, err)
-		defer func() { must(t, heal()) }()
+		heal := inject(t, r.cluster, &proxies[0])
+		defer heal()
 		h.awaitEvent(t, writer)
 		delay := time.Since(began)
 		t.Log("all watches had the event after", delay.Round(10*time.Millisecond))
@@ -104,7 +101,7 @@ func (r *release) awaitBalancedProxies(t *testing.T) {
 	r.await(t, func(context.Context) error {
 		want := fmt.Sprint(len(r.pods(t, "proxy")))
 		for _, pod := range r.pods(t, "balancer") {
-			metrics := fetch(t, &http.Transport{DisableKeepAlives: true}, "http://"+pod.Status.PodIP+":8404/metrics")
+			metrics := r.metrics(t, pod.Status.PodIP+":8404")
 			if !strings.Contains(metrics, `haproxy_backend_active_servers{proxy="proxies"} `+want+"\n") {
 				return fmt.Errorf("%s does not use %s proxies", pod.Name, want)
 			}
@@ -124,11 +121,11 @@ func dnsOutage(t *testing.T, r *release) {
 		err       error
 		duration  time.Duration
 	}{
-		{addresses: r.node.Lookup(r.proxiesHost())[:1], duration: 10 * time.Second}, // from an outdated cache
+		{addresses: r.dns.lookup(r.ctx, r.proxiesHost())[:1], duration: 10 * time.Second}, // from an outdated cache
 		{err: errors.New("no answer"), duration: 40 * time.Second},
 		{duration: 10 * time.Second}, // no such name
 	} {
-		restore := r.node.OverrideDNS(r.proxiesHost(), func() ([]netip.Addr, error) { return outage.addresses, outage.err })
+		restore := r.dns.override(r.proxiesHost(), func() ([]netip.Addr, error) { return outage.addresses, outage.err })
 		time.Sleep(outage.duration)
 		r.awaitBalancedProxies(t)
 		restore()
@@ -138,8 +135,9 @@ func dnsOutage(t *testing.T, r *release) {
 // restartProxies replaces the proxies while each DNS answer is as old as a cache may keep it. Even that
 // answer must always list as many ready proxies as there were.
 func restartProxies(t *testing.T, r *release) {
-	before, cached := r.pods(t, "proxy"), delayed(dnsCache, func() []netip.Addr { return r.node.Lookup(r.proxiesHost()) })
-	defer r.node.OverrideDNS(r.proxiesHost(), func() ([]netip.Addr, error) { return cached(), nil })()
+	before := r.pods(t, "proxy")
+	cached := delayed(dnsCache, func() []netip.Addr { return r.dns.lookup(r.ctx, r.proxiesHost()) })
+	defer r.dns.override(r.proxiesHost(), func() ([]netip.Addr, error) { return cached(), nil })()
 	r.helm(t, upgrade("proxy.podAnnotations.step=after-"+before[0].Name)...)
 	r.await(t, func(context.Context) error {
 		pods := r.pods(t, "proxy")

@@ -3,8 +3,6 @@ package chart
 import (
 	"slices"
 	"testing"
-
-	"github.com/holdfastdb/holdfast/tests/clientgo/internal/node"
 )
 
 // step is an operation on a release. It must work on a release that has only been installed.
@@ -17,7 +15,7 @@ type step struct {
 // shape is one way to install the chart.
 type shape struct {
 	name      string   // also the namespace
-	chart     string   // the one that is installed; upgrades use the current one
+	chart     string   // the one that is installed, or none for the plain manifests; upgrades use the current one
 	flags     []string // of `helm install`
 	members   string   // the label "app" of the members
 	plaintext bool
@@ -51,6 +49,8 @@ var shapes = []shape{
 			{name: "spread-streams", run: spreadStreams},
 			{name: "renew-certificates", run: renewCertificates},
 			{name: "restore-snapshot", run: restoreSnapshot, interrupts: true},
+			{name: "stall-proxies", run: stallProxies, interrupts: true},
+			{name: "strict-liveness", run: strictLiveness, interrupts: true},
 		}),
 	},
 	{
@@ -65,8 +65,8 @@ var shapes = []shape{
 		name: "balanced", chart: releasedChartDir, members: "consensus",
 		flags: []string{"--set=nats.enabled=false,proxy.autoscaling.enabled=false"},
 		steps: []step{
-			{name: "freeze-proxy", run: behindBalancer(silenceProxy((*node.Node).Freeze))},
-			{name: "disconnect-proxy", run: behindBalancer(silenceProxy((*node.Node).Disconnect))},
+			{name: "freeze-proxy", run: behindBalancer(silenceProxy(freeze))},
+			{name: "disconnect-proxy", run: behindBalancer(silenceProxy(disconnect))},
 			{name: "dns-outage", run: behindBalancer(withoutFailures(dnsOutage))},
 			{name: "restart-proxies", run: behindBalancer(withoutFailures(restartProxies))},
 			{name: "scale-proxies", run: behindBalancer(withoutFailures(scaleProxies))},
@@ -75,8 +75,10 @@ var shapes = []shape{
 			{name: "remove-balancer", run: behindBalancer(withoutFailures(removeBalancer))},
 		},
 	},
+	{name: "holdfast", members: "consensus", steps: []step{{name: "restart-members", run: restartMembers}}},
 }
 
+// TestChart needs -parallel 2 or less on two CPUs, where the node has room for two releases.
 func TestChart(t *testing.T) {
 	c := startCluster(t)
 	for _, s := range shapes {

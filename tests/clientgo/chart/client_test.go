@@ -31,8 +31,8 @@ func (r *release) connect(t *testing.T) *clientv3.Client {
 func (r *release) connectWith(t *testing.T, options ...grpc.DialOption) *clientv3.Client {
 	t.Helper()
 	config := clientv3.Config{
-		Endpoints: []string{"db." + r.name + ".svc:2379"}, Context: r.ctx, DialTimeout: time.Minute, Logger: zap.NewNop(),
-		DialOptions: options,
+		Endpoints: []string{r.service + "." + r.name + ".svc:2379"},
+		Context:   r.ctx, DialTimeout: time.Minute, Logger: zap.NewNop(), DialOptions: options,
 	}
 	if r.plaintext {
 		config.Username, config.Password = "root", rootPassword
@@ -50,11 +50,11 @@ func (c *cluster) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	pods := c.node.Lookup(host)
-	if len(pods) == 0 {
-		return nil, fmt.Errorf("%s has no ready endpoint", host)
+	addresses := c.dns.lookup(ctx, host)
+	if len(addresses) == 0 {
+		return nil, fmt.Errorf("%s has no address", host)
 	}
-	return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(pods[0].String(), port))
+	return c.node.DialContext(ctx, "tcp", net.JoinHostPort(addresses[0].String(), port))
 }
 
 // tlsConfig returns a client's configuration for the development certificate DIR/NAME.crt.

@@ -2,19 +2,20 @@ package chart
 
 import (
 	"context"
-	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/holdfastdb/holdfast/tests/clientgo/internal/controlplane"
-	"github.com/holdfastdb/holdfast/tests/clientgo/internal/node"
+	"github.com/holdfastdb/holdfast/tests/clientgo/internal/realnode"
 )
 
 const (
@@ -22,35 +23,58 @@ const (
 	imageTag   = "test" // as in the Makefile
 	// patience limits each wait. It exceeds the deadline of the chart's resize Job.
 	patience = 5 * time.Minute
-	// cleanupTime is reserved before the test's deadline, at which it would exit and leave containers behind.
+	// cleanupTime is reserved before the test's deadline, at which it would exit and leave files behind.
 	cleanupTime = time.Minute
 )
 
-// cluster is a Kubernetes cluster of one stand-in node.
+// A controller that lost its leader election on a busy machine would restart.
+const clusterConfig = `controllerManager: {extraArgs: [{name: leader-elect, value: "false"}]}
+scheduler: {extraArgs: [{name: leader-elect, value: "false"}]}`
+
+// cluster is a Kubernetes cluster of one node.
 type cluster struct {
-	*controlplane.ControlPlane
-	node          *node.Node
-	ctx           context.Context // ends at a signal, and before the test's deadline
-	programs, dir string
+	Client kubernetes.Interface
+	node   *realnode.Node
+	dns    *dnsRelay
+	ctx    context.Context // ends at a signal, and before the test's deadline
+	dir    string          // has the same path on the node
 }
 
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
-	c := &cluster{ctx: interruptible(t), dir: workDir(t)}
-	var err error
-	c.programs, err = filepath.Abs(repository + "/bin")
-	must(t, err)
-	c.ControlPlane, err = controlplane.Start(c.ctx, c.programs, c.dir, controlplane.Options{})
-	must(t, err)
-	t.Cleanup(c.Close)
+	nodes := realnode.NewCluster(t)
+	c := &cluster{ctx: interruptible(t), dir: nodes.Dir, node: nodes.AddNode(t)}
+	c.dns = startDNSRelay(t, c.node)
+	c.node.Init(t, realnode.Config{Cluster: clusterConfig, Kubelet: "clusterDNS: [" + c.node.IP + "]"})
+	var images []string
+	for name := range strings.FieldsSeq("holdfast proxy consensus-node watch-hub lease-service enable-auth nats haproxy") {
+		images = append(images, "holdfast/"+name+":"+imageTag)
+	}
+	c.node.LoadImages(t, images...)
 
-	log, err := os.Create(filepath.Join(c.dir, "node.log"))
+	config, err := clientcmd.BuildConfigFromFlags("", c.node.Kubeconfig())
 	must(t, err)
-	t.Cleanup(func() { log.Close() })
-	c.node, err = node.Start(c.ctx, node.Config{Client: c.Client, Dir: c.dir, Log: slog.New(slog.NewTextHandler(log, nil))})
+	config.Dial = c.node.DialContext
+	config.QPS = -1 // unlimited
+	c.Client, err = kubernetes.NewForConfig(config)
 	must(t, err)
-	t.Cleanup(func() { must(t, c.node.Close(c.ctx)) })
+	c.everySecond(t, c.provisionVolumes)
+	c.everySecond(t, c.keepLogs)
 	return c
+}
+
+// everySecond repeats a task until the test ends, and logs its errors.
+func (c *cluster) everySecond(t *testing.T, task func(context.Context) error) {
+	t.Helper()
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		wait.UntilWithContext(c.ctx, func(ctx context.Context) {
+			if err := task(ctx); err != nil && ctx.Err() == nil {
+				t.Log(err)
+			}
+		}, time.Second)
+	})
 }
 
 func interruptible(t *testing.T) context.Context {
@@ -64,26 +88,18 @@ func interruptible(t *testing.T) context.Context {
 	return ctx
 }
 
-// workDir returns a directory that is kept if the test fails.
-func workDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "holdfast-chart-")
-	must(t, err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log("the logs are in", dir)
-		} else {
-			must(t, os.RemoveAll(dir))
-		}
-	})
-	return dir
+// command runs a program on the node, in the test's working directory.
+func (c *cluster) command(program string, args ...string) *exec.Cmd {
+	dir, _ := os.Getwd() // env rejects an empty one
+	return c.node.Command(c.ctx, "env", append([]string{"--chdir", dir, program}, args...)...)
 }
 
-// command runs a program in bin/ without the user's environment, so that it cannot find another cluster.
-func (c *cluster) command(program string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(c.ctx, filepath.Join(c.programs, program), args...)
-	cmd.Env = []string{"HOME=" + c.dir, "KUBECONFIG=" + c.Kubeconfig}
-	return cmd
+// run runs a command that must succeed.
+func (c *cluster) run(t *testing.T, program string, args ...string) {
+	t.Helper()
+	if out, err := c.command(program, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s %v: %v: %s", program, args, err, out)
+	}
 }
 
 // await repeats a check until it succeeds.

@@ -3,6 +3,7 @@ package chart
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -50,6 +51,20 @@ func rollingUpgrade(t *testing.T, r *release) {
 	r.helm(t, upgrade("env.ETCD_LOG_LEVEL=info", "--wait")...)
 	if old := survivors(before, r.pods(t, r.members)); len(old) > 0 {
 		t.Errorf("the upgrade has not restarted %v", old)
+	}
+	r.checkRemountedVolume(t)
+}
+
+// checkRemountedVolume checks that the members accept the mode that fsGroup gives an existing data directory.
+func (r *release) checkRemountedVolume(t *testing.T) {
+	t.Helper()
+	info, err := os.Stat(r.claimDir(t, "data-"+r.memberPod(0)) + "/holdfast")
+	must(t, err)
+	if info.Mode().Perm() != 0o770 {
+		t.Errorf("the kubelet has not applied fsGroup: the mode is %v", info.Mode())
+	}
+	if strings.Contains(r.logs(t), "chmod 700") {
+		t.Error("a member warns about the mode of its data directory")
 	}
 }
 

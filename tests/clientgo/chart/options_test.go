@@ -36,14 +36,10 @@ func checkOptions(t *testing.T, r *release) {
 	if page := r.get(t, "db-console", "2400", "/"); !strings.Contains(page, "<title>") {
 		t.Errorf("the console is %q", page)
 	}
-	output, err := r.node.Output(r.ctx, r.name)
-	must(t, err)
-	if !strings.Contains(output, `"method":"AuthEnable"`) {
+	if !strings.Contains(r.logs(t), `"method":"AuthEnable"`) {
 		t.Error("no pod has written the audit log")
 	}
-	extraVolume, err := r.node.ClaimDir(r.name, "logs")
-	must(t, err)
-	log, err := os.Stat(filepath.Join(extraVolume, r.memberPod(0)+".log"))
+	log, err := os.Stat(filepath.Join(r.claimDir(t, "logs"), r.memberPod(0)+".log"))
 	must(t, err)
 	if user := log.Sys().(*syscall.Stat_t).Uid; user != 1234 {
 		t.Errorf("the members run as the user %d", user)
@@ -61,6 +57,13 @@ func (r *release) get(t *testing.T, service, port, path string) string {
 		scheme, transport.TLSClientConfig = "https", r.tlsConfig(t, "root", "client")
 	}
 	return fetch(t, transport, scheme+"://localhost:"+port+path)
+}
+
+// metrics returns the metrics at a pod's IP address and port.
+func (c *cluster) metrics(t *testing.T, address string) string {
+	t.Helper()
+	transport := &http.Transport{DisableKeepAlives: true, DialContext: c.node.DialContext}
+	return fetch(t, transport, "http://"+address+"/metrics")
 }
 
 func fetch(t *testing.T, transport *http.Transport, url string) string {

@@ -14,7 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 )
 
-func (r *release) memberPod(ordinal int) string { return fmt.Sprintf("db-%s-%d", r.members, ordinal) }
+func (r *release) memberPod(ordinal int) string {
+	return fmt.Sprintf("%s%s-%d", r.prefix, r.members, ordinal)
+}
 
 // pods returns the pods with a label "app".
 func (r *release) pods(t *testing.T, app string) []corev1.Pod {
@@ -26,7 +28,7 @@ func (r *release) pods(t *testing.T, app string) []corev1.Pod {
 
 func (r *release) memberSet(t *testing.T) *appsv1.StatefulSet {
 	t.Helper()
-	set, err := r.Client.AppsV1().StatefulSets(r.name).Get(r.ctx, "db-"+r.members, metav1.GetOptions{})
+	set, err := r.Client.AppsV1().StatefulSets(r.name).Get(r.ctx, r.prefix+r.members, metav1.GetOptions{})
 	must(t, err)
 	return set
 }

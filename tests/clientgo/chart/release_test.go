@@ -15,7 +15,7 @@ import (
 const (
 	chartDir = repository + "/deploy/helm/holdfast"
 	// releasedChartDir is the last chart without automatic membership, so an upgrade from it changes the most.
-	releasedChartDir = repository + "/bin/released-8cfe286f/src/deploy/helm/holdfast"
+	releasedChartDir = repository + "/bin/source-8cfe286f/deploy/helm/holdfast"
 	rootPassword     = "test-only"
 )
 
@@ -23,8 +23,10 @@ const (
 type release struct {
 	*cluster
 	shape
-	voters int
-	load   *workload
+	service string // for clients
+	prefix  string // of the other names
+	voters  int
+	load    *workload
 }
 
 // install installs the chart with its default of three members, and starts the workload.
@@ -32,14 +34,34 @@ func install(t *testing.T, c *cluster, s shape) *release {
 	t.Helper()
 	began := time.Now()
 	r := &release{cluster: c, shape: s, voters: 3, load: &workload{acknowledged: map[string]int64{}}}
-	r.createNamespace(t)
-	r.helm(t, append([]string{"install", "db", s.chart, "--set=image.tag=" + imageTag}, s.flags...)...)
+	t.Cleanup(func() { r.remove(t) })
+	if s.chart == "" {
+		r.service = "holdfast"
+		r.applyManifests(t)
+	} else {
+		r.service = "db"
+		r.prefix = "db-"
+		r.createNamespace(t)
+		args := []string{"install", "db", s.chart, "--values=testdata/small.yaml", "--set=image.tag=" + imageTag}
+		r.helm(t, append(args, s.flags...)...)
+	}
 	r.awaitRollout(t)
 	t.Cleanup(r.load.stop)
 	r.load.start(r.ctx, r.connect(t))
 	r.load.verify(t, r.cluster)
 	t.Log("installed in", time.Since(began).Round(time.Second))
 	return r
+}
+
+// remove frees the node for the next release. After a failure, it first saves Kubernetes' events.
+func (r *release) remove(t *testing.T) {
+	t.Helper()
+	if t.Failed() {
+		events, _ := r.command("kubectl", "--namespace", r.name, "events").CombinedOutput()
+		r.node.WriteFile(t, "/var/log/"+r.name+"-events.log", string(events))
+	}
+	r.run(t, "kubectl", "--namespace", r.name, "delete", "statefulsets,deployments,jobs,pods", "--all",
+		"--now", "--wait=false")
 }
 
 // createNamespace creates a namespace that admits only restricted pods, with what the values refer to.
@@ -63,9 +85,7 @@ func (r *release) certsDir() string { return filepath.Join(r.dir, "certs-"+r.nam
 // issueCertificates creates or renews the development certificates and their Secrets.
 func (r *release) issueCertificates(t *testing.T) {
 	t.Helper()
-	if out, err := r.command("certs", "--dir", r.certsDir(), "--namespace", r.name, "--release", "db").CombinedOutput(); err != nil {
-		t.Fatalf("certs: %v: %s", err, out)
-	}
+	r.run(t, "certs", "--dir", r.certsDir(), "--namespace", r.name, "--release", "db")
 	for identity, dir := range map[string]string{
 		"consensus-node": "consensus-node", "proxy": "proxy", "watch-hub": "watch-hub", "lease-service": "lease-service",
 		"nats": "nats", "hooks": "root",

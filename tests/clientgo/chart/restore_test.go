@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -31,7 +30,7 @@ var backupRevision = regexp.MustCompile(`(?m)^holdfast_backup_revision (\S+)$`)
 func restoreBackup(t *testing.T, r *release) {
 	r.load.stop()
 	r.await(t, func(context.Context) error {
-		metrics := fetch(t, &http.Transport{DisableKeepAlives: true}, "http://"+r.pods(t, "backup")[0].Status.PodIP+":9100/metrics")
+		metrics := r.metrics(t, r.pods(t, "backup")[0].Status.PodIP+":9100")
 		if match := backupRevision.FindStringSubmatch(metrics); match != nil {
 			if revision, _ := strconv.ParseFloat(match[1], 64); int64(revision) >= r.lastRevision() {
 				return nil
@@ -80,10 +79,7 @@ func (r *release) createClaim(t *testing.T, name string) (dir string) {
 		},
 	}, metav1.CreateOptions{})
 	must(t, err)
-	r.await(t, func(context.Context) error {
-		dir, err = r.node.ClaimDir(r.name, name)
-		return err
-	})
+	dir = r.claimDir(t, name)
 	must(t, os.MkdirAll(dir, 0o755))
 	return dir
 }

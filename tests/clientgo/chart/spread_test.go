@@ -1,7 +1,6 @@
 package chart
 
 import (
-	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,6 +20,9 @@ func spreadStreams(t *testing.T, r *release) {
 	began := time.Now()
 	scale("3")
 	for range time.Tick(time.Second) {
+		for _, h := range groups { // a quiet watch never moves
+			h.awaitEvent(t, r.load.client)
+		}
 		counts, total := r.watchStreams(t)
 		if total >= len(groups)*holderCount && slices.Max(counts) <= total/2 {
 			t.Logf("the proxies have %v watch streams after %v", counts, time.Since(began).Round(time.Second))
@@ -42,7 +44,7 @@ func (r *release) watchStreams(t *testing.T) (counts []int, total int) {
 	t.Helper()
 	series := regexp.MustCompile(`(?m)^etcd_debugging_mvcc_watch_stream_total (\d+)$`)
 	for _, pod := range r.pods(t, "proxy") {
-		page := fetch(t, &http.Transport{DisableKeepAlives: true}, "http://"+pod.Status.PodIP+":9100/metrics")
+		page := r.metrics(t, pod.Status.PodIP+":9100")
 		match := series.FindStringSubmatch(page)
 		if match == nil {
 			t.Fatalf("%s has no metric %v", pod.Name, series)

@@ -65,7 +65,7 @@ func run() error {
 }
 
 func record(ctx context.Context, bin, dir string) error {
-	plane, err := controlplane.Start(ctx, bin, dir, controlplane.Options{Complete: true, Storage: *storage})
+	plane, err := controlplane.Start(ctx, bin, dir, controlplane.Options{Storage: *storage})
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,17 +18,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// controllers are those that act on the chart's objects. The node lifecycle controller is absent,
-// because the stand-in node sends no heartbeats.
-var controllers = []string{
-	"deployment", "replicaset", "statefulset", "job", "horizontalpodautoscaling", "disruption", "endpointslice",
-	"persistentvolume-binder", "pvc-protection", "pv-protection", "serviceaccount", "garbagecollector",
-}
-
 // Options select the parts of a control plane.
 type Options struct {
-	// Complete runs all default controllers and the scheduler, instead of only the chart's controllers.
-	Complete bool
 	// Storage has the comma-separated client URLs of an empty store. The default is to start one.
 	Storage string
 }
@@ -90,12 +80,9 @@ func (c *ControlPlane) start(ctx context.Context, options Options) error {
 	}
 	common := []string{"--kubeconfig=" + c.Kubeconfig, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=100", "--kube-api-burst=200"}
 	manager := append([]string{"--pvclaimbinder-sync-period=1s", "--flex-volume-plugin-dir=plugins"}, common...)
-	if options.Complete {
-		manager = append(manager, "--root-ca-file="+certFile, "--node-monitor-grace-period=10m") // a busy machine delays heartbeats
-		c.run(ctx, "kube-scheduler", common...)
-	} else {
-		manager = append(manager, "--controllers="+strings.Join(controllers, ","))
-	}
+	// A busy machine delays heartbeats.
+	manager = append(manager, "--root-ca-file="+certFile, "--node-monitor-grace-period=10m")
+	c.run(ctx, "kube-scheduler", common...)
 	c.run(ctx, "kube-controller-manager", manager...)
 	return nil
 }
