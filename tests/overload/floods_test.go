@@ -146,6 +146,34 @@ func TestAFloodOfWritesTakesBoundedMemory(t *testing.T) {
 	}
 }
 
+func TestAFloodOfWritesOnASlowDiskEndsNoLease(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		debug.SetMemoryLimit(math.MaxInt64) // that of the whole world
+		const ttl, putsPerSecond = 10, 400
+		c := withLimit(t, framework.Standalone(t, framework.Options{}), "218MiB", "s1")
+		client := c.ClientAt(t, c.ClientURL("s1"))
+		lease, err := client.Grant(t.Context(), ttl)
+		require.NoError(t, err)
+		renewals, err := client.KeepAlive(t.Context(), lease.ID)
+		require.NoError(t, err)
+		disk := world.Current().Machine("s1")
+		disk.SetSyncTime(1500 * time.Millisecond)
+		defer disk.SetSyncTime(time.Millisecond)
+
+		f := newFlood(t, c, "s1", 40, 8000)
+		for second := range 4 * ttl {
+			f.start(bounded(t), putsPerSecond)
+			time.Sleep(time.Second)
+			select {
+			case _, alive := <-renewals:
+				require.True(t, alive, "the client gave up after %d s", second)
+			default:
+			}
+		}
+		require.Positive(t, f.refused.Load())
+	})
+}
+
 // The link would need 23 s for the whole burst.
 func TestABurstOfWritesDelaysNoKeepAliveOnItsConnection(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
