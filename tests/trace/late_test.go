@@ -168,9 +168,10 @@ func largeResponse(t *testing.T, r *rig, w watcher) {
 	_, err := r.client.Delete(bounded(t), key, clientv3.WithPrefix())
 	require.NoError(t, err)
 	w.read(t, keys, 0)
-	late := r.collector.of(only(t, named(r.collector.all(), lateDelivery)).trace)
+	late := named(r.collector.all(), lateDelivery)
+	require.Len(t, late, 3)
 	for i := range keys {
-		only(t, search(late, "holdfast.key", fmt.Sprint(key, "/", i)))
+		has(t, only(t, search(late, "holdfast.key", fmt.Sprint(key, "/", i))), ".longest_stage", "hub")
 	}
 }
 

@@ -21,7 +21,7 @@ const (
 	lateReserve = spanattr.KeptBurst / 4
 )
 
-// Each further page of a response's keys counts as a trace, and may not use the last pagesReserve traces of the limit.
+// The further pages of a response's keys may not use the last pagesReserve traces of the limit.
 const pagesReserve = spanattr.KeptBurst / 2
 
 // lateLinksMax limits the links from a late delivery to its sampled writes.
@@ -37,8 +37,28 @@ func (t lateTracer) AllowLate(sinceLast time.Duration) bool {
 	return (sinceLast >= lateRepeat || limit.Tokens() > lateReserve) && limit.Allow()
 }
 
-// TraceLate implements fanout.LateTracer.
+// TraceLate implements fanout.LateTracer. It repeats the trace for each page of the response's keys, because Jaeger
+// limits the number of traces in its memory, but not their size.
 func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
+	traced := false
+	for keys := range spanattr.Keys(t.edge.config.TraceKeys).Pages(late.Response.EventKeys) {
+		if traced && !t.allowPage() {
+			return
+		}
+		t.tracePage(ctx, late, keys)
+		traced = true
+	}
+	if !traced { // the keys are hidden
+		t.tracePage(ctx, late, nil)
+	}
+}
+
+func (t lateTracer) allowPage() bool {
+	limit := t.edge.kept[keptLate]
+	return limit.Tokens() > pagesReserve && limit.Allow()
+}
+
+func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys spanattr.Page) {
 	shown := t.edge.config.TraceKeys
 	attrs := append(shown.Watch(late.WatchID, late.Watch.Key, late.Watch.End),
 		attribute.Int64("holdfast.revision", late.Revision), attribute.Int("holdfast.response.count", late.Events),
@@ -56,25 +76,6 @@ func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
 	for _, write := range late.Writes[:min(len(late.Writes), lateLinksMax)] {
 		out.span.AddLink(trace.Link{SpanContext: telemetry.DecodeSpanContext(write)})
 	}
-	t.listKeys(trace.ContextWithSpan(ctx, out.span), late, written)
+	keys.AddTo(out.span, "event", written)
 	t.edge.writeSoon(ctx, out, false)
-}
-
-// listKeys adds the first page of a response's keys to the span of ctx, and each further page to a child.
-func (t lateTracer) listKeys(ctx context.Context, late *fanout.Late, written trace.SpanEventOption) {
-	limit := t.edge.kept[keptLate]
-	first := true
-	for page := range spanattr.Keys(t.edge.config.TraceKeys).Pages(late.Response.EventKeys) {
-		if first {
-			page.AddTo(trace.SpanFromContext(ctx), "event", written)
-			first = false
-			continue
-		}
-		if limit.Tokens() <= pagesReserve || !limit.Allow() {
-			return
-		}
-		_, child := t.edge.config.Tracer.Start(ctx, "more events", written)
-		page.AddTo(child, "event", written)
-		child.End(written)
-	}
 }
