@@ -3,6 +3,7 @@ package kubeadm
 import (
 	"crypto/rand"
 	"fmt"
+	"strings"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -41,8 +42,12 @@ func (c *cluster) fill(t *testing.T) {
 // fingerprint identifies the containers of startPods and the data of fill.
 func (c *cluster) fingerprint(t *testing.T) string {
 	t.Helper()
-	return c.onFirst(t, `kubectl get pods -l app=steady -o jsonpath="{..containerStatuses[*]['containerID','state']} "
+	found := c.onFirst(t, `kubectl get pods -l app=steady -o jsonpath="{..containerStatuses[*]['containerID','state']} "
 		etcdctl $TLS --command-timeout 1m get --prefix /registry/configmaps/default/fill- | cksum`)
+	if strings.Count(found, "containerd://") != 3 || strings.Count(found, "running") != 3 {
+		t.Fatal("want three running containers, found", found)
+	}
+	return found
 }
 
 // checkNewPodRuns needs working watches in the controller manager, the scheduler and a kubelet.
