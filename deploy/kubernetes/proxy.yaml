@@ -98,10 +98,10 @@ spec:
             timeoutSeconds: 5
           livenessProbe:
             # A Service never ends the connections of a frozen proxy, so only killing it moves its
-            # watches and keepalives. A slow proxy must survive, because all may be slow at once.
+            # watches and keepalives in time for a short lease. A balancer makes that unnecessary.
             httpGet: {path: /version, port: metrics}
             periodSeconds: 1
-            timeoutSeconds: 10
+            timeoutSeconds: 1
             failureThreshold: 2
             terminationGracePeriodSeconds: 1
           volumeMounts:

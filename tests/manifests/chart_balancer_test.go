@@ -33,6 +33,15 @@ func TestServiceLeadsToTheBalancer(t *testing.T) {
 	}
 }
 
+func TestASlowProxySurvivesBehindTheBalancer(t *testing.T) {
+	for values, want := range map[string]int32{"": 1, standby: 1, balanced: 10, "proxy: {livenessTimeoutSeconds: 7}": 7} {
+		probe := workloads(install(t, values))["db-proxy"].template.Spec.Containers[0].LivenessProbe
+		if probe.TimeoutSeconds != want {
+			t.Errorf("with %q, the liveness probe waits %d s, want %d", values, probe.TimeoutSeconds, want)
+		}
+	}
+}
+
 // TestBalancerFindsTheProxies checks the variables that the chart passes to haproxy.cfg.
 func TestBalancerFindsTheProxies(t *testing.T) {
 	list := install(t, `{balancer: {enabled: true, clusterDomain: example.org, dnsCacheSeconds: 0, disruptionBudget: {enabled: false}},

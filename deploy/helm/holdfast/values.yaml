@@ -133,7 +133,7 @@ balancer:
   # The longest time for which that DNS caches an answer. A new proxy becomes ready only after that.
   dnsCacheSeconds: 30
   livenessFailures: 2 # as for a proxy
-  livenessTimeoutSeconds: 10
+  livenessTimeoutSeconds: 1
   resources:
     requests: {cpu: 250m, memory: 128Mi}
     limits: {memory: 512Mi}
@@ -145,7 +145,7 @@ proxy:
   # A proxy is killed when it has not answered this many probes in a row, each within the timeout. A timeout
   # of 1 saves the 10 s leases of a frozen proxy's clients, but a slowdown can then kill all proxies at once.
   livenessFailures: 2
-  livenessTimeoutSeconds: 10
+  livenessTimeoutSeconds: 0 # 0 selects 10 behind the balancer, and otherwise 1
   resources:
     requests: {cpu: 500m, memory: 256Mi}
     limits: {memory: 1Gi}

@@ -15,6 +15,7 @@ import (
 // The other stays frozen, and must be.
 func stallProxies(t *testing.T, r *release) {
 	const stall = 8 * time.Second
+	r.replacePods(t, "proxy", "proxy.livenessTimeoutSeconds=10")
 	proxies := r.pods(t, "proxy")
 	resume := freeze(t, r.cluster, &proxies[0])
 	killed := r.freezeUntilKilled(t, &proxies[1])
@@ -26,9 +27,9 @@ func stallProxies(t *testing.T, r *release) {
 	}
 }
 
-// strictLiveness checks the manual's setting for short leases without a balancer.
+// strictLiveness checks the default, which saves short leases without a balancer.
 func strictLiveness(t *testing.T, r *release) {
-	r.replacePods(t, "proxy", "proxy.livenessTimeoutSeconds=1")
+	r.replacePods(t, "proxy", "proxy.livenessTimeoutSeconds=0")
 	proxy := &r.pods(t, "proxy")[0]
 	r.awaitRestart(t, proxy, r.freezeUntilKilled(t, proxy), pauseMax)
 }

@@ -58,7 +58,7 @@ data:
             # Only killing a frozen balancer ends its connections.
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 1
-            timeoutSeconds: {{ $values.livenessTimeoutSeconds | default 10 }}
+            timeoutSeconds: {{ $values.livenessTimeoutSeconds | default 1 }}
             failureThreshold: {{ $values.livenessFailures }}
             terminationGracePeriodSeconds: 1
       {{- include "holdfast.mount" (list $w "config" "/etc/haproxy" (dict "configMap" (dict "name" (include "holdfast.name" (list $ "balancer"))))) }}

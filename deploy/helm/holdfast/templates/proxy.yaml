@@ -69,10 +69,10 @@
             timeoutSeconds: 5
           livenessProbe:
             # A Service never ends the connections of a frozen proxy, so only killing it moves its
-            # watches and keepalives. A slow proxy must survive, because all may be slow at once.
+            # watches and keepalives in time for a short lease. A balancer makes that unnecessary.
             httpGet: {path: /version, port: metrics}
             periodSeconds: 1
-            timeoutSeconds: {{ .Values.proxy.livenessTimeoutSeconds | default 10 }}
+            timeoutSeconds: {{ .Values.proxy.livenessTimeoutSeconds | default (ternary 1 10 (empty (include "holdfast.balancer.serves" .))) }}
             failureThreshold: {{ .Values.proxy.livenessFailures | default 2 }}
             terminationGracePeriodSeconds: 1
       {{- include "holdfast.volumes" $w }}
