@@ -49,8 +49,8 @@ var shapes = []shape{
 			{name: "spread-streams", run: spreadStreams},
 			{name: "renew-certificates", run: renewCertificates},
 			{name: "restore-snapshot", run: restoreSnapshot, interrupts: true},
-			{name: "stall-proxies", run: stallProxies, interrupts: true},
 			{name: "strict-liveness", run: strictLiveness, interrupts: true},
+			{name: "stall-proxies", run: stallProxies, interrupts: true},
 		}),
 	},
 	{

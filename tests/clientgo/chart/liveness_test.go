@@ -29,7 +29,6 @@ func stallProxies(t *testing.T, r *release) {
 
 // strictLiveness checks the default, which saves short leases without a balancer.
 func strictLiveness(t *testing.T, r *release) {
-	r.replacePods(t, "proxy", "proxy.livenessTimeoutSeconds=0")
 	proxy := &r.pods(t, "proxy")[0]
 	r.awaitRestart(t, proxy, r.freezeUntilKilled(t, proxy), pauseMax)
 }
