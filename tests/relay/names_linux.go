@@ -47,7 +47,8 @@ func (s *names) of(remote net.Addr) string {
 	return ""
 }
 
-// candidates yields the earlier callers, and then the other named children from the highest PID down.
+// candidates yields the earlier callers, and then the other children from the highest PID down. It includes
+// those without a name, because each of their connections would otherwise cause a search of all processes.
 func (s *names) candidates(yield func(pid int) bool) {
 	for _, pid := range s.callers {
 		if !yield(pid) {
@@ -56,22 +57,26 @@ func (s *names) candidates(yield func(pid int) bool) {
 	}
 	for _, entry := range slices.Backward(list("/proc")) {
 		pid, err := strconv.Atoi(entry)
-		if err == nil && !slices.Contains(s.callers, pid) && childName(pid) != "" && !yield(pid) {
+		if err == nil && !slices.Contains(s.callers, pid) && isChild(pid) && !yield(pid) {
 			return
 		}
 	}
 }
 
-// childName returns the --name of a child process, or "".
-func childName(pid int) string {
+func isChild(pid int) bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return ""
+		return false
 	}
 	// The format is "pid (program) state parent ...", and program may contain spaces.
 	_, after, ok := strings.Cut(string(status), ") ")
 	fields := strings.Fields(after)
-	if !ok || len(fields) < 2 || fields[1] != strconv.Itoa(os.Getpid()) {
+	return ok && len(fields) >= 2 && fields[1] == strconv.Itoa(os.Getpid())
+}
+
+// childName returns the --name of a child process, or "".
+func childName(pid int) string {
+	if !isChild(pid) {
 		return ""
 	}
 	arguments, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
