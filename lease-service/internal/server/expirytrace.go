@@ -52,8 +52,6 @@ type expiryTrace struct {
 
 // begin starts the trace of a decision that core has made at now. Within the limit, it is kept even if it is not
 // sampled. The caller must end it.
-//
-//nolint:spancheck // expiryTrace.end ends the spans
 func (t *expiryTracer) begin(
 	ctx context.Context, now time.Duration, core *decider.Core, decision decider.Decision,
 ) (context.Context, expiryTrace) {

@@ -71,6 +71,7 @@ func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys spana
 	}
 	out := report{whole: late.Stages, now: time.Now()}
 	written := trace.WithTimestamp(spans.Writer{Now: out.now}.Date(late.Stages.Start))
+	//nolint:spancheck // writeSoon ends the span
 	_, out.span = t.edge.config.Tracer.Start(ctx, "deliver etcdserverpb.Watch", trace.WithNewRoot(), written,
 		spanattr.Kept(keptLate), trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attrs...))
 	for _, write := range late.Writes[:min(len(late.Writes), lateLinksMax)] {
