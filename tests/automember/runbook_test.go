@@ -280,3 +280,20 @@ func TestOperatorAddsToAClusterOfARelease(t *testing.T) {
 		})
 	}
 }
+
+// The leader cannot know whether a member that has not connected since its start would accept a second learner.
+func TestAJoinThatWaitsForAnAbsentLearnerSaysWhatToDo(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		all := newMembers(t, "a", "b", "absent")
+		voters := all[:2]
+		a := all[:1].found()[0]
+		absent := all[2]
+		id := a.addMember(absent, true)
+		absent.start(members{a, absent}, stateExisting).await("ready to serve client requests")
+		absent.stop(syscall.SIGTERM)
+		a.stop(syscall.SIGTERM).start(all[:1], "--max-learners=2").await("ready to serve client requests")
+		voters[1].start(voters, stateExisting).waits("start each member that is down, or remove it")
+		a.removeMember(id)
+		require.Len(t, voters.whole(), 2)
+	})
+}
