@@ -60,7 +60,14 @@ func awaitWarned(t *testing.T, c *framework.Cluster, endpoint, text string, want
 		require.ElementsMatch(ct, want, warned)
 	}, timeout, tick)
 	table := must(run(t, "holdfast", args...))
-	require.Equal(t, len(want), strings.Count(table, text), table)
+	var named []string
+	for line := range strings.Lines(table) {
+		if strings.Contains(line, text) { // processes with the same problem share a line
+			names, _, _ := strings.Cut(strings.TrimPrefix(line, "warning: "), ": ")
+			named = append(named, strings.Split(names, ", ")...)
+		}
+	}
+	require.ElementsMatch(t, want, named, table)
 }
 
 // oneCA returns kubeadm's flags for a member whose name differs from that in its certificate.
