@@ -13,8 +13,8 @@ import (
 
 const (
 	home = "/var/root"
-	// patience limits each script and each wait. It exceeds the kubelet's longest delay before it restarts a container.
-	patience = 7 * time.Minute
+	// stepTimeout limits each script and wait. It exceeds the kubelet's longest delay before it restarts a container.
+	stepTimeout = 7 * time.Minute
 )
 
 // Node is one machine of a cluster. Its commands may run concurrently, but not during Kill or Restart.
@@ -69,7 +69,7 @@ func (n *Node) Command(ctx context.Context, program string, args ...string) *exe
 
 // Try runs a Bash script on the node up to its first failing command, and returns its trimmed standard output.
 func (n *Node) Try(ctx context.Context, script string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	stdout, err := output(n.Command(ctx, "bash", "-euo", "pipefail", "-c", script))
 	if err != nil {
@@ -89,7 +89,7 @@ func (n *Node) Run(t *testing.T, script string) string {
 // Await is like Run, but repeats the script until it succeeds.
 func (n *Node) Await(t *testing.T, script string) string {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(stepTimeout)
 	for {
 		stdout, err := n.Try(t.Context(), script)
 		if err == nil {
