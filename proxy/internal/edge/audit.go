@@ -56,7 +56,7 @@ func (e *Edge) audit(ctx context.Context, entry *audit.Call) {
 
 // withOrigin adds the address and the verified certificate of the client of ctx, even if that names no user.
 func (e *Edge) withOrigin(ctx context.Context, entry audit.Call) audit.Call {
-	_, entry.Client = e.originOf(ctx)
+	_, entry.Client = originOf(ctx, e.config.Forwarders)
 	if client, ok := peer.FromContext(ctx); ok {
 		entry.Certificate = string(access.CommonName(client.AuthInfo))
 	}

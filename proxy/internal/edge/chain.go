@@ -46,7 +46,7 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 	chain := nest(func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		counts.received.Inc()
 		e.config.Metrics.unaryCalls.count(ctx)
-		e.receive(recordOf(ctx), request)
+		e.records.receive(recordOf(ctx), request)
 		response, err := next(ctx, request)
 		counts.sent.Inc() // etcd counts an error as a message too
 		return response, err
@@ -55,14 +55,14 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 	return func(impl any, ctx context.Context, decode func(any) error, ofServer grpc.UnaryServerInterceptor) (any, error) {
 		growStack(false)
 		counts.started.Inc()
-		r := e.arrive(ctx, op)
+		r := e.records.arrive(ctx, op)
 		if audited {
 			decode = e.auditingUnread(ctx, m.MethodName, decode)
 		}
 		response, err := m.Handler(impl, r, decode, nest(ofServer, chain)) //nolint:contextcheck // r wraps ctx
 		r.decoded.response, r.responseBytes = response, r.x.Size()
-		if r.outer == nil || !e.finishWhenEncoded(ctx, r, counts, err) {
-			took, exemplar := e.finish(r, err)
+		if r.outer == nil || !e.records.finishWhenEncoded(ctx, r, counts, err) {
+			took, exemplar := e.records.finish(r, err)
 			counts.handled(took, exemplar, err)
 		}
 		return response, err
@@ -71,7 +71,7 @@ func (e *Edge) wrapUnary(service string, m grpc.MethodDesc) grpc.MethodHandler {
 
 // finishWhenEncoded reports whether the JSON gateway has yet to encode the response, and then ends the call's
 // record after that. For a long list it takes most of the time.
-func (e *Edge) finishWhenEncoded(ctx context.Context, r *record, counts *methodCounts, err error) bool {
+func (rr *recorder) finishWhenEncoded(ctx context.Context, r *record, counts *methodCounts, err error) bool {
 	gateway := exchangeOf(ctx)
 	if gateway == nil {
 		return false
@@ -80,7 +80,7 @@ func (e *Edge) finishWhenEncoded(ctx context.Context, r *record, counts *methodC
 	handled := stage.Now()
 	gateway.WhenEncoded(func() {
 		r.Add(stage.Stage{Name: stage.Encode, Start: handled, End: stage.Now(), Inner: r.outer})
-		took, exemplar := e.finish(r, err)
+		took, exemplar := rr.finish(r, err)
 		counts.handled(took, exemplar, err)
 	})
 	return true
@@ -123,9 +123,9 @@ func (e *Edge) wrapStream(service string, s grpc.StreamDesc) grpc.StreamHandler 
 		counts.started.Inc()
 		began := time.Now()
 		e.config.Metrics.streamCalls.count(under.Context())
-		stream := &counted{ServerStream: under, ctx: under.Context(), counts: counts, edge: e}
+		stream := &counted{ServerStream: under, ctx: under.Context(), counts: counts, records: e.records}
 		if !s.ClientStreams {
-			stream.record = e.arrive(stream.ctx, op)
+			stream.record = e.records.arrive(stream.ctx, op)
 			stream.ctx = stream.record
 		} else if stage.From(stream.ctx) != nil { // see streamrecords.go
 			stream.ctx = stage.With(stream.ctx, nil)
@@ -137,7 +137,7 @@ func (e *Edge) wrapStream(service string, s grpc.StreamDesc) grpc.StreamHandler 
 		}
 		var exemplar trace.TraceID
 		if stream.record != nil {
-			_, exemplar = e.finish(stream.record, err)
+			_, exemplar = e.records.finish(stream.record, err)
 		}
 		counts.handled(time.Since(began), exemplar, err)
 		return err

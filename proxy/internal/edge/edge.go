@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.opentelemetry.io/otel/trace"
-	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	_ "google.golang.org/grpc/encoding/gzip" // registers the compressor that clients use
 	"google.golang.org/grpc/metadata"
@@ -77,18 +76,18 @@ type Config struct {
 
 // Edge registers etcd's services.
 type Edge struct {
-	config Config
-	// kept limits the traces of calls that were not sampled, by reason. It is nil if there are none.
-	kept map[string]*rate.Limiter
+	config  Config
+	records *recorder
 	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
 	acknowledged highestRevision
 }
 
 // New returns an Edge.
 func New(config Config) *Edge {
-	e := &Edge{config: config, kept: newKeptLimits(config.Tracer)}
-	if e.kept != nil && config.Written != nil {
-		config.Watches.TraceLate(lateTracer{e}, config.SlowAfter)
+	e := &Edge{config: config}
+	e.records = &recorder{config: &e.config, kept: newKeptLimits(config.Tracer)}
+	if e.records.kept != nil && config.Written != nil {
+		config.Watches.TraceLate(lateTracer{e.records}, config.SlowAfter)
 	}
 	return e
 }
@@ -215,7 +214,7 @@ func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) (err error)
 	ctx := stream.Context()
 	transit.Uncompressed(ctx)
 	if e.config.Tracer != nil && recordOf(ctx) == nil { // the watch of a lock is a stage of that call
-		creations := &watchCreations{ServerStream: stream, edge: e}
+		creations := &watchCreations{ServerStream: stream, records: e.records}
 		defer func() { creations.end(err) }()
 		stream = creations
 	}
@@ -235,7 +234,8 @@ func (e *Edge) keepAlive(stream grpc.ServerStream, lost <-chan struct{}) error {
 	ctx := stream.Context()
 	raise := raiseOf(ctx)
 	known := func(revision int64) int64 { return max(raise(revision), e.acknowledged.Load()) }
-	err := e.config.Leases.KeepAlive(stream, credentialsOf(ctx, connectionOf(ctx)), lost, known, e.keepAliveTrace(ctx))
+	credentials := credentialsOf(ctx, connectionOf(ctx))
+	err := e.config.Leases.KeepAlive(stream, credentials, lost, known, e.records.keepAliveTrace(ctx))
 	e.AuditRefusal(ctx, "LeaseKeepAlive", err)
 	return err
 }

@@ -29,11 +29,11 @@ const lateLinksMax = 16
 
 // lateTracer gives each late delivery a trace of its own, so that the trace of a write does not grow with its
 // watchers. It implements fanout.LateTracer.
-type lateTracer struct{ edge *Edge }
+type lateTracer struct{ records *recorder }
 
 // AllowLate implements fanout.LateTracer.
 func (t lateTracer) AllowLate(sinceLast time.Duration) bool {
-	limit := t.edge.kept[keptLate]
+	limit := t.records.kept[keptLate]
 	return (sinceLast >= lateRepeat || limit.Tokens() > lateReserve) && limit.Allow()
 }
 
@@ -41,7 +41,7 @@ func (t lateTracer) AllowLate(sinceLast time.Duration) bool {
 // limits the number of traces in its memory, but not their size.
 func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
 	traced := false
-	for keys := range spanattr.Keys(t.edge.config.TraceKeys).Pages(late.Response.EventKeys) {
+	for keys := range spanattr.Keys(t.records.config.TraceKeys).Pages(late.Response.EventKeys) {
 		if traced && !t.allowPage() {
 			return
 		}
@@ -54,12 +54,12 @@ func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
 }
 
 func (t lateTracer) allowPage() bool {
-	limit := t.edge.kept[keptLate]
+	limit := t.records.kept[keptLate]
 	return limit.Tokens() > pagesReserve && limit.Allow()
 }
 
 func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys spanattr.Page) {
-	shown := t.edge.config.TraceKeys
+	shown := t.records.config.TraceKeys
 	attrs := append(shown.Watch(late.WatchID, late.Watch.Key, late.Watch.End),
 		attribute.Int64("holdfast.revision", late.Revision), attribute.Int("holdfast.response.count", late.Events),
 		attribute.Int("holdfast.response.bytes", late.Response.Size()))
@@ -72,11 +72,11 @@ func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys spana
 	out := report{whole: late.Stages, now: time.Now()}
 	written := trace.WithTimestamp(spans.Writer{Now: out.now}.Date(late.Stages.Start))
 	//nolint:spancheck // writeSoon ends the span
-	_, out.span = t.edge.config.Tracer.Start(ctx, "deliver etcdserverpb.Watch", trace.WithNewRoot(), written,
+	_, out.span = t.records.config.Tracer.Start(ctx, "deliver etcdserverpb.Watch", trace.WithNewRoot(), written,
 		spanattr.Kept(keptLate), trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attrs...))
 	for _, write := range late.Writes[:min(len(late.Writes), lateLinksMax)] {
 		out.span.AddLink(trace.Link{SpanContext: telemetry.DecodeSpanContext(write)})
 	}
 	keys.AddTo(out.span, "event", written)
-	t.edge.writeSoon(ctx, out, false)
+	t.records.writeSoon(ctx, out, false)
 }

@@ -139,11 +139,11 @@ func (m *Metrics) Bytes() (sent, received wire.Counter) { return m.sentBytes, m.
 // counted is a stream whose messages are counted.
 type counted struct {
 	grpc.ServerStream
-	ctx    context.Context
-	record *record // nil for a bidirectional stream
-	counts *methodCounts
-	edge   *Edge
-	key    []byte // key under which sent messages count in the load statistics; nil if there is no single one
+	ctx     context.Context
+	record  *record // nil for a bidirectional stream
+	counts  *methodCounts
+	records *recorder
+	key     []byte // key under which sent messages count in the load statistics; nil if there is no single one
 }
 
 func (s *counted) Context() context.Context { return s.ctx }
@@ -151,7 +151,7 @@ func (s *counted) Context() context.Context { return s.ctx }
 // SendMsg sends a message and counts it.
 func (s *counted) SendMsg(message any) error {
 	if frame, ok := message.(*wire.Frame); ok {
-		s.edge.sampleMessage(s.ctx, frame, s.key)
+		s.records.sampleMessage(s.ctx, frame, s.key)
 	}
 	err := s.ServerStream.SendMsg(message)
 	s.count(err, s.counts.sent, s.counts.notSent)
@@ -162,7 +162,7 @@ func (s *counted) SendMsg(message any) error {
 func (s *counted) RecvMsg(message any) error {
 	err := s.ServerStream.RecvMsg(message)
 	if s.record != nil && s.record.received == 0 {
-		s.edge.receive(s.record, message)
+		s.records.receive(s.record, message)
 	}
 	s.count(err, s.counts.received, s.counts.notReceived)
 	return err

@@ -26,12 +26,12 @@ func ParseForwarders(list string) (networks []netip.Prefix, _ error) {
 }
 
 // originOf returns the common name of the client's verified certificate and the client's address.
-func (e *Edge) originOf(ctx context.Context) (certificate, address string) {
+func originOf(ctx context.Context, forwarders []netip.Prefix) (certificate, address string) {
 	client, ok := peer.FromContext(ctx)
 	if !ok {
 		return "", ""
 	}
-	mayBeForwarded := len(e.config.Forwarders) > 0
+	mayBeForwarded := len(forwarders) > 0
 	if conn, ok := client.LocalAddr.(*connection); ok {
 		certificate, address = string(conn.commonName), conn.remote
 		mayBeForwarded = mayBeForwarded && !conn.proxied
@@ -40,7 +40,7 @@ func (e *Edge) originOf(ctx context.Context) (certificate, address string) {
 		address = client.Addr.String()
 	}
 	if mayBeForwarded {
-		address = forwardedFor(address, metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"), e.config.Forwarders)
+		address = forwardedFor(address, metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"), forwarders)
 	}
 	return certificate, address
 }

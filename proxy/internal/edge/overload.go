@@ -31,7 +31,7 @@ func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credential
 		_, _ = h.Write([]byte(text)) // never fails
 		return h.Sum64()
 	}
-	identity, address := e.originOf(ctx)
+	identity, address := originOf(ctx, e.config.Forwarders)
 	if user := e.config.Rights.KnownUser(ctx, credentials); user != "" {
 		identity = user
 	}

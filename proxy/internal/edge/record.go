@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+	"golang.org/x/time/rate"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -76,8 +77,15 @@ func recordOf(ctx context.Context) *record {
 	return r
 }
 
+// recorder keeps a record of each call, and turns it into a trace, a slow log line and a load sample.
+type recorder struct {
+	config *Config
+	// kept limits the traces of calls that were not sampled, by reason. It is nil if there are none.
+	kept map[string]*rate.Limiter
+}
+
 // arrive starts the record of a call. The caller must pass it to finish.
-func (e *Edge) arrive(ctx context.Context, op *operation) *record {
+func (rr *recorder) arrive(ctx context.Context, op *operation) *record {
 	r := &record{op: op, outer: stage.From(ctx)}
 	if r.outer != nil {
 		r.caller, r.Began = recordOf(ctx), r.outer.Began
@@ -87,7 +95,7 @@ func (e *Edge) arrive(ctx context.Context, op *operation) *record {
 	}
 	r.Context = ctx
 	if r.caller == nil { // the steps of a lock are of interest if it waits later
-		r.DetailFrom = r.Began.Add(e.config.SlowAfter / 10 * 9) // the rest is for the way to a node and back
+		r.DetailFrom = r.Began.Add(rr.config.SlowAfter / 10 * 9) // the rest is for the way to a node and back
 	}
 	return r
 }
@@ -95,10 +103,10 @@ func (e *Edge) arrive(ctx context.Context, op *operation) *record {
 // receive records that the request has been received, and decides whether the call is sampled.
 //
 //nolint:contextcheck,nolintlint // the record is the context; nolintlint misses the effect on callers
-func (e *Edge) receive(r *record, request any) {
+func (rr *recorder) receive(r *record, request any) {
 	r.received, r.decoded.request = stage.Now(), request
-	if e.config.Tracer != nil {
-		e.sample(r)
+	if rr.config.Tracer != nil {
+		rr.sample(r)
 	}
 }
 
@@ -109,7 +117,7 @@ type RootSampler interface {
 }
 
 // sample gives the call its span if it is sampled, and otherwise the ID under which it may be kept.
-func (e *Edge) sample(r *record) {
+func (rr *recorder) sample(r *record) {
 	parent := r.parent()
 	if !parent.IsSampled() && (r.caller != nil || r.routine()) {
 		return
@@ -119,11 +127,11 @@ func (e *Edge) sample(r *record) {
 		binary.BigEndian.PutUint64(id[:8], rand.Uint64())
 		binary.BigEndian.PutUint64(id[8:], rand.Uint64())
 	}
-	if e.kept != nil {
+	if rr.kept != nil {
 		r.traceID = id
 	}
-	if parent.IsValid() || e.config.Roots == nil || e.config.Roots.SamplesRoot(id) {
-		r.span = e.startSpan(r, parent.WithTraceID(id))
+	if parent.IsValid() || rr.config.Roots == nil || rr.config.Roots.SamplesRoot(id) {
+		r.span = rr.startSpan(r, parent.WithTraceID(id))
 	}
 	if r.sampled() {
 		r.DetailFrom = 0
@@ -145,11 +153,11 @@ var serverKind = trace.WithSpanKind(trace.SpanKindServer)
 
 // startSpan starts the call's server span, dated at its arrival. It returns nil if that is not sampled. A
 // parent with only a trace ID starts that trace.
-func (e *Edge) startSpan(r *record, parent trace.SpanContext, more ...trace.SpanStartOption) trace.Span {
+func (rr *recorder) startSpan(r *record, parent trace.SpanContext, more ...trace.SpanStartOption) trace.Span {
 	r.now = time.Now()
 	arrived := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.Began))
 	ctx := trace.ContextWithSpanContext(context.Background(), parent)
-	_, span := e.config.Tracer.Start(ctx, r.op.name, append(more, serverKind, arrived)...)
+	_, span := rr.config.Tracer.Start(ctx, r.op.name, append(more, serverKind, arrived)...)
 	if !span.SpanContext().IsSampled() {
 		span.End()
 		return nil
@@ -208,5 +216,5 @@ func (r *record) whole(ended stage.Time) stage.Stage {
 
 // Unreceived reports a call of the named method that has failed before it reached the Chain.
 func (e *Edge) Unreceived(ctx context.Context, method string, err error) {
-	e.finish(e.arrive(ctx, newOperation(methodNamed(method).Service, method, true)), err)
+	e.records.finish(e.records.arrive(ctx, newOperation(methodNamed(method).Service, method, true)), err)
 }

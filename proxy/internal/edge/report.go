@@ -64,53 +64,53 @@ type report struct {
 // block. It returns the call's duration, and its trace if that is exported.
 //
 //nolint:contextcheck,nolintlint // the record is the context; nolintlint misses the effect on callers
-func (e *Edge) finish(r *record, err error) (took time.Duration, id trace.TraceID) {
+func (rr *recorder) finish(r *record, err error) (took time.Duration, id trace.TraceID) {
 	if r.received == 0 {
-		e.receive(r, nil)
+		rr.receive(r, nil)
 	}
 	ended := stage.Now()
 	took = ended.Sub(r.Began)
-	sample := e.sampleCall(r, took, err)
+	sample := rr.sampleCall(r, took, err)
 	if sample != nil || err != nil || ended >= r.DetailFrom || r.Logged.Load() {
-		id = e.report(r, ended, sample, err)
+		id = rr.report(r, ended, sample, err)
 	}
 	return took, id
 }
 
 // report is the part of finish that most calls skip. sample may be nil.
-func (e *Edge) report(r *record, ended stage.Time, sample *usage.Sample, err error) (id trace.TraceID) {
+func (rr *recorder) report(r *record, ended stage.Time, sample *usage.Sample, err error) (id trace.TraceID) {
 	out, took := report{span: r.span, sample: sample}, ended.Sub(r.Began)
 	if r.caller != nil {
 		step := r.whole(ended)
 		step.Name, step.Outcome, step.Exported = r.op.name, status.Code(err).String(), r.sampled()
 		r.caller.Add(step)
 		r.caller.Inherit(&r.Record)
-	} else if slow := e.config.Slow.Slow(took) && !r.op.endless; slow || err != nil || r.Logged.Load() {
-		e.keep(r, &out, took, slow, err)
+	} else if slow := rr.config.Slow.Slow(took) && !r.op.endless; slow || err != nil || r.Logged.Load() {
+		rr.keep(r, &out, took, slow, err)
 	}
 	if out.span != nil {
 		id = out.span.SpanContext().TraceID()
-		e.describe(r, out.span, err)
+		rr.describe(r, out.span, err)
 	}
 	switch {
-	case out.span != nil, out.line != nil, out.sample != nil && e.config.Usage.AmongSlowest(took) && !r.Empty():
+	case out.span != nil, out.line != nil, out.sample != nil && rr.config.Usage.AmongSlowest(took) && !r.Empty():
 		out.whole, out.now = r.whole(ended), r.now
-		e.writeSoon(r.Context, out, r.Incomplete.Load())
+		rr.writeSoon(r.Context, out, r.Incomplete.Load())
 	case out.sample != nil:
-		e.addSample(r, out.sample)
+		rr.addSample(r, out.sample)
 	}
 	return id
 }
 
 // keep gives the report of a slow or failed call its line and its span, within the rate limits. A trace that a
 // slow log names is always kept, because that log has its own limit.
-func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err error) {
+func (rr *recorder) keep(r *record, out *report, took time.Duration, slow bool, err error) {
 	if slow && r.op.unary {
 		method, request := r.loggedRequest()
-		out.line = e.config.Slow.Reserve(took, "/"+r.op.name, method, request)
+		out.line = rr.config.Slow.Reserve(took, "/"+r.op.name, method, request)
 		out.attrs = r.logAttrs(err)
 	}
-	if out.span != nil || e.kept == nil {
+	if out.span != nil || rr.kept == nil {
 		return
 	}
 	reason := keptSlow
@@ -118,7 +118,7 @@ func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err e
 	case out.line != nil, r.Logged.Load():
 	case r.routine(), r.op.endless && r.Err() != nil:
 		return
-	case slow && !r.op.unary && e.kept[keptSlow].Allow():
+	case slow && !r.op.unary && rr.kept[keptSlow].Allow():
 	case err == nil:
 		return
 	default:
@@ -126,7 +126,7 @@ func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err e
 		if stage.ServerFault(err) {
 			reason = keptFailed
 		}
-		if !e.kept[reason].Allow() {
+		if !rr.kept[reason].Allow() {
 			return
 		}
 	}
@@ -134,7 +134,7 @@ func (e *Edge) keep(r *record, out *report, took time.Duration, slow bool, err e
 	if !parent.IsValid() { // a node may have logged this trace ID
 		parent = parent.WithTraceID(r.traceID)
 	}
-	out.span = e.startSpan(r, parent, spanattr.Kept(reason))
+	out.span = rr.startSpan(r, parent, spanattr.Kept(reason))
 }
 
 // loggedRequest returns the encoded request, and the method by which the slow log finds its key. The name of a
@@ -163,8 +163,8 @@ func (r *record) logAttrs(err error) []any {
 }
 
 // describe adds the call's messages and outcome to its span.
-func (e *Edge) describe(r *record, span trace.Span, err error) {
-	shown, x := e.config.TraceKeys, &r.x
+func (rr *recorder) describe(r *record, span trace.Span, err error) {
+	shown, x := rr.config.TraceKeys, &r.x
 	attrs := slices.Concat(telemetry.RPCAttributes(r.op.name), shown.Decoded(r.decoded.request),
 		shown.Decoded(r.decoded.response))
 	if method := x.call.Method; method != 0 {
@@ -192,24 +192,25 @@ func (e *Edge) describe(r *record, span trace.Span, err error) {
 
 // writeSoon writes a report once the user of ctx is known and, if the record is incomplete, a node has had the
 // time to add its stages. Usually that is at once.
-func (e *Edge) writeSoon(ctx context.Context, out report, incomplete bool) {
-	_, out.address = e.originOf(ctx)
+func (rr *recorder) writeSoon(ctx context.Context, out report, incomplete bool) {
+	_, out.address = originOf(ctx, rr.config.Forwarders)
 	credentials := credentialsOf(ctx, connectionOf(ctx))
-	e.config.Rights.WithUser(ctx, credentials, func(user string) { //nolint:contextcheck // the call has ended
+	rr.config.Rights.WithUser(ctx, credentials, func(user string) { //nolint:contextcheck // the call has ended
 		out.user = user
 		if incomplete {
-			time.AfterFunc(e.config.Topology.Timing().Of(calls.ExplainWithin), func() { e.writeReport(&out) })
+			time.AfterFunc(rr.config.Topology.Timing().Of(calls.ExplainWithin), func() { rr.writeReport(&out) })
 		} else {
-			e.writeReport(&out)
+			rr.writeReport(&out)
 		}
 	})
 }
 
-func (e *Edge) writeReport(out *report) {
+func (rr *recorder) writeReport(out *report) {
 	whole := out.whole.Settled()
 	longest, took := whole.Longest()
 	writer := spans.Writer{
-		Tracer: e.config.Tracer, Others: e.config.Others, Keys: e.config.TraceKeys, Member: e.memberOf, Now: out.now,
+		Tracer: rr.config.Tracer, Others: rr.config.Others, Keys: rr.config.TraceKeys,
+		Member: rr.memberOf, Now: out.now,
 	}
 	var exported trace.SpanContext
 	if out.span != nil {
@@ -218,21 +219,21 @@ func (e *Edge) writeReport(out *report) {
 		writer.End(out.span, &whole, longest, took)
 	}
 	if out.line != nil {
-		attrs := slices.Concat(out.attrs, stage.LogAttrs(longest.Name, e.memberOf(longest), took))
+		attrs := slices.Concat(out.attrs, stage.LogAttrs(longest.Name, rr.memberOf(longest), took))
 		out.line(trace.ContextWithSpanContext(context.Background(), exported), attrs...)
 	}
 	if sample := out.sample; sample != nil {
 		sample.Client.User, sample.Trace, sample.LongestStage = out.user, exported.TraceID(), writer.Label(longest)
-		e.config.Usage.Add(time.Now(), *sample)
+		rr.config.Usage.Add(time.Now(), *sample)
 	}
 }
 
 // memberOf returns the name of the process that a stage belongs to.
-func (e *Edge) memberOf(s *stage.Stage) string {
+func (rr *recorder) memberOf(s *stage.Stage) string {
 	if s.Member == 0 {
-		return spanattr.Text(cmp.Or(s.Instance, e.config.Name))
+		return spanattr.Text(cmp.Or(s.Instance, rr.config.Name))
 	}
-	state, _ := e.config.Topology.State()
+	state, _ := rr.config.Topology.State()
 	for i := range state.Members {
 		if m := &state.Members[i]; m.ID == s.Member && m.Name != "" {
 			return spanattr.Text(m.Name)

@@ -43,15 +43,15 @@ func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 		put := newOperation("etcdserverpb.KV", "Put", true)
 		call := func(ctx context.Context) func() {
 			return func() {
-				r := e.arrive(ctx, put)
-				e.receive(r, nil)
-				_, exported := e.finish(r, nil)
+				r := e.records.arrive(ctx, put)
+				e.records.receive(r, nil)
+				_, exported := e.records.finish(r, nil)
 				require.False(t, exported.IsValid())
 			}
 		}
 		require.LessOrEqual(t, testing.AllocsPerRun(1000, call(client)), c.call, name)
 		require.LessOrEqual(t, testing.AllocsPerRun(1000, call(unsampled)), c.continued, name)
-		keepalive := e.keepAliveTrace(client)
+		keepalive := e.records.keepAliveTrace(client)
 		require.Equal(t, c.config.Tracer == nil, keepalive == nil)
 		if keepalive != nil {
 			require.LessOrEqual(t, testing.AllocsPerRun(1000, func() { _, _ = keepalive(1) }), c.keepalive, name)

@@ -26,13 +26,13 @@ var (
 )
 
 // keepAliveTrace returns the Trace of a stream, or nil if tracing is off.
-func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
-	if e.config.Tracer == nil {
+func (rr *recorder) keepAliveTrace(ctx context.Context) lease.Trace {
+	if rr.config.Tracer == nil {
 		return nil
 	}
 	return func(id int64) (span []byte, _ func(string, int64, error)) {
-		r := e.arrive(ctx, keepAliveOperation)
-		e.receive(r, nil)
+		r := rr.arrive(ctx, keepAliveOperation)
+		rr.receive(r, nil)
 		if r.sampled() {
 			span = r.encodedSpan()
 		}
@@ -41,7 +41,7 @@ func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
 				r.decoded.response = &pb.LeaseKeepAliveResponse{ID: id, TTL: ttlS}
 				r.Add(stage.Stage{Name: stage.LeaseOwner, Instance: owner, Start: r.received, End: now})
 			}
-			e.finish(r, err)
+			rr.finish(r, err)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func (e *Edge) keepAliveTrace(ctx context.Context) lease.Trace {
 // Those responses are in the order of their requests.
 type watchCreations struct {
 	grpc.ServerStream
-	edge *Edge
+	records *recorder
 
 	mu      sync.Mutex
 	pending []*record // the stream's limit on unanswered requests applies
@@ -63,8 +63,8 @@ func (w *watchCreations) RecvMsg(message any) error {
 	}
 	var request pb.WatchRequest
 	if proto.Unmarshal(message.(*wire.Frame).Data, &request) == nil && request.GetCreateRequest() != nil {
-		r := w.edge.arrive(w.Context(), watchOperation)
-		w.edge.receive(r, request.GetCreateRequest())
+		r := w.records.arrive(w.Context(), watchOperation)
+		w.records.receive(r, request.GetCreateRequest())
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.pending = append(w.pending, r)
@@ -105,7 +105,7 @@ func (w *watchCreations) finishOldest(response any, err error) {
 	w.pending = w.pending[1:]
 	r.decoded.response = response
 	r.Add(stage.Stage{Name: stage.ReadBarrier, Start: r.received, End: stage.Now()})
-	w.edge.finish(r, err)
+	w.records.finish(r, err)
 }
 
 // refusalOf returns the error behind the reason for which a watch was not created. The reason is the

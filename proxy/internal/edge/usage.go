@@ -26,7 +26,7 @@ func rangeOf(call *calls.Call) (key, end []byte) {
 
 // sampleCall returns the load sample of a finished call, without its user, or nil if the call is not sampled.
 // Polls never are, because they would be all that an idle cluster with a backup shows.
-func (e *Edge) sampleCall(r *record, took time.Duration, err error) *usage.Sample {
+func (rr *recorder) sampleCall(r *record, took time.Duration, err error) *usage.Sample {
 	x := &r.x
 	if !r.op.unary || x.call.Method == 0 {
 		return nil
@@ -35,11 +35,11 @@ func (e *Edge) sampleCall(r *record, took time.Duration, err error) *usage.Sampl
 	if err == nil {
 		bytes += r.responseBytes
 	}
-	weight := e.config.Usage.Weight(bytes, took)
+	weight := rr.config.Usage.Weight(bytes, took)
 	if weight == 0 || r.polls() {
 		return nil
 	}
-	client, recorded := e.usageClient(r)
+	client, recorded := rr.usageClient(r)
 	if !recorded {
 		return nil
 	}
@@ -52,29 +52,29 @@ func (e *Edge) sampleCall(r *record, took time.Duration, err error) *usage.Sampl
 
 // sampleMessage adds a message that a stream is about to send to the load statistics, if it is sampled. key
 // may be nil.
-func (e *Edge) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte) {
+func (rr *recorder) sampleMessage(ctx context.Context, frame *wire.Frame, key []byte) {
 	bytes := frame.Size()
-	if weight := e.config.Usage.Weight(bytes, 0); weight > 0 {
-		if client, recorded := e.usageClient(ctx); recorded {
-			e.addSample(ctx, &usage.Sample{Client: client, Key: key, Bytes: bytes, Weight: weight})
+	if weight := rr.config.Usage.Weight(bytes, 0); weight > 0 {
+		if client, recorded := rr.usageClient(ctx); recorded {
+			rr.addSample(ctx, &usage.Sample{Client: client, Key: key, Bytes: bytes, Weight: weight})
 		}
 	}
 }
 
 // addSample adds the user of ctx to a sample and records it.
-func (e *Edge) addSample(ctx context.Context, sample *usage.Sample) {
-	e.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) {
+func (rr *recorder) addSample(ctx context.Context, sample *usage.Sample) {
+	rr.config.Rights.WithUser(ctx, credentialsOf(ctx, connectionOf(ctx)), func(user string) {
 		sample.Client.User = user
-		e.config.Usage.Add(time.Now(), *sample)
+		rr.config.Usage.Add(time.Now(), *sample)
 	})
 }
 
 // usageClient returns the client of ctx without its user. recorded is false for the console.
-func (e *Edge) usageClient(ctx context.Context) (client usage.Client, recorded bool) {
+func (rr *recorder) usageClient(ctx context.Context) (client usage.Client, recorded bool) {
 	if conn := connectionOf(ctx); conn != nil && conn.unrecorded {
 		return client, false
 	}
-	client.Certificate, client.Address = e.originOf(ctx)
+	client.Certificate, client.Address = originOf(ctx, rr.config.Forwarders)
 	if host, _, err := net.SplitHostPort(client.Address); err == nil {
 		client.Address = host
 	}
@@ -88,7 +88,7 @@ func (e *Edge) HasWatchStreams() bool { return e.config.Watches.HasStreams() }
 func (e *Edge) EachWatch(visit func(client usage.Client, key string, lag uint64)) {
 	for _, stream := range e.config.Watches.Streams() {
 		ctx := stream.Context()
-		if client, recorded := e.usageClient(ctx); recorded {
+		if client, recorded := e.records.usageClient(ctx); recorded {
 			client.User = e.config.Rights.KnownUser(ctx, credentialsOf(ctx, connectionOf(ctx)))
 			stream.EachWatch(func(key string, lag uint64) { visit(client, key, lag) })
 		}
