@@ -229,6 +229,8 @@ services:
       PROXY_PROTOCOL: "true"
       # Docker lists a new container in DNS before its address answers.
       CONNECT_WITHIN: 250ms
+      # Three each for 8,000 clients, because a stream stays on its connection when the calls move on.
+      CONNECTIONS: "24000"
     # Drop the connection to a proxy that acknowledges no data for 6 s. The default of 15 retries
     # takes about 15 minutes, during which watches on that proxy would receive nothing.
     sysctls:

@@ -3,6 +3,7 @@ package compose
 import (
 	"flag"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -51,6 +52,30 @@ func TestBalancers(t *testing.T) {
 				e.healthy(t, proxy)
 			}
 		})
+	}
+}
+
+// A client's watch stays on its old connection when the proxy asks it to reconnect, so the client then has two.
+func TestBalancersTakeTwoConnectionsOfEachClient(t *testing.T) {
+	const clients = 4500 // HAProxy needs four open files for each
+	e := newEngine(t)
+	defer e.down(t)
+	e.up(t, nil)
+	for _, proxy := range e.containers(t, "proxy") {
+		e.healthy(t, proxy)
+	}
+	balancer := e.containers(t, "haproxy")[0]
+	e.healthy(t, balancer)
+	url := "http://" + e.ip(t, balancer) + ":2379/version"
+	for i := range 2 * clients {
+		client := &http.Client{Transport: &http.Transport{}, Timeout: recoverTimeout}
+		t.Cleanup(client.CloseIdleConnections)
+		response, err := client.Get(url)
+		require.NoError(t, err, "connection %d", i+1)
+		_, err = io.Copy(io.Discard, response.Body)
+		require.NoError(t, err)
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, http.StatusOK, response.StatusCode)
 	}
 }
 

@@ -49,7 +49,7 @@ func TestBalancerFindsTheProxies(t *testing.T) {
 	env := environment(workloads(list)["db-balancer"])
 	want := map[string]string{
 		"PROXY_HOST": "db-proxies.prod.svc.example.org", "PROXY_SLOTS": "150", "DNS_LAG": "5s", "POD_IP": "",
-		"PROXY_PROTOCOL": "false", "CONNECT_WITHIN": "1s",
+		"PROXY_PROTOCOL": "false", "CONNECT_WITHIN": "1s", "CONNECTIONS": "7900",
 	}
 	if !maps.Equal(env, want) {
 		t.Errorf("the balancer gets %v, want %v", env, want)

@@ -10,6 +10,7 @@
   "PROXY_SLOTS" (max 64 (mul 3 $proxies) | toString)
   "PROXY_PROTOCOL" (include "holdfast.balancer.senders" . | empty | not | toString)
   "CONNECT_WITHIN" "1s"
+  "CONNECTIONS" "7900"
   "DNS_LAG" (print (include "holdfast.balancer.dnsLag" .) "s")
 -}}
 # Lists the proxies for the balancers. A proxy stays listed while it drains, because a balancer closes
