@@ -160,14 +160,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	if err != nil {
 		return got, err
 	}
-	defer func() {
-		for _, node := range sys.names {
-			if r.roundTrip > 0 { // far members of etcd take longer than stopGrace to stop together
-				err = errors.Join(err, sys.end(context.WithoutCancel(ctx), node, os.Kill))
-			}
-		}
-		err = errors.Join(err, sys.stop(ctx))
-	}()
+	defer func() { err = errors.Join(err, sys.stop(ctx)) }()
 	endpoints, away, err := sys.place(ctx, r)
 	if err != nil {
 		return got, err

@@ -133,8 +133,11 @@ func (r *running) dialNodes(ports runner.PortPlan) error {
 	return nil
 }
 
-// stop stops all processes and deletes their data.
+// stop kills all processes and deletes their data. A graceful stop of a whole cluster can take longer than the run.
 func (r *running) stop(ctx context.Context) error {
+	for _, p := range r.cluster.Processes() {
+		_ = r.cluster.Kill(ctx, p.Name, os.Kill) // it may be down already; Stop ends any that remain
+	}
 	var errs []error
 	for _, conn := range r.admins {
 		if conn != nil {
