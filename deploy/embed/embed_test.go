@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"runtime/metrics"
 	"slices"
 	"strings"
@@ -168,7 +169,11 @@ func TestProcessSettingsAreUnchanged(t *testing.T) {
 	settings := func() []any {
 		gc := []metrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/gomemlimit:bytes"}}
 		metrics.Read(gc)
-		slack, _ := os.ReadFile("/proc/self/timerslack_ns") // Linux only
+		// Only Linux has these files. Without privileges, a thread can read no other thread's slack.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		thread, _ := os.Readlink("/proc/thread-self")
+		slack, _ := os.ReadFile("/proc/" + filepath.Base(thread) + "/timerslack_ns")
 		return []any{gc[0].Value.Uint64(), gc[1].Value.Uint64(), string(slack), signal.Ignored(syscall.SIGPIPE), fmt.Sprintf("%T", otel.GetErrorHandler())}
 	}
 	before := settings()
