@@ -11,8 +11,10 @@ import (
 // spreadStreams scales from one proxy to three, and waits until none has more than 1.5 times its share of the
 // watch streams.
 func spreadStreams(t *testing.T, r *release) {
+	// Helm deletes the autoscaler last, which could otherwise overrule the new number of proxies.
+	r.helm(t, upgrade("proxy.autoscaling.enabled=false", "--force-conflicts")...)
 	scale := func(replicas string) {
-		r.helm(t, upgrade("proxy.autoscaling.enabled=false,proxy.replicas="+replicas)...)
+		r.helm(t, upgrade("proxy.replicas="+replicas, "--force-conflicts")...)
 		r.awaitRollout(t)
 	}
 	scale("1")
