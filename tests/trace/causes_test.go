@@ -108,6 +108,8 @@ func slowDisks(each time.Duration, names ...string) {
 // freezeFollowers stops both followers for a while. The client moves to a proxy that still runs.
 func (r *rig) freezeFollowers(t *testing.T, d time.Duration) {
 	t.Helper()
+	// A follower that freezes during a sync reports a slow sync. So let the earlier writes reach every disk.
+	time.Sleep(10 * time.Second)
 	if r.proxy == r.followers[0] {
 		r.proxy, r.client = r.leader, r.ClientAt(t, r.ClientURL(r.leader))
 	}
@@ -242,7 +244,6 @@ func frozenFollowers(t *testing.T, r *rig) {
 }
 
 func readWithoutQuorum(t *testing.T, r *rig) {
-	time.Sleep(200 * time.Millisecond) // the leader has sent its first heartbeats
 	r.freezeFollowers(t, 500*time.Millisecond)
 	spans := r.explains(t, func() { r.get(t, key) }, "ack", r.followers...)
 	require.Regexp(t,
