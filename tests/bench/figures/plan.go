@@ -28,11 +28,12 @@ func parts() []part {
 		{"calls", "put-1000-equal|range-1000", short},
 		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
 		{"replay", "replay-highest(-compressed)?", ""},
-		{"control-plane", "control-plane(-flood)?", "-seconds=4"},
-		{"idle", "light-watch", "-warmup=6 -seconds=3"},
+		{"control-plane", "control-plane(-flood)?", ""}, // a shorter run would end before the first compaction
+		{"idle", "light-watch", "-warmup=6 -seconds=10"},
 		{"slow-leader", "sick-disk", ""},
 		{"restart", "large", "-large-gb=1 -runs=1"},
-		{"recovery", "standby|undo|backup|cutover", short + " -systems=standalone"},
+		{"backup", "backup", "-seconds=10 -systems=standalone"},
+		{"recovery", "standby|undo|cutover", short + " -systems=standalone"},
 		{"tracing", "put-(1000|traced|traced-all)", short + " -systems=compose"},
 		{"scaling", "scale-(events|keepalives|lists)-.*", short + " -data=/dev/shm -chart=docs/images/scaling.svg"},
 		{"sizing", "list-(fleet|distinct)|idle-(streams|watches)", short + " -systems=split -runs=1"},
@@ -58,6 +59,7 @@ func tables() map[string]table {
 		"replay": {head: systems, lines: []line{
 			versus("Writes per second", "replay-highest", rate, ""),
 			versus("Memory", "replay-highest", memory, " MB"),
+			versus("Database file", "replay-highest", "file_mb", " MB"),
 			versus("Writes per second, with compression", "replay-highest-compressed", rate, ""),
 			versus("Database file, with compression", "replay-highest-compressed", "file_mb", " MB"),
 			versus("Bytes to disk per write, with compression", "replay-highest-compressed", "disk_bytes_per_op", ""),
@@ -76,7 +78,7 @@ func tables() map[string]table {
 			versus("Traffic between servers", "light-watch", "peer_kb_per_s", " kB/s"),
 		}},
 		"faults": {head: systems, lines: []line{
-			versus("Calls over 100 ms, with a slow leader", "sick-disk", "bad_percent", "%"),
+			versus("Calls and events over 100 ms, with a slow leader", "sick-disk", "bad_percent", "%"),
 			versus("Start after `kill -9`, with 1 GB", "large", "start_ms", " ms"),
 			versus("Start after a clean stop, with 1 GB", "large", "clean_start_ms", " ms"),
 		}},
