@@ -113,13 +113,26 @@ func TestDefragmentUnderLoad(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "db"), opts)
 	applyEntries(t, s, 1, 500)
 	stop, index := make(chan struct{}), uint64(500)
+	// Each phase of a copy allows a limited number of entries, or a fast writer would fill the memory map.
+	allowed := make(chan struct{}, 2000)
+	allow := func() {
+		for range cap(allowed) - len(allowed) {
+			allowed <- struct{}{}
+		}
+	}
+	allow()
+	s.onStep = func(step string) {
+		if step != "chunk" {
+			allow()
+		}
+	}
 	var group sync.WaitGroup
 	group.Go(func() {
 		for {
 			select {
 			case <-stop:
 				return
-			default:
+			case <-allowed:
 			}
 			index++
 			err := s.Apply(crashEntry(index))
