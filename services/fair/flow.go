@@ -14,6 +14,8 @@ type waiter struct {
 // claims that give up cost the client nothing.
 type flow struct {
 	waiters list.List
+	// heldBytes is the memory of the waiters.
+	heldBytes int
 	// start is the reading of Queue.clock when the flow began or was last granted a claim. tag is the reading at
 	// which its oldest claim is due.
 	start, tag int64

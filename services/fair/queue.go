@@ -33,6 +33,8 @@ const (
 	smallRequestBytes = 2 << 10
 	// waiterBytes is the memory of a waiting call without its request: a goroutine and a gRPC stream.
 	waiterBytes = 16 << 10
+	// A connection has not filled a queue if it holds less than 1/lightShare of an equal part.
+	lightShare = 4
 )
 
 // Client identifies the origin of a claim. A client without an identity uses its connection for both.
@@ -174,23 +176,29 @@ func (q *Queue) enqueue(claim Claim) (*waiter, error) {
 	q.waiting++
 	q.budget.waiting++
 	q.heldBytes += claim.HeldBytes + waiterBytes
+	f.heldBytes += claim.HeldBytes + waiterBytes
 	q.grant()
 	return w, nil
 }
 
-// mayWait reports whether there is memory for one more waiting claim. The identities that have filled the
-// queue are refused first. The others have a reserve, and beyond it may each add one small request.
+// mayWait reports whether there is memory for one more waiting claim. Once the queue is full, the connections that
+// have filled it are refused. The others have a reserve, and beyond it may each add one small request.
 func (q *Queue) mayWait(claim Claim) bool {
 	held := int64(q.heldBytes)
 	full := max(int64(q.budget.Scale(heldBytesMax)), q.budget.size/2)
+	reserve := max(full, q.budget.limit/4)/2*3 - full
+	f := q.flows[claim.Client]
 	switch {
 	case held < full, claim.Throttled:
 		return true
-	case q.connections[claim.Identity] > 0:
+	case f == nil && claim.HeldBytes <= smallRequestBytes:
+		return true
+	case f != nil && int64(f.heldBytes) >= full/int64(len(q.flows))/lightShare:
 		return false
+	case q.connections[claim.Identity] > 0: // the other half of the reserve is for other identities
+		return held < full+reserve/2
 	}
-	withReserve := max(full, q.budget.limit/4) / 2 * 3
-	return held < withReserve || claim.HeldBytes <= smallRequestBytes
+	return held < full+reserve
 }
 
 // withdraw undoes a claim, which may have been granted meanwhile.
@@ -269,6 +277,7 @@ func (q *Queue) schedule(f *flow) {
 func (q *Queue) remove(w *waiter) {
 	f := q.flows[w.Client]
 	f.waiters.Remove(w.element)
+	f.heldBytes -= w.HeldBytes + waiterBytes
 	if q.arrivals != nil {
 		q.arrivals.Remove(w.arrival)
 	}

@@ -112,23 +112,47 @@ holdfast_queue_refused_total{queue="test"} 2
 	})
 }
 
+func TestABurstDoesNotGetOtherConnectionsRefused(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		q := NewBudget(200<<20).Queue("test", 1)
+		q.Take(1)
+		accepted := func(client Client, calls, bytes int) int {
+			before := q.Waiting()
+			for range calls {
+				go q.Acquire(t.Context(), Claim{Client: client, Cost: 1, HeldBytes: bytes})
+			}
+			synctest.Wait()
+			return q.Waiting() - before
+		}
+		require.Less(t, accepted(Client{1, 1}, 3000, 12_000), 2000)
+		require.Equal(t, 20, accepted(Client{1, 2}, 20, 100), "small calls of the same user")
+		require.Equal(t, 1, accepted(Client{1, 3}, 1, 1<<20), "a large call of the same user")
+		require.Equal(t, 20, accepted(Client{4, 4}, 20, 100), "small calls of another user")
+		require.Less(t, accepted(Client{1, 5}, 3000, 12_000), 100, "a second burst")
+		require.Zero(t, accepted(Client{1, 1}, 1, 100))
+	})
+}
+
 func TestTheMemoryOfWaitingClaimsIsBounded(t *testing.T) {
 	const megabyte = 1<<20 - waiterBytes
 	for name, tc := range map[string]struct {
 		limit              int64
 		identities         uint64
+		connections        uint64
 		heldBytes, waiting int
 	}{
-		"one client":                 {256 << 20, 1, megabyte, 64},
-		"one client, high limit":     {4 << 30, 1, megabyte, 1024},
-		"many clients":               {256 << 20, 2000, megabyte, 96},
-		"many clients, small claims": {64 << 20, 2000, 100, 2000},
+		"one client":                 {256 << 20, 1, 1, megabyte, 64},
+		"one client, high limit":     {4 << 30, 1, 1, megabyte, 1024},
+		"many connections of a user": {256 << 20, 1, 2000, megabyte, 80},
+		"many clients":               {256 << 20, 2000, 2000, megabyte, 96},
+		"many clients, small claims": {64 << 20, 2000, 2000, 100, 2000},
 	} {
 		simtime.Test(t, func(t *testing.T) {
 			q := NewBudget(tc.limit).Queue("test", 1)
 			q.Take(1)
 			for n := range uint64(2000) {
-				go q.Acquire(t.Context(), Claim{Client: Client{n % tc.identities, n}, Cost: 1, HeldBytes: tc.heldBytes})
+				client := Client{n % tc.identities, n % tc.connections}
+				go q.Acquire(t.Context(), Claim{Client: client, Cost: 1, HeldBytes: tc.heldBytes})
 			}
 			synctest.Wait()
 			require.Equal(t, tc.waiting, q.Waiting(), name)
