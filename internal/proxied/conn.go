@@ -12,14 +12,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"github.com/pires/go-proxyproto"
 )
 
 const (
 	// headerTimeout is the time for checking the sender and receiving the whole header.
 	headerTimeout = 5 * time.Second
-	// bufferBytes holds the longest header of version 1, which the parser needs in one piece.
+	// bufferBytes holds the longest header of version 1.
 	bufferBytes = 256
 )
 
@@ -93,14 +91,11 @@ func (c *conn) readHeader(deadline time.Time) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed) {
 		return errUnused
 	}
-	header, err := proxyproto.Read(reader)
+	client, err := readClient(reader)
 	if err != nil {
 		return fmt.Errorf("no valid header: %w; turn on the PROXY protocol in the load balancer", err)
 	}
-	// A balancer's own connection, such as a health check, names no client.
-	if client, ok := header.SourceAddr.(*net.TCPAddr); ok && header.Command.IsProxy() {
-		c.client.Store(client)
-	}
+	c.client.Store(client)
 	c.unread, _ = reader.Peek(reader.Buffered()) // cannot fail
 	return c.SetReadDeadline(time.Time{})
 }
