@@ -156,3 +156,21 @@ func TestTheQueueFollowsTheMemoryLimit(t *testing.T) {
 	}
 	require.EqualValues(t, 5, tel.Dropped())
 }
+
+func TestNoNumberThatTheSDKReadsStopsTheProcess(t *testing.T) {
+	for _, name := range []string{
+		"BSP_MAX_QUEUE_SIZE", "BSP_MAX_EXPORT_BATCH_SIZE", "BSP_SCHEDULE_DELAY", "BSP_EXPORT_TIMEOUT",
+		"ATTRIBUTE_COUNT_LIMIT", "ATTRIBUTE_VALUE_LENGTH_LIMIT", "SPAN_EVENT_COUNT_LIMIT", "SPAN_LINK_COUNT_LIMIT",
+		"EVENT_ATTRIBUTE_COUNT_LIMIT", "LINK_ATTRIBUTE_COUNT_LIMIT", "EXPORTER_OTLP_TIMEOUT",
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, value := range []string{"-1", "0", "x", "2147483647", "9223372036854775807"} {
+				tel, _ := startSilent(t, "_ENDPOINT=http://HOST OTEL_"+name+"="+value, telemetry.Config{SampleRatio: 1})
+				_, span := tel.TracerProvider().Tracer("test").Start(t.Context(), "put")
+				require.True(t, span.IsRecording(), value)
+				span.AddEvent("event")
+				span.SetName("never ended, so that the shutdown has nothing to wait for")
+			}
+		})
+	}
+}

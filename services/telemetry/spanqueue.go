@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime/debug"
 	"sync/atomic"
+	"time"
 
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 )
@@ -11,6 +12,9 @@ import (
 // A queue holds one span for each limitBytesPerSpan of the memory limit. A span takes a few kilobytes, and
 // full queues must not keep the garbage collector busy.
 const limitBytesPerSpan = 64 << 10
+
+// configuredSpansMax limits the queue that a variable asks for, because the SDK allocates it at once.
+const configuredSpansMax = 1 << 20
 
 // A span that lists many keys is much larger. It takes one more place in the queue for each eventBytesPerPlace of its
 // events. One export has about exportEventBytesMax of events, because collectors reject a request above 4 MiB.
@@ -50,8 +54,12 @@ type spanQueue struct {
 
 func newSpanQueue(exporter sdk.SpanExporter, counts *spanCounts, env environment) spanQueue {
 	fitting := min(max(debug.SetMemoryLimit(-1)/limitBytesPerSpan, 1), queueSpansMax)
-	spansMax := env.integer("OTEL_BSP_MAX_QUEUE_SIZE", 1, int(fitting))
+	spansMax := min(env.integer("OTEL_BSP_MAX_QUEUE_SIZE", 1, int(fitting)), configuredSpansMax)
+	// The SDK reads these variables too, but does not validate them. So each needs an option here.
+	batchSpans := min(env.integer("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 1, sdk.DefaultMaxExportBatchSize), spansMax)
 	batcher := sdk.NewBatchSpanProcessor(countingExporter{exporter, counts},
+		sdk.WithMaxExportBatchSize(batchSpans),
+		sdk.WithExportTimeout(env.milliseconds("OTEL_BSP_EXPORT_TIMEOUT", 0, sdk.DefaultExportTimeout*time.Millisecond)),
 		sdk.WithMaxQueueSize(spansMax+1), // Flush queues a marker, which needs one more place
 		sdk.WithBatchTimeout(env.milliseconds("OTEL_BSP_SCHEDULE_DELAY", 1, batchDelay)))
 	return spanQueue{batcher, counts, int64(spansMax)}
