@@ -6,12 +6,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bgentry/speakeasy"
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // The defaults of etcdctl's flags.
@@ -27,6 +29,8 @@ type connection struct {
 	client clientv3.Config
 	// askPassword is set if the user has a name but no password.
 	askPassword bool
+	// requestTimeout is the value of --command-timeout.
+	requestTimeout time.Duration
 }
 
 // parse adds etcdctl's connection flags to f, and reads them. It returns false unless the settings are valid and the
@@ -56,7 +60,7 @@ func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...strin
 	if err != nil || len(spec.Endpoints) == 0 {
 		return false
 	}
-	c.client = *client
+	c.client, c.requestTimeout = *client, spec.RequestTimeout
 	c.client.Logger = zap.NewNop()
 	return true
 }
@@ -113,6 +117,17 @@ func discover(spec *clientv3.ConfigSpec, domain, service string, insecure bool) 
 		spec.Endpoints = records.Endpoints
 	}
 	return nil
+}
+
+// completeLogin asks for a missing password. It returns the arguments that keep etcdctl from asking again.
+func (c *connection) completeLogin() (args []string, err error) {
+	if !c.askPassword {
+		return nil, nil
+	}
+	if c.client.Password, err = speakeasy.Ask("Password: "); err != nil {
+		return nil, failure.Wrap(failure.Unavailable, "cannot read the password", err)
+	}
+	return []string{"--password=" + c.client.Password}, nil
 }
 
 func (c *connection) connect(endpoints ...string) (*clientv3.Client, error) {

@@ -1,5 +1,6 @@
 // Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
-// without a --command-timeout has an implementation of its own, and `alarm disarm` first looks for a fence.
+// without a --command-timeout has an implementation of its own. `alarm disarm` first looks for a fence,
+// and `endpoint hashkv --cluster` first checks that it would reach each member.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
 // streams, and exits. Only package command may import this one.
@@ -40,6 +41,10 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	}
 	args, err := checkDisarm(ctx, src, stderr)
 	if err != nil {
+		return err
+	}
+	os.Args = append(os.Args, args...)
+	if args, err = checkHashKV(ctx, src); err != nil {
 		return err
 	}
 	os.Args = append(os.Args, args...)

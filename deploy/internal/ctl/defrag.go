@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/bgentry/speakeasy"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -44,10 +43,8 @@ func parseDefrag(src config.Source) *defrag {
 
 // run defragments the endpoints one at a time. It returns an error if any of them failed.
 func (d *defrag) run(ctx context.Context, stdout, stderr io.Writer) (err error) {
-	if d.askPassword {
-		if d.client.Password, err = speakeasy.Ask("Password: "); err != nil {
-			return failure.Wrap(failure.Unavailable, "cannot read the password", err)
-		}
+	if _, err := d.completeLogin(); err != nil {
+		return err
 	}
 	endpoints, failed := d.client.Endpoints, 0
 	if d.cluster {

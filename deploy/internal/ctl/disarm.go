@@ -7,14 +7,12 @@ import (
 	"io"
 	"slices"
 
-	"github.com/bgentry/speakeasy"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
 	"github.com/holdfastdb/holdfast/internal/fenceid"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 const fenceWarning = "holdfast: warning: this lifts the fence of a live migration or a promoted standby. " +
@@ -30,14 +28,10 @@ func checkDisarm(ctx context.Context, src config.Source, stderr io.Writer) (args
 	if !c.parse(f, src, "alarm", "disarm") {
 		return nil, nil
 	}
-	if c.askPassword {
-		if c.client.Password, err = speakeasy.Ask("Password: "); err != nil {
-			return nil, failure.Wrap(failure.Unavailable, "cannot read the password", err)
-		}
-		args = []string{"--password=" + c.client.Password} // so that etcdctl does not ask again
+	if args, err = c.completeLogin(); err != nil {
+		return nil, err
 	}
-	timeout, _ := f.GetDuration("command-timeout") // parse has declared it
-	listing, cancel := context.WithTimeout(ctx, timeout)
+	listing, cancel := context.WithTimeout(ctx, c.requestTimeout)
 	defer cancel()
 	if !c.fenced(listing) {
 		return args, nil
