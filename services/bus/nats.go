@@ -246,6 +246,8 @@ func (b *natsBus) options(name string) []nats.Option {
 }
 
 func (b *natsBus) connected(c *nats.Conn) {
+	// A server sends the payload limit of an account only after its answer to the first ping.
+	_ = c.FlushTimeout(connectWithin) // a lost connection has its own callback
 	before := b.setConnection(c)
 	b.logger.Info("bus connected", "server", c.ConnectedAddr()) // not the URL: nats.go masks a password in it, but not a token
 	notify(before, Reconnect)

@@ -167,6 +167,20 @@ func TestSubscribedOnceConnected(t *testing.T) {
 	require.Equal(t, bus.Disconnect, <-gaps, "the first gap is the first interruption")
 }
 
+// The limit of an account is not in a server's greeting, and may arrive just after the connection is established.
+func TestThePayloadLimitOfAnAccountApplies(t *testing.T) {
+	s := newServer(t)
+	s.configure(t, "accounts { a { users [{user: u}], limits {max_payload: 64KB} } }\nno_auth_user: u\n")
+	s.start(t)
+	for range 20 {
+		b := s.connect(t, bus.Limits{})
+		require.Eventually(t, b.Connected, waitTimeout, tick)
+		limit := b.PayloadBytesMax()
+		require.NoError(t, b.Close())
+		require.Less(t, limit, 64<<10)
+	}
+}
+
 // A server whose payload limit was lowered disconnects a client that still uses the old limit, with
 // an error that nats.go treats as fatal.
 func TestConnectionComesBackAfterAnyError(t *testing.T) {
