@@ -1,19 +1,25 @@
 package app_test
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/app"
 )
 
@@ -104,5 +110,68 @@ func TestConnectionsAge(t *testing.T) {
 		response, err := watch.Recv()
 		require.NoError(t, err)
 		require.True(t, response.GetCreated())
+	})
+}
+
+// slowConn is a connection whose reads wait for a lock.
+type slowConn struct {
+	net.Conn
+	paused *sync.Mutex
+}
+
+func (c slowConn) Read(data []byte) (int, error) {
+	c.paused.Lock()
+	c.paused.Unlock() //nolint:staticcheck,gocritic // the lock only delays the read
+	return c.Conn.Read(data)
+}
+
+// The response is in the kernel's buffers long before the client has read it.
+func TestASlowClientGetsItsResponseFromAnOldConnection(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		const valueBytes = 1 << 20
+		r.config = app.NewConfig()
+		r.config.ConnectionAgeMax = 500 * time.Millisecond
+		r.addNodes(1)
+		r.nodes[0].on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
+			response := &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, valueBytes)}}}
+			return ok(response, 1), call.GetMethod() == consensusv1.Method_METHOD_RANGE
+		})
+		r.ready()
+		var paused sync.Mutex
+		client, err := grpc.NewClient(r.client.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithStaticStreamWindowSize(valueBytes*2), grpc.WithStaticConnWindowSize(valueBytes*5/4),
+			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+				if err == nil {
+					err = conn.(*net.TCPConn).SetReadBuffer(64 << 10)
+				}
+				return slowConn{conn, &paused}, err
+			}))
+		require.NoError(t, err)
+		defer func() { require.NoError(t, client.Close()) }()
+		call, err := client.NewStream(t.Context(), &grpc.StreamDesc{}, pb.KV_Range_FullMethodName)
+		require.NoError(t, err)
+		require.True(t, client.WaitForStateChange(t.Context(), connectivity.Ready), "the client has left the connection")
+
+		time.Sleep(100 * time.Millisecond) // for the ping that may follow a GOAWAY
+		paused.Lock()
+		time.AfterFunc(1500*time.Millisecond, paused.Unlock) // gRPC would close the connection after 1 s
+		require.NoError(t, call.SendMsg(&pb.RangeRequest{Key: []byte("k")}))
+		var response pb.RangeResponse
+		require.NoError(t, call.RecvMsg(&response))
+		require.Len(t, response.GetKvs()[0].GetValue(), valueBytes)
+	})
+}
+
+func TestStreamsEndAfterTheGraceOfAnOldConnection(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		r.config = app.NewConfig()
+		r.config.ConnectionAgeMax, r.config.ConnectionGrace = 300*time.Millisecond, 100*time.Millisecond
+		r.addNodes(1)
+		r.ready()
+		watch, err := pb.NewWatchClient(r.client).Watch(t.Context())
+		require.NoError(t, err)
+		_, err = watch.Recv()
+		require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 	})
 }

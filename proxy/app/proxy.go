@@ -162,15 +162,15 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	if err := p.serveConsole(ctx, deps); err != nil {
 		return nil, err
 	}
+	age := edge.Age{Max: config.ConnectionAgeMax, Grace: config.ConnectionGrace}
 	p.server = deps.Network.Serve(grpcserver.Config{
 		Logger: deps.Logger, HTTP: handler, HTTPConnContext: httpConnections(), IgnoreHalfClose: true,
 		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
-		ConnectionAgeMax: config.ConnectionAgeMax, ConnectionGrace: config.ConnectionGrace,
 		KeepaliveMinTime: config.keepalive.minTime, KeepaliveInterval: config.keepalive.pingInterval(), KeepaliveTimeout: config.keepalive.timeout,
 		ClosesWithRequest: clients.ClosesWithRequest,
 		Options: []grpc.ServerOption{
 			grpc.ForceServerCodecV2(codec),
-			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth(), p.gate)),
+			grpc.Creds(edge.Connections(grpcserver.Credentials(), deps.Network.ClientCertAuth(), p.gate, age)),
 			grpc.MaxSendMsgSize(math.MaxInt32),
 			grpc.StaticStreamWindowSize(p.intake.WindowBytes),
 		},

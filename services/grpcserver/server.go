@@ -56,7 +56,7 @@ type Config struct {
 	// ConnectionAgeMax is the age, with 10% jitter, at which a client is asked to reconnect. 0
 	// means never. Existing calls and streams continue on the old connection for ConnectionGrace,
 	// or until they end if that is 0. New calls use the new connection, which may reach another
-	// server.
+	// server. A client that is more than a second behind when the last call ends loses the rest of its response.
 	ConnectionAgeMax time.Duration
 	ConnectionGrace  time.Duration
 	// Unary and Stream are the interceptors, the first one outermost.

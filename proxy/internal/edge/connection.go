@@ -124,15 +124,16 @@ func HTTPConnection(r *http.Request) net.Addr {
 // as the local address, so that the AuthInfo stays a credentials.TLSInfo. With certAuth, a client's
 // verified certificate names its user.
 func Connections(
-	inner credentials.TransportCredentials, certAuth bool, gate *startgate.Gate,
+	inner credentials.TransportCredentials, certAuth bool, gate *startgate.Gate, age Age,
 ) credentials.TransportCredentials {
-	return connections{inner, certAuth, gate}
+	return connections{inner, certAuth, gate, age}
 }
 
 type connections struct {
 	credentials.TransportCredentials
 	certAuth bool
 	gate     *startgate.Gate
+	age      Age
 }
 
 // ServerHandshake adds the connection state to the connection.
@@ -150,13 +151,14 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	}
 	state.gated = c.gate.Handshake(conn)
 	state.movable = cmp.Or(state.gated, &startgate.Conn{Conn: conn})
-	return stateful{state.movable, state}, info, nil
+	return stateful{state.movable, state, c.age.start(state.movable)}, info, nil
 }
 
 // stateful is a network connection whose local address is its state.
 type stateful struct {
 	net.Conn
-	state *connection
+	state     *connection
+	stopAging func()
 }
 
 // LocalAddr returns the connection's state.
@@ -164,11 +166,12 @@ func (s stateful) LocalAddr() net.Addr { return s.state }
 
 // Close closes the connection and records that in its state.
 func (s stateful) Close() error {
+	s.stopAging()
 	s.state.reader.Ended()
 	return s.Conn.Close()
 }
 
 // Clone copies the credentials.
 func (c connections) Clone() credentials.TransportCredentials {
-	return connections{c.TransportCredentials.Clone(), c.certAuth, c.gate}
+	return connections{c.TransportCredentials.Clone(), c.certAuth, c.gate, c.age}
 }

@@ -31,7 +31,9 @@ type Conn struct {
 	// goAway is set while a GOAWAY frame is due.
 	goAway bool
 
-	// The remaining fields follow the server's frames. Only Write uses them, which gRPC calls serially.
+	// writing serializes the writes, and guards the remaining fields, which follow the server's frames.
+	writing     sync.Mutex
+	began       bool   // the server has written the start of its first frame, which nothing may precede
 	header      []byte // the part of a frame header that has been written
 	payloadLeft int
 	inBlock     bool // a header block is incomplete, so no other frame may come next
@@ -69,6 +71,12 @@ func (c *Conn) Drain() {
 	c.goAway = true
 }
 
+// DrainNow is like Drain, but does not wait for a response. It blocks while the client does not read.
+func (c *Conn) DrainNow() {
+	c.Drain()
+	_, _ = c.Write(nil) // the server notices a broken connection too
+}
+
 // reject is like Drain. If no admitted call is counted, it also makes the client repeat its open calls.
 func (c *Conn) reject() {
 	if c == nil {
@@ -82,28 +90,37 @@ func (c *Conn) reject() {
 
 // Write sends the server's output, and a GOAWAY that is due at the first place that allows it.
 func (c *Conn) Write(data []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
 	written := 0
-	for at := 0; at < len(data); at += c.follow(data[at:]) {
-		last, due := c.takeGoAway()
-		if !due {
-			continue
+	for at := 0; ; at += c.follow(data[at:]) {
+		if last, due := c.takeGoAway(); due {
+			n, err := c.write(data[written:at])
+			written += n
+			if err == nil {
+				err = http2.NewFramer(c.Conn, nil).WriteGoAway(last, http2.ErrCodeNo, nil)
+			}
+			if err != nil {
+				return written, err
+			}
 		}
-		n, err := c.Conn.Write(data[written:at])
-		written += n
-		if err == nil {
-			err = http2.NewFramer(c.Conn, nil).WriteGoAway(last, http2.ErrCodeNo, nil)
-		}
-		if err != nil {
-			return written, err
+		if at == len(data) {
+			n, err := c.write(data[written:])
+			return written + n, err
 		}
 	}
-	n, err := c.Conn.Write(data[written:])
-	return written + n, err
+}
+
+func (c *Conn) write(data []byte) (int, error) {
+	if len(data) == 0 {
+		return 0, nil
+	}
+	return c.Conn.Write(data)
 }
 
 // takeGoAway returns the last stream for a GOAWAY frame, if one must be sent at this place.
 func (c *Conn) takeGoAway() (last uint32, due bool) {
-	if len(c.header) > 0 || c.payloadLeft > 0 || c.inBlock || c.closing {
+	if !c.began || len(c.header) > 0 || c.payloadLeft > 0 || c.inBlock || c.closing {
 		return 0, false
 	}
 	c.mu.Lock()
@@ -118,6 +135,7 @@ func (c *Conn) takeGoAway() (last uint32, due bool) {
 
 // follow consumes data up to the end of the current frame header or payload, and returns that length.
 func (c *Conn) follow(data []byte) int {
+	c.began = true
 	if c.payloadLeft > 0 {
 		n := min(c.payloadLeft, len(data))
 		c.payloadLeft -= n

@@ -62,10 +62,25 @@ func TestNoCallIsBothServedAndRepeated(t *testing.T) {
 		if served {
 			require.NoError(t, gate.Admit(t.Context(), Call{Conn: conn, Local: true}))
 		}
+		write(t, conn, next)
 		conn.reject()
 		write(t, conn, next)
-		require.Equal(t, append(goAway(t, last), next...), socket.out.Bytes())
+		require.Equal(t, bytes.Join([][]byte{next, goAway(t, last), next}, nil), socket.out.Bytes())
 		gate.Open()
 		require.Equal(t, served, gate.Admit(t.Context(), Call{Conn: conn}) == nil)
+	}
+}
+
+func TestDrainNowNeedsNoResponseButFollowsTheSettings(t *testing.T) {
+	settings := frames(t, func(f *http2.Framer) error { return f.WriteSettings(http2.Setting{ID: 1, Val: 1}) })
+	for cut := range len(settings) + 1 {
+		socket := &recorder{}
+		conn := &Conn{Conn: socket}
+		write(t, conn, settings[:cut])
+		conn.DrainNow()
+		if cut < len(settings) {
+			write(t, conn, settings[cut:])
+		}
+		require.Equal(t, bytes.Join([][]byte{settings, goAway(t, allStreams)}, nil), socket.out.Bytes())
 	}
 }
