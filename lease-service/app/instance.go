@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 	"google.golang.org/grpc"
 
+	"github.com/holdfastdb/holdfast/internal/rollback"
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	"github.com/holdfastdb/holdfast/lease-service/internal/server"
@@ -66,9 +67,10 @@ type Dependencies struct {
 
 // Instance is one lease-service. Create one with New.
 type Instance struct {
-	config  *Config
-	nodes   *nodeclient.Client
-	service *server.Service
+	config    *Config
+	nodes     *nodeclient.Client
+	service   *server.Service
+	rollbacks rollback.Detector
 }
 
 // New returns an instance that is not running or listening yet. Errors are of kind failure.Config.
@@ -106,6 +108,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics), Memory: deps.Memory,
 	})
+	i.rollbacks = rollback.Detector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
 	return i, nil
 }
 
@@ -120,7 +123,8 @@ func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 // passed to Register. They start before the instance joins the lease-service membership and stop after it has
 // given up its leases.
 func (i *Instance) Parts(serving ...lifecycle.Part) []lifecycle.Part {
-	return slices.Concat(i.nodes.Parts(), serving, i.service.Parts())
+	check := []lifecycle.Part{{Name: "rollback check", Run: i.rollbacks.Run}}
+	return slices.Concat(i.nodes.Parts(), check, serving, i.service.Parts())
 }
 
 // Close closes the connections. Call it after the Parts have ended.

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/cause"
+	"github.com/holdfastdb/holdfast/internal/rollback"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -364,10 +365,12 @@ func (p *Proxy) Parts() []lifecycle.Part {
 			return nil
 		}
 	}
+	rollbacks := rollback.Detector{Cluster: p.topology.Client, Own: p.config.Own, Seen: p.topology.Position}
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
 	parts = append(parts, []lifecycle.Part{
 		{Name: "proxy prober", Run: endless(p.prober.Run)},
-		{Name: "proxy calls", Run: endless(p.calls.CheckAfterOutages), Stop: closing(p.calls.Close)},
+		{Name: "proxy rollback check", Run: rollbacks.Run},
+		{Name: "proxy calls", Stop: closing(p.calls.Close)},
 		{Name: "proxy permissions", Run: endless(p.rights.Run)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy watch freshness", Run: endless(p.fresh.Run)},

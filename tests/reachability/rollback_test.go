@@ -3,6 +3,7 @@ package reachability
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ func TestAHubExitsIfRevisionsThatItHasSeenAreLost(t *testing.T) {
 		require.NotContains(t, c.Output(t), "the cluster has lost changes", "an ordinary restart loses nothing")
 
 		restartAfterCopy(t, c, copies, c.Data)
-		services := []string{"hub1", "hub2", "proxy1"}
+		services := []string{"hub1", "hub2", "lease1", "lease2", "proxy1"}
 		for _, name := range services {
 			require.Equal(t, failure.ExitInput, c.ExitCode(t, name), name)
 		}
@@ -57,6 +58,57 @@ func TestAHubExitsIfRevisionsThatItHasSeenAreLost(t *testing.T) {
 		response := <-c.ClientAt(t, c.ClientURL("proxy1")).Watch(bounded(t), "k", clientv3.WithRev(lost))
 		require.Len(t, response.Events, 1)
 		require.Equal(t, "new", string(response.Events[0].Kv.Value))
+	})
+}
+
+// The lease-services would take the next grants for repeated ones. No revision is lost here.
+func TestLeasesExpireAfterLeaseChangesAreLost(t *testing.T) {
+	sim.Run(t, "split", func(t *testing.T) {
+		c := framework.Split(t, framework.Options{})
+		copies := t.TempDir()
+		restartAfterCopy(t, c, c.Data, copies)
+		for range 20 {
+			_, err := c.Client(t).Grant(bounded(t), 600)
+			require.NoError(t, err)
+		}
+		time.Sleep(5 * time.Second) // simulated
+		restartAfterCopy(t, c, copies, c.Data)
+		for _, name := range []string{"lease1", "lease2"} {
+			require.Equal(t, failure.ExitInput, c.ExitCode(t, name), name)
+		}
+		require.Contains(t, c.Output(t), "the cluster has lost changes")
+		for _, name := range c.Processes() { // as a supervisor would
+			if !slices.Contains(c.Running(), name) {
+				c.Start(t, name)
+			}
+		}
+		client := c.Client(t)
+		lease, err := client.Grant(bounded(t), 5)
+		require.NoError(t, err)
+		put, err := client.Put(bounded(t), "k", "v", clientv3.WithLease(lease.ID))
+		require.NoError(t, err)
+		response := <-client.Watch(bounded(t), "k", clientv3.WithRev(put.Header.Revision+1))
+		require.Len(t, response.Events, 1)
+		require.Equal(t, clientv3.EventTypeDelete, response.Events[0].Type)
+	})
+}
+
+// The proxies would send keepalives to the instances of a membership that the cluster has never had.
+func TestAllServicesExitIfAChangeOfLeaseServicesIsLost(t *testing.T) {
+	sim.Run(t, "split", func(t *testing.T) {
+		c := framework.Split(t, framework.Options{})
+		copies := t.TempDir()
+		restartAfterCopy(t, c, c.Data, copies)
+		for range 3 {
+			c.Signal("lease2", syscall.SIGTERM)
+			c.Wait(t, "lease2")
+			c.Start(t, "lease2")
+		}
+		time.Sleep(5 * time.Second) // simulated
+		restartAfterCopy(t, c, copies, c.Data)
+		for _, name := range []string{"hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2"} {
+			require.Equal(t, failure.ExitInput, c.ExitCode(t, name), name)
+		}
 	})
 }
 

@@ -2,32 +2,25 @@ package topology
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/internal/rollback"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
-// errRolledBack ends a proxy whose cluster has lost committed changes without starting a new generation.
-var errRolledBack = errors.New("the cluster has lost changes that this process has seen, as when data directories are put back " +
-	"from a copy: restart all proxies, watch-hubs and lease-services")
-
 // Position is how far the cluster's history is known to reach. No later linearizable read can return less.
-type Position struct {
-	Revision int64
-	Auth     access.Version
-}
+type Position = rollback.Position
 
 // Position returns the highest confirmed revision and the highest auth version seen.
-func (f *Follower) Position() Position { return Position{f.confirmed.Load(), f.Table().AuthVersion} }
+func (f *Follower) Position() Position {
+	return Position{Revision: f.confirmed.Load(), Auth: f.Table().AuthVersion}
+}
 
 // Confirm records the result of a read barrier that was sent after Position returned before. If the result is
 // lower, it returns false and makes the proxy exit: the proxy may believe that auth is off while it is on.
 func (f *Follower) Confirm(before, result Position) bool {
-	if result.Revision < before.Revision || result.Auth != 0 && result.Auth < before.Auth { // the first release reports no auth version
+	if err := rollback.Check(before, result); err != nil {
 		select {
-		case f.rolledBack <- fmt.Errorf("%w (revision %d, was %d; auth version %d, was %d)", errRolledBack, result.Revision, before.Revision, result.Auth, before.Auth):
+		case f.rolledBack <- err:
 		default:
 		}
 		return false
