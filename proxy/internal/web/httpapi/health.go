@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -36,6 +37,11 @@ func (a *API) health(w http.ResponseWriter, r *http.Request) {
 		reason = a.knownFailure(r.Context(), serializable)
 	} else {
 		reason = a.failure(r.Context(), serializable, query["exclude"])
+	}
+	if healthy, err := strconv.ParseUint(query.Get("healthy-proxies"), 10, 32); err == nil {
+		if cause := a.stranded(r.Context(), healthy); cause != "" {
+			reason, refusal = cause, http.StatusServiceUnavailable
+		}
 	}
 	answer := healthResponse{Health: "false", Reason: reason}
 	if reason == "" {

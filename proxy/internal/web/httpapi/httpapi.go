@@ -29,6 +29,7 @@ type API struct {
 	checks             *checkMetrics
 	healthy, unhealthy prometheus.Counter
 	draining           atomic.Bool
+	stranding          stranding
 }
 
 // New returns an API and registers its metrics.
