@@ -76,7 +76,7 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 	}
 	layout := sys.layout(s, r, data, ports)
 	if r.traced && !slices.Contains(s.against, s.bin) {
-		if err := g.collect(ctx, layout); err != nil {
+		if err := g.collect(ctx, layout, s.collector); err != nil {
 			return layout, err
 		}
 	}

@@ -65,6 +65,7 @@ type settings struct {
 	cgroup      string // empty: see cgroupParent
 	profileTo   string // empty: no profiles
 	traced      bool   // save execution traces instead of profiles
+	collector   string // empty: the load generator discards the spans
 	out         string
 	chartTo     string // empty: no chart
 	pin         bool
@@ -111,6 +112,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are appended")
 	set.StringVar(&s.profileTo, "profile", "", "directory for the servers' CPU and allocation profiles; profiling affects the results")
 	set.BoolVar(&s.traced, "trace", false, "with -profile, save execution traces instead")
+	set.StringVar(&s.collector, "collector", "",
+		"host:port of an OTLP receiver for the rows with tracing (default one in the load generator that keeps nothing)")
 	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of the scale rows, or else of CPU time per operation")
 	set.BoolVar(&s.pin, "pin", true, "pin the servers to one CPU and the load generator to another")
 	set.IntVar(&s.serverCPU, "server-cpu", 0, "CPU for the servers")

@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 )
 
@@ -22,7 +25,7 @@ func scalingRows() (all []row) {
 	list := resource{"/registry/equal/", 200, pods.bytes}
 	for _, n := range proxyCounts() {
 		for _, r := range []row{
-			{name: "events", about: "one key's events, to 1000 streams per proxy", clients: 1000 * n, load: watchers},
+			{name: "events", about: "one writer and 1000 watch streams per proxy", clients: 1000 * n, load: watchersPerProxy},
 			{name: "keepalives", about: "renewals, 100 clients per proxy", clients: 100 * n, load: keepAlives},
 			{
 				name: "lists", about: "equal lists of 1 MB, 16 clients per proxy", clients: 16 * n,
@@ -41,6 +44,20 @@ func scalingRows() (all []row) {
 		all = append(all, puts.withProxies(n))
 	}
 	return all
+}
+
+// watchersPerProxy is the load of watchers with a key and a writer for each proxy, so that none waits for another.
+func watchersPerProxy(ctx context.Context, t *target, clients int, m *meter) error {
+	conns := make([][]*grpc.ClientConn, len(t.endpoints))
+	for client := range clients {
+		proxy := t.endpoint(client)
+		conns[proxy] = append(conns[proxy], t.conn(client))
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for proxy := range conns {
+		group.Go(func() error { return watchKey(ctx, keyAt(proxy), conns[proxy], m) })
+	}
+	return group.Wait()
 }
 
 // withProxies returns the scaling row for one kind of work and a number of proxies.

@@ -30,11 +30,22 @@ func tracingRows() []row {
 	}
 	for _, r := range slices.Clone(rows) {
 		r.name += "-all"
-		r.about = r.base + ", with tracing at a sample ratio of 1, as in Compose"
+		r.about = r.base + ", with tracing at a sample ratio of 1"
 		r.proxyArgs = func(string) []string { return []string{"--otlp-sample-ratio=1"} }
 		rows = append(rows, r)
 	}
-	return rows
+	const shipped = ", with tracing as in Compose"
+	limit := func(string) []string { return []string{"--otlp-sample-limit=auto"} }
+	return append(rows,
+		row{
+			name: "put-shipped", base: "put-1000-equal", about: "put-1000-equal" + shipped, clients: 1000, connections: 100,
+			load: putting(100), steps: wholeLoad, proxyArgs: limit, traced: true, oursOnly: true, threeOnly: true, compose: true,
+		},
+		row{
+			name: "range-shipped", base: "range-1000", about: "range-1000" + shipped, clients: 1000, connections: 20,
+			prepare: fill, load: closedLoop(rangeAnyKey(false)), proxyArgs: limit,
+			traced: true, oursOnly: true, threeOnly: true, compose: true,
+		})
 }
 
 // discardSpans is a trace collector that keeps nothing.
@@ -49,19 +60,23 @@ func (discardSpans) Export(
 	return &collectorv1.ExportTraceServiceResponse{}, nil
 }
 
-// collect starts a collector in this process, and makes the processes of the layout export their traces to it.
-func (g *rig) collect(ctx context.Context, layout runner.Layout) error {
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
-	if err != nil {
-		return err
+// collect makes the processes of the layout export their traces to the collector at address. If that is empty, it
+// starts one in this process.
+func (g *rig) collect(ctx context.Context, layout runner.Layout, address string) error {
+	if address == "" {
+		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
+		if err != nil {
+			return err
+		}
+		g.collector = grpc.NewServer()
+		collectorv1.RegisterTraceServiceServer(g.collector, discardSpans{})
+		go func() { _ = g.collector.Serve(listener) }() // it returns when the rig is closed
+		address = listener.Addr().String()
 	}
-	g.collector = grpc.NewServer()
-	collectorv1.RegisterTraceServiceServer(g.collector, discardSpans{})
-	go func() { _ = g.collector.Serve(listener) }() // it returns when the rig is closed
 	for _, tier := range layout.Tiers {
 		for i, p := range tier {
 			if p.Name != "nats" {
-				tier[i].Args = append(slices.Clip(p.Args), "--otlp-endpoint", listener.Addr().String())
+				tier[i].Args = append(slices.Clip(p.Args), "--otlp-endpoint", address)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 )
 
 // watchTimeout is how long an event may take to reach all watchers before the run fails.
@@ -24,21 +25,32 @@ type delivery struct {
 // starts once all clients have the event, so every message carries one event on every system. Each
 // delivery is recorded, from before the put is sent until the watcher receives it.
 func watchers(ctx context.Context, t *target, clients int, m *meter) error {
+	conns := make([]*grpc.ClientConn, clients)
+	for client := range conns {
+		conns[client] = t.conn(client)
+	}
+	return watchKey(ctx, keyAt(0), conns, m)
+}
+
+// watchKey is the load of watchers for one key, with one stream for each element of conns.
+func watchKey(ctx context.Context, key []byte, conns []*grpc.ClientConn, m *meter) error {
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	group, watching := errgroup.WithContext(watching)
+	clients := len(conns)
 	created, arrived := make(chan struct{}, clients), make(chan delivery, clients)
-	for client := range clients {
-		group.Go(func() error { return watchOne(watching, pb.NewWatchClient(t.conn(client)), created, arrived) })
+	for _, conn := range conns {
+		group.Go(func() error { return watchOne(watching, pb.NewWatchClient(conn), key, created, arrived) })
 	}
 	group.Go(func() error {
 		defer cancel()
 		if err := collect(watching, clients, created, func(struct{}) error { return nil }); err != nil {
 			return fmt.Errorf("create the watches: %w", err)
 		}
-		kv, v := pb.NewKVClient(t.conn(0)), value(rand.New(rand.NewPCG(3, 0)), valueBytes)
+		kv := pb.NewKVClient(conns[0])
+		put := &pb.PutRequest{Key: key, Value: value(rand.New(rand.NewPCG(3, 0)), valueBytes)}
 		for ctx.Err() == nil {
-			if err := putToAll(watching, kv, v, clients, arrived, m); err != nil {
+			if err := putToAll(watching, kv, put, clients, arrived, m); err != nil {
 				return err
 			}
 		}
@@ -54,13 +66,15 @@ func watchers(ctx context.Context, t *target, clients int, m *meter) error {
 var errWatchesDone = errors.New("all watches are done")
 
 // watchOne forwards the events of one watch until ctx is done.
-func watchOne(ctx context.Context, client pb.WatchClient, created chan<- struct{}, arrived chan<- delivery) error {
+func watchOne(
+	ctx context.Context, client pb.WatchClient, key []byte, created chan<- struct{}, arrived chan<- delivery,
+) error {
 	stream, err := client.Watch(ctx)
 	if err != nil {
 		return err
 	}
 	if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
-		CreateRequest: &pb.WatchCreateRequest{Key: keyAt(0)},
+		CreateRequest: &pb.WatchCreateRequest{Key: key},
 	}}); err != nil {
 		return fmt.Errorf("send a watch: %w", err)
 	}
@@ -84,9 +98,11 @@ func watchOne(ctx context.Context, client pb.WatchClient, created chan<- struct{
 
 // putToAll puts once and waits until every watcher has the event. An event of any other revision is
 // an error.
-func putToAll(ctx context.Context, kv pb.KVClient, v []byte, clients int, arrived <-chan delivery, m *meter) error {
+func putToAll(
+	ctx context.Context, kv pb.KVClient, request *pb.PutRequest, clients int, arrived <-chan delivery, m *meter,
+) error {
 	began := time.Now()
-	put, err := kv.Put(ctx, &pb.PutRequest{Key: keyAt(0), Value: v})
+	put, err := kv.Put(ctx, request)
 	if err != nil {
 		return err
 	}
