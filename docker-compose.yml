@@ -162,7 +162,8 @@ services:
     environment:
       <<: *inner
       HOLDFAST_NATS_URL: nats://nats:4222
-      HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
+      HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO-}
+      HOLDFAST_OTLP_SAMPLE_LIMIT: ${HOLDFAST_OTLP_SAMPLE_LIMIT:-auto}
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     depends_on: *with-consensus
 
@@ -193,7 +194,9 @@ services:
       HOLDFAST_DRAIN_DELAY: 3s
       HOLDFAST_DRAIN_TIMEOUT: 5s
       HOLDFAST_TRACE_KEYS: ${HOLDFAST_TRACE_KEYS:-full}
-      HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO:-1}
+      # Every call has a trace, up to 50 a second. With a ratio there is no limit, unless you set that too.
+      HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO-}
+      HOLDFAST_OTLP_SAMPLE_LIMIT: ${HOLDFAST_OTLP_SAMPLE_LIMIT:-auto}
     # The variables that affect Holdfast's containers, so that `make compose-update` can keep them.
     labels:
       HOLDFAST_ADVERTISE_CLIENT_URLS: ${HOLDFAST_ADVERTISE_CLIENT_URLS-unset}
@@ -201,6 +204,7 @@ services:
       HOLDFAST_GO_IMAGE: ${HOLDFAST_GO_IMAGE-unset}
       HOLDFAST_JAEGER_PORT: ${HOLDFAST_JAEGER_PORT-unset}
       HOLDFAST_OTLP_ENDPOINT: ${HOLDFAST_OTLP_ENDPOINT-unset}
+      HOLDFAST_OTLP_SAMPLE_LIMIT: ${HOLDFAST_OTLP_SAMPLE_LIMIT-unset}
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO-unset}
       HOLDFAST_SPREAD_STREAMS: ${HOLDFAST_SPREAD_STREAMS-unset}
       HOLDFAST_TAG: ${HOLDFAST_TAG-unset}
@@ -296,7 +300,7 @@ services:
     build:
       <<: *build
       target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_JAEGER_IMAGE:-jaegertracing/jaeger:2.13.0}"}
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_JAEGER_IMAGE:-jaegertracing/jaeger:2.17.0}"}
     user: "10001:10001"
     mem_limit: 1g
     cpu_shares: 256

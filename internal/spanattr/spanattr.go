@@ -11,6 +11,7 @@ import (
 // The names of attributes.
 const (
 	Key      = "holdfast.key"
+	KeptKey  = "holdfast.kept"
 	LeaseID  = "holdfast.lease.id"
 	LeaseTTL = "holdfast.lease.ttl_s"
 )
@@ -23,7 +24,7 @@ const (
 
 // Kept returns the option with which the sampler of package telemetry accepts any span, unless its ratio is 0.
 func Kept(reason string) trace.SpanStartOption {
-	return trace.WithAttributes(attribute.String("holdfast.kept", reason))
+	return trace.WithAttributes(attribute.String(KeptKey, reason))
 }
 
 // Lease returns the attributes for the ID of a lease: as a number, and as etcdctl prints it.

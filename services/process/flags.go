@@ -50,6 +50,9 @@ func (c Flags) Declare(set *config.Set) {
 		if c.SampleRatio != nil {
 			f.Float64Var(c.SampleRatio, "otlp-sample-ratio", 1,
 				"Fraction of new traces to record, from 0 to 1. A request that carries a trace context follows the client's decision.")
+			f.Var(&sampleLimit{}, "otlp-sample-limit",
+				"Most calls to sample each second; those of quiet clients come first. 0 means no limit, "+
+					"and auto means 50 unless a sample ratio is given.")
 		}
 		if c.Metrics != nil {
 			f.Var(c.Metrics, "metrics", "Level of detail of the metrics; extensive adds gRPC latency histograms.")

@@ -63,6 +63,9 @@ func (p *Process) Tracers(ctx context.Context, component string) (trace.TracerPr
 	if err := p.tracing.apply(&cfg); err != nil {
 		return nil, err
 	}
+	if flag := p.flags.Flags().Lookup("otlp-sample-limit"); flag != nil {
+		cfg.SampleLimit = flag.Value.(*sampleLimit).resolve(cfg.FixedRatio)
+	}
 	tracing, err := telemetry.Start(ctx, cfg)
 	if err != nil || !tracing.Enabled() {
 		return nil, err

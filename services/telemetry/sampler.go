@@ -21,16 +21,24 @@ type provider struct {
 	*sdk.TracerProvider
 	*others
 	roots sdk.Sampler
+	limit *limit
 }
 
-// SamplesRoot reports whether a span that starts a trace with this ID would be sampled.
+// SamplesRoot reports whether a span that starts a trace with this ID is within the ratio.
 func (p provider) SamplesRoot(id trace.TraceID) bool {
 	result := p.roots.ShouldSample(sdk.SamplingParameters{ParentContext: context.Background(), TraceID: id})
 	return result.Decision == sdk.RecordAndSample
 }
 
-// samplers returns the sampler of the flag or of OTEL_TRACES_SAMPLER, and its part for spans without a parent.
-func (e environment) samplers(config Config) (sampler, roots sdk.Sampler) {
+// SamplesCall decides whether a call of the client starts a trace with this ID, and counts it against the limit. The
+// caller must then start the span with a parent that has only that ID.
+func (p provider) SamplesCall(id trace.TraceID, client string) bool {
+	return p.SamplesRoot(id) && p.limit.allow(client)
+}
+
+// samplers returns the sampler of the flag or of OTEL_TRACES_SAMPLER, and its ratio for spans without a parent. The
+// limit may be nil.
+func (e environment) samplers(config Config, limit *limit) (sampler, roots sdk.Sampler) {
 	const name = "OTEL_TRACES_SAMPLER"
 	ratio := config.SampleRatio
 	kind, parentBased := strings.CutPrefix(word(name), "parentbased_")
@@ -49,6 +57,9 @@ func (e environment) samplers(config Config) (sampler, roots sdk.Sampler) {
 	}
 	roots = sdk.TraceIDRatioBased(ratio)
 	sampler = roots
+	if limit != nil {
+		sampler = limited{roots, limit}
+	}
 	if parentBased {
 		sampler = sdk.ParentBased(sampler)
 	}

@@ -37,6 +37,9 @@ type Config struct {
 	// SampleRatio is the fraction, from 0 to 1, of traces started by this process that are sampled.
 	// A trace started by a caller follows the caller's decision.
 	SampleRatio float64
+	// SampleLimit is the most traces that are started each second within SampleRatio, or 0 for no limit. It does not
+	// apply to those that a caller has sampled, or that are kept because a call was slow or failed.
+	SampleLimit uint32
 	// FixedName and FixedRatio give ServiceName and SampleRatio precedence over OTEL_SERVICE_NAME and
 	// OTEL_TRACES_SAMPLER.
 	FixedName, FixedRatio bool
@@ -91,9 +94,10 @@ func Start(ctx context.Context, config Config) (*Telemetry, error) {
 		}))
 	}
 	t := &Telemetry{exporter: exporter}
-	sampler, roots := newEnvironment(config).samplers(config)
+	limit := newLimit(int(config.SampleLimit))
+	sampler, roots := newEnvironment(config).samplers(config, limit)
 	t.sdk = t.newProvider(config, sampler)
-	t.provider = provider{t.sdk, t.others, roots}
+	t.provider = provider{t.sdk, t.others, roots, limit}
 	hasExemplars.Store(true)
 	return t, nil
 }

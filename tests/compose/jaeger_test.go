@@ -182,12 +182,7 @@ func (e *engine) slowPutIsFound(t *testing.T, client *clientv3.Client) {
 	e.must(t, append([]string{"docker", "unpause"}, containers...)...)
 	require.Error(t, err)
 
-	var found []jaegerTrace
-	require.Eventually(t, func() bool {
-		found, err = e.traces(t.Context(), url.Values{"service": {"proxy"}, "tag": {"holdfast.key:" + key}})
-		return err == nil && len(found) > 0
-	}, traceTimeout, pollPause)
-	put := &found[0]
+	put := e.find(t, "holdfast.key:"+key)
 	t.Logf("the slow put in Jaeger:\n%s", put)
 	require.Equal(t, id, put.TraceID)
 	require.Equal(t, "ack", put.tag("holdfast.longest_stage"))

@@ -133,7 +133,11 @@ func (r *rig) explains(t *testing.T, call func(), stage string, members ...strin
 	member := root.get("holdfast.longest_stage.member")
 	require.Equal(t, stage, root.get("holdfast.longest_stage"))
 	require.Contains(t, members, member)
-	require.Equal(t, "slow", root.get("holdfast.kept"))
+	kept := "slow"
+	if root.get("error.type") != "" {
+		kept = "failed"
+	}
+	require.Equal(t, kept, root.get("holdfast.kept"))
 	require.NotEmpty(t, having(having(spans, "holdfast.stage", stage), "holdfast.member", member))
 	require.GreaterOrEqual(t, accounted(spans), took*9/10)
 	for _, s := range spans {

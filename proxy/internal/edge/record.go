@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
+	"net"
 	"strings"
 	"time"
 
@@ -112,8 +113,8 @@ func (rr *recorder) receive(r *record, request any) {
 
 // RootSampler is an optional interface of a tracer provider, which saves the spans that are not sampled.
 type RootSampler interface {
-	// SamplesRoot reports whether a span that starts a trace with this ID would be sampled.
-	SamplesRoot(id trace.TraceID) bool
+	// SamplesCall decides whether a call of the client starts a trace with this ID.
+	SamplesCall(id trace.TraceID, client string) bool
 }
 
 // sample gives the call its span if it is sampled, and otherwise the ID under which it may be kept.
@@ -130,12 +131,24 @@ func (rr *recorder) sample(r *record) {
 	if rr.kept != nil {
 		r.traceID = id
 	}
-	if parent.IsValid() || rr.config.Roots == nil || rr.config.Roots.SamplesRoot(id) {
+	if parent.IsValid() || rr.config.Roots == nil || rr.config.Roots.SamplesCall(id, rr.sampledClient(r)) {
 		r.span = rr.startSpan(r, parent.WithTraceID(id))
 	}
 	if r.sampled() {
 		r.DetailFrom = 0
 	}
+}
+
+// sampledClient identifies the client of a call for the limit on samples. That is its connection, or its host if it
+// uses HTTP, because such clients often open a connection for each call.
+func (rr *recorder) sampledClient(r *record) string {
+	_, address := originOf(r, rr.config.Forwarders)
+	if conn := connectionOf(r); conn != nil && conn.group != nil {
+		if host, _, err := net.SplitHostPort(address); err == nil {
+			return host
+		}
+	}
+	return address
 }
 
 // parent returns the parent of the call's span, which is invalid if there is none.

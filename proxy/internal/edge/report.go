@@ -8,8 +8,10 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -80,6 +82,7 @@ func (rr *recorder) finish(r *record, err error) (took time.Duration, id trace.T
 // report is the part of finish that most calls skip. sample may be nil.
 func (rr *recorder) report(r *record, ended stage.Time, sample *usage.Sample, err error) (id trace.TraceID) {
 	out, took := report{span: r.span, sample: sample}, ended.Sub(r.Began)
+	err = r.asTimeout(err, took)
 	if r.caller != nil {
 		step := r.whole(ended)
 		step.Name, step.Outcome, step.Exported = r.op.name, status.Code(err).String(), r.sampled()
@@ -110,31 +113,52 @@ func (rr *recorder) keep(r *record, out *report, took time.Duration, slow bool, 
 		out.line = rr.config.Slow.Reserve(took, "/"+r.op.name, method, request)
 		out.attrs = r.logAttrs(err)
 	}
-	if out.span != nil || rr.kept == nil {
+	if rr.kept == nil || r.op.endless && r.Err() != nil && !r.Logged.Load() {
 		return
 	}
+	logged := out.line != nil || r.Logged.Load()
 	reason := keptSlow
+	if stage.ServerFault(err) {
+		reason = keptFailed
+	} else if err != nil && !slow && !logged {
+		reason = keptRejected
+	}
 	switch {
-	case out.line != nil, r.Logged.Load():
-	case r.routine(), r.op.endless && r.Err() != nil:
+	case out.span != nil: // so that one search finds all such calls, whether they were sampled or not
+		out.span.SetAttributes(attribute.String(spanattr.KeptKey, reason))
+		return
+	case logged:
+	case r.routine():
 		return
 	case slow && !r.op.unary && rr.kept[keptSlow].Allow():
-	case err == nil:
+	case err == nil, !rr.kept[errorLimit(err)].Allow():
 		return
-	default:
-		reason = keptRejected
-		if stage.ServerFault(err) {
-			reason = keptFailed
-		}
-		if !rr.kept[reason].Allow() {
-			return
-		}
 	}
 	parent := r.parent()
 	if !parent.IsValid() { // a node may have logged this trace ID
 		parent = parent.WithTraceID(r.traceID)
 	}
 	out.span = rr.startSpan(r, parent, spanattr.Kept(reason))
+}
+
+// errorLimit returns the reason whose limit applies to a call with an error.
+func errorLimit(err error) string {
+	if stage.ServerFault(err) {
+		return keptFailed
+	}
+	return keptRejected
+}
+
+// asTimeout returns the error of a call that has taken so long, with a cancellation at its deadline replaced by a
+// timeout. The client's timer starts before the server's, so its cancellation often arrives first.
+func (r *record) asTimeout(err error, took time.Duration) error {
+	if status.Code(err) != codes.Canceled {
+		return err
+	}
+	if deadline, ok := r.Deadline(); ok && time.Until(deadline) < took/10 {
+		return status.FromContextError(context.DeadlineExceeded).Err()
+	}
+	return err
 }
 
 // loggedRequest returns the encoded request, and the method by which the slow log finds its key. The name of a
