@@ -55,7 +55,7 @@ func watchersPerProxy(ctx context.Context, t *target, clients int, m *meter) err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	for proxy := range conns {
-		group.Go(func() error { return watchKey(ctx, keyAt(proxy), conns[proxy], m) })
+		group.Go(func() error { return watchersOf(ctx, keyAt(proxy), conns[proxy], m) })
 	}
 	return group.Wait()
 }

@@ -29,11 +29,11 @@ func watchers(ctx context.Context, t *target, clients int, m *meter) error {
 	for client := range conns {
 		conns[client] = t.conn(client)
 	}
-	return watchKey(ctx, keyAt(0), conns, m)
+	return watchersOf(ctx, keyAt(0), conns, m)
 }
 
-// watchKey is the load of watchers for one key, with one stream for each element of conns.
-func watchKey(ctx context.Context, key []byte, conns []*grpc.ClientConn, m *meter) error {
+// watchersOf is the load of watchers for one key, with one stream for each element of conns.
+func watchersOf(ctx context.Context, key []byte, conns []*grpc.ClientConn, m *meter) error {
 	watching, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	group, watching := errgroup.WithContext(watching)
