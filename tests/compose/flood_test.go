@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -37,19 +36,14 @@ func TestTourUnderFullLoad(t *testing.T) {
 		return e.run(t.Context(), append([]string{"docker", "exec", backup, "/service", "ctl"}, args...)...)
 	}
 
-	h := startHolders(t, dial)
 	stopFlood := flood(t, dial)
 	_, err := ctl("--endpoints=haproxy:2379", "put", "/orders/42", "paid")
 	require.NoError(t, err)
 	put := e.find(t, "holdfast.key:/orders/42")
 	t.Logf("the put under load, kept as %v:\n%s", put.tag("holdfast.kept"), put)
 
-	pid := e.must(t, "docker", "inspect", "--format", "{{.State.Pid}}", e.containers(t, "proxy")[0])
-	e.must(t, "nsenter", "--target", pid, "--net", "iptables", "-A", "OUTPUT", "-p", "tcp", "--dport", "2380", "-j", "DROP")
-	time.Sleep(shortTTL * time.Second) // a lease that is not renewed has ended by then
-	h.intact(t, "a proxy is cut off from the nodes")
+	e.streamsLeaveASilentProxy(t, dial, e.cutFromPeers)
 	stopFlood()
-	h.stop()
 
 	_, err = ctl("--endpoints=haproxy:2379", "endpoint", "hashkv", "--cluster")
 	require.ErrorContains(t, err, "--listen-admin-urls")
@@ -68,6 +62,18 @@ func TestTourUnderFullLoad(t *testing.T) {
 	if !strings.HasPrefix(version, "v1.") {
 		e.find(t, "holdfast.key:/orders/43", "error:true")
 	}
+}
+
+// cutFromPeers drops the packets from the container to all peer ports. The balancer still reaches it.
+func (e *engine) cutFromPeers(t *testing.T, _, container string) (heal func()) {
+	t.Helper()
+	pid := e.must(t, "docker", "inspect", "--format", "{{.State.Pid}}", container)
+	change := func(action string) {
+		e.must(t, "nsenter", "--target", pid, "--net",
+			"iptables", action, "OUTPUT", "-p", "tcp", "--dport", "2380", "-j", "DROP")
+	}
+	change("--append")
+	return func() { change("--delete") }
 }
 
 // flood writes as fast as it can on several connections, until stop is called. It returns once that is under way.
