@@ -25,7 +25,7 @@ func scalingRows() (all []row) {
 	list := resource{"/registry/equal/", 200, pods.bytes}
 	for _, n := range proxyCounts() {
 		for _, r := range []row{
-			{name: "events", about: "one writer and 1000 watch streams per proxy", clients: 1000 * n, load: watchersPerProxy},
+			{name: "events", about: "events, to 1000 streams per proxy", clients: 1000 * n, load: watchersPerProxy},
 			{name: "keepalives", about: "renewals, 100 clients per proxy", clients: 100 * n, load: keepAlives},
 			{
 				name: "lists", about: "equal lists of 1 MB, 16 clients per proxy", clients: 16 * n,
@@ -46,16 +46,20 @@ func scalingRows() (all []row) {
 	return all
 }
 
-// watchersPerProxy is the load of watchers with a key and a writer for each proxy, so that none waits for another.
+// writersPerProxy keeps a proxy busy: while one writer's put is on its way, it has the other's events to send. With
+// one, the time of the nodes and of the load generator would count against the proxy.
+const writersPerProxy = 2
+
+// watchersPerProxy is the load of watchers with separate keys and writers for each proxy, so that none waits for another.
 func watchersPerProxy(ctx context.Context, t *target, clients int, m *meter) error {
-	conns := make([][]*grpc.ClientConn, len(t.endpoints))
+	conns := make([][]*grpc.ClientConn, len(t.endpoints)*writersPerProxy) // by writer
 	for client := range clients {
-		proxy := t.endpoint(client)
-		conns[proxy] = append(conns[proxy], t.conn(client))
+		writer := t.endpoint(client)*writersPerProxy + client/len(t.endpoints)%writersPerProxy
+		conns[writer] = append(conns[writer], t.conn(client))
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	for proxy := range conns {
-		group.Go(func() error { return watchersOf(ctx, keyAt(proxy), conns[proxy], m) })
+	for writer := range conns {
+		group.Go(func() error { return watchersOf(ctx, keyAt(writer), conns[writer], m) })
 	}
 	return group.Wait()
 }
