@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 	"github.com/holdfastdb/holdfast/tests/relay"
@@ -205,5 +206,25 @@ func TestABurstOfWritesDelaysNoKeepAliveOnItsConnection(t *testing.T) {
 		stored, err := other.Get(bounded(t), "flood/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		require.NoError(t, err)
 		require.Equal(t, f.served.Load(), stored.Count, "a refused write has no effect")
+	})
+}
+
+func TestABurstDoesNotGetAnotherProgramOfTheUserRefused(t *testing.T) {
+	sim.Run(t, "standalone", func(t *testing.T) {
+		c := withLimit(t, framework.Standalone(t, framework.Options{Args: []string{"--bcrypt-cost=4"}}), "64MiB", "s1")
+		harness.EnableAuth(t, c.Client(t), "secret")
+		quiet := harness.Login(t, "root", "secret", c.Endpoints()...)
+		busy := harness.Login(t, "root", "secret", c.Endpoints()...)
+		world.Current().Machine("s1").SetSyncTime(100 * time.Millisecond)
+		f := &flood{conns: []*grpc.ClientConn{busy.ActiveConnection()}, valueBytes: 12_000}
+		for range 3 {
+			f.start(t.Context(), 1500)
+			time.Sleep(20 * time.Millisecond)
+			_, err := quiet.Put(bounded(t), "quiet", "v")
+			require.NoError(t, err)
+		}
+		f.puts.Wait()
+		require.Positive(t, f.refused.Load(), "the burst has filled the queue")
+		require.Zero(t, f.failed.Load())
 	})
 }
