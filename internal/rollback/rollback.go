@@ -1,8 +1,8 @@
 // Package rollback notices that the nodes have returned with an older copy of their data. Such a cluster keeps its
 // generation, but uses revisions and other numbers again, so whatever a service remembers may be wrong.
 //
-// All services follow one rule: a service exits if a linearizable read lacks something that it saw before the read began.
-// That cannot detect a rollback after which the cluster has caught up by the time of the read.
+// All services follow one rule: a service exits if a linearizable read lacks something that it saw before the read
+// began. That cannot detect a rollback after which the cluster has caught up by the time of the read.
 package rollback
 
 import (

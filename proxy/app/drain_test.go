@@ -121,7 +121,7 @@ type slowConn struct {
 
 func (c slowConn) Read(data []byte) (int, error) {
 	c.paused.Lock()
-	c.paused.Unlock() //nolint:staticcheck,gocritic // the lock only delays the read
+	c.paused.Unlock() //nolint:staticcheck // the lock only delays the read
 	return c.Conn.Read(data)
 }
 

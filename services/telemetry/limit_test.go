@@ -22,9 +22,10 @@ func TestAQuietClientIsSampledBesideBusyOnes(t *testing.T) {
 					sampled++
 				}
 				if call > 6000 && call%1000 == 0 { // a login and a put, on a new connection
-					quiet := fmt.Sprint("quiet", call)
-					require.True(t, l.allow(quiet) && l.allow(quiet), "call %d of %d clients", call, busyClients)
-					sampled += 2
+					for range 2 {
+						require.True(t, l.allow(fmt.Sprint("quiet", call)), "call %d of %d clients", call, busyClients)
+						sampled++
+					}
 				}
 			}
 			require.InDelta(t, perSecond*seconds+perSecond/2, sampled, perSecond/2+1)

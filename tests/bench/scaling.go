@@ -50,7 +50,7 @@ func scalingRows() (all []row) {
 // one, the time of the nodes and of the load generator would count against the proxy.
 const writersPerProxy = 2
 
-// watchersPerProxy is the load of watchers with separate keys and writers for each proxy, so that none waits for another.
+// watchersPerProxy is the load of watchers with keys and writers for each proxy, so that none waits for another.
 func watchersPerProxy(ctx context.Context, t *target, clients int, m *meter) error {
 	conns := make([][]*grpc.ClientConn, len(t.endpoints)*writersPerProxy) // by writer
 	for client := range clients {

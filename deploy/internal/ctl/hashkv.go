@@ -10,8 +10,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-const hashAdvice = "--cluster would show the hash of one member for several. In the split system, leave it out, and give " +
-	"--endpoints the --listen-admin-urls of the consensus nodes, such as http://consensus-1:2381 in Compose's network"
+const hashAdvice = "--cluster would show the hash of one member for several. " +
+	"In the split system, leave it out, and give --endpoints the --listen-admin-urls of the consensus nodes, " +
+	"such as http://consensus-1:2381 in Compose's network"
 
 // checkHashKV returns an error if the command is "endpoint hashkv --cluster", and the client URLs of the members do not
 // each lead to their own member. Equal hashes would then prove nothing. It returns further arguments for etcdctl.
