@@ -36,13 +36,6 @@ func (s *Source) Generation(ctx context.Context) (*uint64, error) {
 	return response.Lineage, nil
 }
 
-// Fenced reports whether a promotion or a migration has fenced the source. It returns false for etcd and for
-// releases of Holdfast that do not report it.
-func (s *Source) Fenced(ctx context.Context) (bool, error) {
-	response, err := s.identify(ctx)
-	return response.GetFenced(), err
-}
-
 // Continues reports whether the source certainly still has the history that was copied at a time: it has the same
 // generation, and the member has run since, so its data directory was not put back from a copy. It returns
 // ErrDiverged for another generation.

@@ -25,15 +25,21 @@ type Import struct {
 // Active reports whether the source still copies another cluster.
 func (i Import) Active() bool { return i.Last == math.MaxInt64 }
 
-// Import returns what the source has copied from another cluster.
-func (s *Source) Import(ctx context.Context) (Import, error) {
+// ImportStatus returns the state of the source's own import, or nil if its release has no imports.
+func (s *Source) ImportStatus(ctx context.Context) (*migrationv1.ImportResponse, error) {
 	response, err := connect.Call(ctx, s.Logger, "ask whether the source is a standby",
 		migrationv1.NewMigrationClient(s.Client).ImportStatus, &migrationv1.ImportStatusRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		err = nil
+	}
+	return response, err
+}
+
+// Import returns what the source has copied from another cluster.
+func (s *Source) Import(ctx context.Context) (Import, error) {
+	response, err := s.ImportStatus(ctx)
 	state := response.GetState()
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return Import{}, nil
-	case state == nil || state.GetFinished() != nil:
+	if state == nil || state.GetFinished() != nil {
 		return Import{Last: state.GetFinished().GetRevision()}, err
 	}
 	return Import{Last: math.MaxInt64, Complete: time.UnixMilli(state.GetProgress().GetCurrentUnixMs())}, nil

@@ -109,12 +109,9 @@ func (m *migrator) sameHash(ctx context.Context, revision int64) bool {
 	defer cancel()
 	var hashes [2]uint32
 	group, ctx := errgroup.WithContext(ctx)
-	for i, side := range []pb.MaintenanceClient{
-		pb.NewMaintenanceClient(m.source.Client),
-		pb.NewMaintenanceClient(m.target),
-	} {
+	for i, side := range []string{"source", "target"} {
 		group.Go(func() error {
-			response, err := side.HashKV(ctx, &pb.HashKVRequest{Revision: revision})
+			response, err := pb.NewMaintenanceClient(m.conn(side)).HashKV(ctx, &pb.HashKVRequest{Revision: revision})
 			hashes[i] = response.GetHash()
 			return err
 		})
@@ -212,7 +209,7 @@ func checkCounters(snapshot *follow.Snapshot, state *migrationv1.State, copied i
 func (l loader) targetKeys(ctx context.Context, revision int64) (map[string]copiedKey, error) {
 	keys := map[string]copiedKey{}
 	err := eachPage(l.log, revision, func(request *pb.RangeRequest) (*pb.RangeResponse, error) {
-		pages, err := l.read(ctx, "target", pb.NewKVClient(l.target), []*pb.RangeRequest{request})
+		pages, err := l.read(ctx, "target", []*pb.RangeRequest{request})
 		for _, kv := range at(pages, 0).GetKvs() {
 			keys[string(kv.GetKey())] = copiedKey{version: history.VersionOf(kv), leased: kv.GetLease() != 0}
 		}

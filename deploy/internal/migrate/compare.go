@@ -53,9 +53,9 @@ func keyAfter(page *pb.RangeResponse) []byte {
 }
 
 // read reads ranges from one side, in a transaction if there are several.
-func (m *migrator) read(ctx context.Context, side string, kv pb.KVClient,
-	ranges []*pb.RangeRequest,
-) (all []*pb.RangeResponse, _ error) {
+func (m *migrator) read(ctx context.Context, side string, ranges []*pb.RangeRequest) ([]*pb.RangeResponse, error) {
+	var all []*pb.RangeResponse
+	kv := pb.NewKVClient(m.conn(side))
 	if len(ranges) == 1 {
 		once := func(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
 			response, err := kv.Range(ctx, r)
@@ -74,11 +74,11 @@ func (m *migrator) read(ctx context.Context, side string, kv pb.KVClient,
 	response, err := connect.Call(ctx, m.log, "read the "+side, kv.Txn, request)
 	// --max-txn-ops may be lower, and etcd 3.4 refuses every transaction while it is over its quota.
 	if errors.Is(err, rpctypes.ErrGRPCTooManyOps) || errors.Is(err, rpctypes.ErrGRPCNoSpace) {
-		first, err := m.read(ctx, side, kv, ranges[:len(ranges)/2])
+		first, err := m.read(ctx, side, ranges[:len(ranges)/2])
 		if err != nil {
 			return nil, err
 		}
-		second, err := m.read(ctx, side, kv, ranges[len(ranges)/2:])
+		second, err := m.read(ctx, side, ranges[len(ranges)/2:])
 		return append(first, second...), err
 	}
 	for _, r := range response.GetResponses() {
@@ -92,11 +92,11 @@ func (m *migrator) compare(ctx context.Context, ranges ...*pb.RangeRequest) (*pb
 	var source, target []*pb.RangeResponse
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
-		source, err = m.read(ctx, "source", pb.NewKVClient(m.source.Client), ranges)
+		source, err = m.read(ctx, "source", ranges)
 		return err
 	})
 	group.Go(func() (err error) {
-		target, err = m.read(ctx, "target", pb.NewKVClient(m.target), ranges)
+		target, err = m.read(ctx, "target", ranges)
 		return err
 	})
 	if err := group.Wait(); err != nil {

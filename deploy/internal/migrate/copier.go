@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -23,8 +21,8 @@ type copier struct {
 	writer *writer
 	// follower is nil while a snapshot is being copied.
 	follower atomic.Pointer[follow.Follower]
-	// beside, if set, runs while a verified source is being followed. It must return an error once its context ends.
-	beside func(context.Context, *follow.Follower) error
+	// own is the fence of the claim.
+	own fence
 	// verified is when the source was last known to have the copied history, or zero.
 	verified time.Time
 	// unreplaced is when the source last had no fence of another target, or zero.
@@ -33,14 +31,24 @@ type copier struct {
 	auth *follow.Auth
 }
 
-// passwordInterval is the time between a standby's snapshots of an etcd 3.4 that has users and serves no metrics.
-const passwordInterval = time.Minute
+const (
+	// passwordInterval is the time between a standby's snapshots of an etcd 3.4 that has users and serves no metrics.
+	passwordInterval = time.Minute
+	// maintenanceInterval is the time between checks for compactions and stale fences.
+	maintenanceInterval = 2 * time.Second
+	reportInterval      = 30 * time.Second
+)
 
-func (m *migrator) newCopier(c *claim) *copier { return &copier{migrator: m, writer: newWriter(c)} }
+func (m *migrator) newCopier(c *claim) *copier {
+	return &copier{migrator: m, writer: newWriter(c), own: fenceOf(c.last.GetState())}
+}
 
 // run copies until ctx ends or an error occurs, and always returns an error. snapshot may be nil; run
 // removes its file.
 func (c *copier) run(ctx context.Context, snapshot *follow.Snapshot) error {
+	if c.lasting() && snapshot == nil { // an abandoned fence must not wait until the source is verified
+		_ = c.onSource(ctx, c.checkFences) // maintain reports any error
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return c.writer.run(ctx) })
 	group.Go(func() error {
@@ -95,8 +103,8 @@ func (c *copier) follow(ctx context.Context, from follow.State) (follow.State, e
 		}
 		c.verified = began
 		c.log.Info("following the source", "revision", from.Revision)
-		if c.beside != nil {
-			group.Go(func() error { return c.beside(following, f) })
+		if c.lasting() {
+			group.Go(func() error { return c.maintain(following, f) })
 		}
 		return nil
 	}}
@@ -171,27 +179,51 @@ func (c *copier) sync(ctx context.Context) (int64, error) {
 
 // copyCompaction compacts the target as far as the source, whose watches do not report compactions.
 func (c *copier) copyCompaction(ctx context.Context) error {
-	// Test for a new compaction with a cheap read first. Only a refused watch reports the compact revision,
-	// but a watch that is accepted would make etcd scan its history.
-	known := max(c.writer.state().GetCompactRevision(), 1)
-	read := &pb.RangeRequest{Key: []byte{0}, Revision: known, CountOnly: true}
-	if _, err := connect.Call(ctx, c.log, "read the source", pb.NewKVClient(c.source.Client).Range, read); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+	target := c.writer.state()
+	revision, err := c.source.CompactRevision(ctx, target.GetCompactRevision(), target.GetRevision())
+	if revision > target.GetCompactRevision() {
+		c.writer.compact(revision)
+	}
+	return err
+}
+
+// checkFences lifts the fences that earlier cutovers left on the source. The fence of another target means that the
+// writes now go there, so a standby must not count as up to date.
+func (c *copier) checkFences(ctx context.Context) error {
+	began := time.Now()
+	remaining, err := c.lift(ctx, func(f fence) bool { return f.before(c.own) })
+	if err != nil {
 		return err
 	}
-	return connect.Retry(ctx, c.log, "read the source's compact revision", func() error {
-		ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
-		defer cancel()
-		stream, err := pb.NewWatchClient(c.source.Client).Watch(ctx)
-		if err != nil {
+	replaced := slices.ContainsFunc(remaining, func(f fence) bool { return f.ofMigration() && !f.sameImport(c.own) })
+	if !replaced {
+		c.unreplaced = began
+	}
+	if c.writer.freeze(replaced, c.unreplaced) && replaced {
+		c.log.Warn("the source is fenced, because another cluster has replaced it; empty the target and copy that one")
+	}
+	return nil
+}
+
+// maintain checks the source's fences, copies compactions and logs the progress until ctx ends.
+func (c *copier) maintain(ctx context.Context, f *follow.Follower) error {
+	for reported := time.Now(); ; {
+		if err := c.checkFences(ctx); err != nil {
 			return err
 		}
-		create := &pb.WatchCreateRequest{Key: read.GetKey(), StartRevision: known}
-		_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the error
-		for {
-			if response, err := stream.Recv(); err != nil || response.GetCanceled() {
-				c.writer.compact(response.GetCompactRevision())
-				return err
+		if err := c.copyCompaction(ctx); err != nil {
+			return err
+		}
+		if target := c.writer.state(); time.Since(reported) >= reportInterval {
+			reported = time.Now()
+			c.log.Info("following the source", "revision", target.GetRevision(), "source_revision", f.SourceRevision(),
+				"keys", target.GetKeys(), "leases", target.GetLeases())
+			if c.standby {
+				c.warnAboutQuota(ctx)
 			}
 		}
-	})
+		if err := clock.Pause(ctx, maintenanceInterval); err != nil {
+			return err
+		}
+	}
 }

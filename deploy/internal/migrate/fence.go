@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/internal/fenceid"
@@ -28,12 +27,11 @@ const (
 	fenceMask = 1<<fenceBits - 1
 )
 
-func fenceOf(state *migrationv1.State, generation uint64) fence {
+// fenceOf returns the fence with which the holder of an import's current claim stops writes to the source.
+func fenceOf(state *migrationv1.State) fence {
+	generation := state.GetClaim().GetGeneration()
 	return fence(fenceid.Mark<<fenceid.Bits | state.GetId()&fenceMask<<fenceBits | generation&fenceMask)
 }
-
-// fence returns the member ID of the alarm with which this claim's holder stops writes to the source.
-func (c *claim) fence() fence { return fenceOf(c.last.GetState(), c.own.GetGeneration()) }
 
 // ofMigration reports whether a cutover raised the alarm, and not etcd or an operator.
 func (f fence) ofMigration() bool { return fenceid.Is(uint64(f)) }
@@ -44,28 +42,37 @@ func (f fence) sameImport(other fence) bool { return f>>fenceBits == other>>fenc
 // before reports whether f belongs to an earlier claim on the same target.
 func (f fence) before(other fence) bool { return f.sameImport(other) && f < other }
 
-func (m *migrator) alarm(ctx context.Context, action pb.AlarmRequest_AlarmAction, f fence) (*pb.AlarmResponse, error) {
+// alarm lists, raises or disarms CORRUPT alarms of the "source" or the "target", and returns those in the response.
+func (m *migrator) alarm(ctx context.Context, side string, action pb.AlarmRequest_AlarmAction, f fence,
+) (all []fence, _ error) {
+	client := pb.NewMaintenanceClient(m.conn(side))
 	request := &pb.AlarmRequest{Action: action, MemberID: uint64(f), Alarm: pb.AlarmType_CORRUPT}
-	return connect.Call(ctx, m.log, "access the source's alarms", pb.NewMaintenanceClient(m.source.Client).Alarm, request)
+	response, err := connect.Call(ctx, m.log, "access the "+side+"'s alarms", client.Alarm, request)
+	for _, alarm := range response.GetAlarms() {
+		all = append(all, fence(alarm.GetMemberID()))
+	}
+	return all, err
 }
 
-// raise activates the alarm f, which stops writes to the source. It waits for the outcome even if ctx ends,
+// raise activates the alarm f, which stops writes to a side. It waits for the outcome even if ctx ends,
 // because an abandoned request could be applied after the fence was lifted.
-func (m *migrator) raise(ctx context.Context, f fence) error {
-	_, err := within(context.WithoutCancel(ctx), m, "source", func(ctx context.Context) (*pb.AlarmResponse, error) {
-		return m.alarm(ctx, pb.AlarmRequest_ACTIVATE, f)
+func (m *migrator) raise(ctx context.Context, side string, f fence) error {
+	_, err := within(context.WithoutCancel(ctx), m, side, func(ctx context.Context) ([]fence, error) {
+		return m.alarm(ctx, side, pb.AlarmRequest_ACTIVATE, f)
 	})
 	return err
 }
 
 // fences returns all CORRUPT alarms of the source.
 func (m *migrator) fences(ctx context.Context) ([]fence, error) {
-	response, err := m.alarm(ctx, pb.AlarmRequest_GET, 0)
-	var all []fence
-	for _, alarm := range response.GetAlarms() {
-		all = append(all, fence(alarm.GetMemberID()))
-	}
-	return all, err
+	return m.alarm(ctx, "source", pb.AlarmRequest_GET, 0)
+}
+
+// targetFences returns all CORRUPT alarms of the target.
+func (m *migrator) targetFences(ctx context.Context) ([]fence, error) {
+	return within(ctx, m, "target", func(ctx context.Context) ([]fence, error) {
+		return m.alarm(ctx, "target", pb.AlarmRequest_GET, 0)
+	})
 }
 
 // lift removes the fences that match, and returns the CORRUPT alarms that remain.
@@ -78,7 +85,7 @@ func (m *migrator) lift(ctx context.Context, matches func(fence) bool) ([]fence,
 		if !matches(f) {
 			continue
 		}
-		if _, err := m.alarm(ctx, pb.AlarmRequest_DEACTIVATE, f); err != nil {
+		if _, err := m.alarm(ctx, "source", pb.AlarmRequest_DEACTIVATE, f); err != nil {
 			return nil, err
 		}
 		m.log.Info("lifted a fence on the source", "alarm_member_id", fmt.Sprintf("%x", uint64(f)))
@@ -86,62 +93,13 @@ func (m *migrator) lift(ctx context.Context, matches func(fence) bool) ([]fence,
 	return slices.DeleteFunc(all, matches), nil
 }
 
-// liftBefore removes the fences of the claims before own's, and returns the CORRUPT alarms that remain.
-func (m *migrator) liftBefore(ctx context.Context, own fence) ([]fence, error) {
-	return m.lift(ctx, func(f fence) bool { return f.before(own) })
-}
-
-// checkFence returns an error unless f is raised, the source refuses a write, and every other alarm is a
-// fence for the same import. Of two overlapping cutovers to different targets, at most one passes.
-func (m *migrator) checkFence(ctx context.Context, f fence, state *migrationv1.State) error {
-	all, err := m.fences(ctx)
-	if err != nil {
-		return err
-	}
-	if err := foreignAlarm(all, state); err != nil {
-		return err
-	}
-	refuses, err := m.refusesWrites(ctx)
-	if err == nil && (!refuses || !slices.Contains(all, f)) {
-		return errors.New("the fence on the source was lifted or has no effect")
-	}
-	return err
-}
-
-// sourceFenced reports whether the source has a CORRUPT alarm and enforces it.
-func (m *migrator) sourceFenced(ctx context.Context) (bool, error) {
-	all, err := m.fences(ctx)
-	if err != nil || len(all) == 0 {
-		return false, err
-	}
-	return m.refusesWrites(ctx)
-}
-
-// refusesWrites tries a write that changes nothing. The list of alarms is not enough, because etcd before
-// 3.6 stops enforcing one alarm when another is raised or disarmed.
-func (m *migrator) refusesWrites(ctx context.Context) (bool, error) {
-	nothing := &pb.DeleteRangeRequest{Key: []byte("holdfast"), RangeEnd: []byte("holdfast")} // an empty range
-	_, err := connect.Call(ctx, m.log, "test the fence", pb.NewKVClient(m.source.Client).DeleteRange, nothing)
-	if errors.Is(err, rpctypes.ErrGRPCCorrupt) {
-		return true, nil
-	}
-	return false, err
-}
-
-// refusesKeepAlives reports whether the source is known to refuse keepalives because it is fenced.
-func (m *migrator) refusesKeepAlives(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, m.source.Client.Wait(sourceTimeout))
-	defer cancel()
-	return errors.Is(keepAlive(ctx, pb.NewLeaseClient(m.source.Client), 0), fenceid.ErrFenced) // no lease has the ID 0
-}
-
-// foreignAlarm returns an error for the first alarm that is not a fence for the given import.
-func foreignAlarm(all []fence, state *migrationv1.State) error {
+// foreignAlarm returns an error for the first alarm that is not a fence for the import of own.
+func foreignAlarm(all []fence, own fence) error {
 	for _, f := range all {
 		switch {
 		case !f.ofMigration():
 			return fmt.Errorf("the source has a CORRUPT alarm for member %x that no cutover raised: repair the source and disarm it", uint64(f))
-		case !f.sameImport(fenceOf(state, 0)):
+		case !f.sameImport(own):
 			return errors.New(`the source is fenced by a cutover to another target: unless that one is in use, ` +
 				`run "holdfast migrate abort" with it`)
 		}

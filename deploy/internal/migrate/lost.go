@@ -26,48 +26,37 @@ type lostWrite struct {
 	Lease    int64  `json:"lease,omitempty"`
 }
 
-// lost is "standby lost". It reads a snapshot, which unlike a watch has the writes that outlived a compaction.
-func (s standbySite) lost(ctx context.Context) error {
-	_, target, err := s.contact(ctx)
-	if err != nil {
-		return err
-	}
-	state := target.GetState()
+// printLost reads a snapshot, which unlike a watch has the writes that outlived a compaction.
+func (m *migrator) printLost(ctx context.Context, read sites) error {
+	state := read.target.GetState()
 	copied := cmp.Or(state.GetFinished().GetForcedAtRevision(), state.GetFinished().GetRevision())
-	if copied == 0 {
-		return errors.New("--to has not been promoted: use the --from and --to of the promotion")
-	}
-	fenced, err := within(ctx, s.migrator, "source", s.sourceFenced)
-	if err != nil {
-		return err
-	}
-	snapshot, err := s.source.Download(ctx, s.progress)
+	snapshot, err := m.source.Download(ctx, m.progress)
 	if err != nil {
 		return fmt.Errorf("cannot download a snapshot of the old primary: %w", plain(err))
 	}
 	defer snapshot.File.Close()
-	shared := s.checkShared(ctx, snapshot, state, copied)
+	shared := m.checkShared(ctx, snapshot, state, copied)
 	if shared != nil && !errors.Is(shared, errUncompared) {
 		return shared
 	}
-	if !fenced {
-		fmt.Fprintln(s.stderr, `The old primary still accepts writes. Run "holdfast standby promote" again to fence it.`)
+	if !read.fenced {
+		fmt.Fprintln(m.stderr, `The old primary still accepts writes. Run "holdfast standby promote" again to fence it.`)
 	}
-	return cmp.Or(s.listWrites(snapshot, copied), shared)
+	return cmp.Or(m.listWrites(snapshot, copied), shared)
 }
 
 var errUncompared = errors.New("the list may be incomplete: the old primary was restored or recreated, and a " +
 	"compaction prevents comparing its earlier writes with the standby's; save a snapshot of it before you empty it")
 
 // checkShared returns an error if the old primary's revisions up to copied are not those that the standby copied.
-func (s standbySite) checkShared(ctx context.Context, snapshot *follow.Snapshot, state *migrationv1.State,
+func (m *migrator) checkShared(ctx context.Context, snapshot *follow.Snapshot, state *migrationv1.State,
 	copied int64,
 ) error {
 	// --force-new-cluster begins a generation without changing the history, so the keys decide.
 	doubtful := state.GetClaim().GetSourceRefused() || sameGeneration(state, snapshot.Generation) != nil
 	state = proto.CloneOf(state)
 	state.Claim.SourceGeneration = nil
-	l := loader{copier: &copier{migrator: s.migrator}, snapshot: snapshot, head: copied, base: snapshot.CompactRevision}
+	l := loader{copier: &copier{migrator: m}, snapshot: snapshot, head: copied, base: snapshot.CompactRevision}
 	_, err := l.checkSnapshot(ctx, &migrationv1.ImportResponse{State: state, Revision: copied})
 	switch compacted := errors.Is(err, rpctypes.ErrGRPCCompacted); {
 	case errors.Is(err, follow.ErrDiverged):
@@ -76,7 +65,7 @@ func (s standbySite) checkShared(ctx context.Context, snapshot *follow.Snapshot,
 	case doubtful && (compacted || err == nil && snapshot.CompactRevision > copied):
 		return errUncompared
 	case compacted:
-		fmt.Fprintln(s.stderr, "The standby was compacted since its promotion, so the two could not be compared. "+
+		fmt.Fprintln(m.stderr, "The standby was compacted since its promotion, so the two could not be compared. "+
 			"If the old primary was started from older disks, the list is incomplete.")
 		return nil
 	}
@@ -84,27 +73,27 @@ func (s standbySite) checkShared(ctx context.Context, snapshot *follow.Snapshot,
 }
 
 // listWrites prints the snapshot's writes after a revision, and a summary on stderr.
-func (s standbySite) listWrites(snapshot *follow.Snapshot, after int64) error {
-	out, count := bufio.NewWriter(s.stdout), 0
+func (m *migrator) listWrites(snapshot *follow.Snapshot, after int64) error {
+	out, count := bufio.NewWriter(m.stdout), 0
 	err := snapshot.Scan(after, snapshot.Revision, func(event *mvccpb.Event, _ int64) error {
 		count++
-		return s.printWrite(out, event)
+		return m.printWrite(out, event)
 	})
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.stderr, "Writes that only the old primary has, after revision %d: %d.\n", after, count)
+	fmt.Fprintf(m.stderr, "Writes that only the old primary has, after revision %d: %d.\n", after, count)
 	if snapshot.CompactRevision > after {
-		fmt.Fprintf(s.stderr,
+		fmt.Fprintf(m.stderr,
 			"It was compacted at revision %d. Up to there, the list lacks deletions and overwritten values.\n",
 			snapshot.CompactRevision)
 	}
 	return nil
 }
 
-func (s standbySite) printWrite(out io.Writer, event *mvccpb.Event) (err error) {
+func (m *migrator) printWrite(out io.Writer, event *mvccpb.Event) (err error) {
 	switch kv := event.GetKv(); {
-	case s.format == "json":
+	case m.format == "json":
 		write := lostWrite{kv.GetModRevision(), event.GetType().String(), kv.GetKey(), kv.GetValue(), kv.GetLease()}
 		err = json.NewEncoder(out).Encode(write)
 	case event.GetType() == mvccpb.Event_DELETE:

@@ -6,16 +6,20 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net/http"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/deploy/internal/progress"
-	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 // migrator holds what the commands share.
@@ -67,6 +71,31 @@ func (m *migrator) close() {
 	}
 }
 
+// executeWithMetrics runs the command, and serves --listen-metrics-urls if that is set.
+func (m *migrator) executeWithMetrics(ctx context.Context) (err error) {
+	if m.metricsURLs == nil || m.metricsURLs.String() == "" {
+		return m.execute(ctx)
+	}
+	listening := network.New(m.log)
+	defer func() { err = errors.Join(err, listening.Close()) }()
+	listeners, err := listening.ListenMetrics(ctx, m.metricsURLs)
+	if err != nil {
+		return err
+	}
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", telemetry.MetricsHandler(telemetry.NewRegistry("standby")))
+	metrics := listening.Serve(grpcserver.Config{Logger: m.log, HTTP: mux}, listeners...).Part("metrics")
+	return lifecycle.NewGroup(m.log, 0, metrics, lifecycle.Part{Name: "standby", Run: m.execute}).Run(ctx)
+}
+
+// conn returns the connection to the "source" or the "target".
+func (m *migrator) conn(side string) grpc.ClientConnInterface {
+	if side == "source" {
+		return m.source.Client
+	}
+	return m.target
+}
+
 // errSilent is returned by within, wrapped, after the timeout.
 var errSilent = errors.New("did not respond")
 
@@ -93,6 +122,15 @@ func withinLimit[T any](ctx context.Context, m *migrator, timeout time.Duration,
 	return result, err
 }
 
+// ask is within for one unary call. action describes it in the log of its retries.
+func ask[Request, Response, Option any](ctx context.Context, m *migrator, side, action string,
+	method func(context.Context, Request, ...Option) (Response, error), request Request,
+) (Response, error) {
+	return within(ctx, m, side, func(ctx context.Context) (Response, error) {
+		return connect.Call(ctx, m.log, action, method, request)
+	})
+}
+
 // onSource is within for calls to the source that have no result.
 func (m *migrator) onSource(ctx context.Context, call func(context.Context) error) error {
 	_, err := within(ctx, m, "source", func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
@@ -105,24 +143,4 @@ func plain(err error) error {
 		return errors.New(s.GRPCStatus().Message())
 	}
 	return err
-}
-
-// contact reads the state of both sides, and checks that the target's import is from this source.
-func (m *migrator) contact(ctx context.Context) (*pb.ResponseHeader, *migrationv1.ImportResponse, error) {
-	source, err := within(ctx, m, "source", m.source.Head)
-	if err != nil {
-		return nil, nil, err
-	}
-	target, err := within(ctx, m, "target", m.target.status)
-	if err != nil {
-		return nil, nil, err
-	}
-	return source, target, checkSource(source, target.GetState())
-}
-
-func checkSource(source *pb.ResponseHeader, state *migrationv1.State) error {
-	if state != nil && state.GetSourceClusterId() != source.GetClusterId() {
-		return fmt.Errorf("the target has imported from cluster %x, but --from is cluster %x", state.GetSourceClusterId(), source.GetClusterId())
-	}
-	return nil
 }

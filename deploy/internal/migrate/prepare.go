@@ -6,14 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
+	"github.com/holdfastdb/holdfast/deploy/internal/migrate/v2keys"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 // prepare downloads the first snapshot, and checks what it can before the target is closed to writes.
@@ -48,13 +48,20 @@ func (m *migrator) prepare(ctx context.Context, target *migrationv1.ImportRespon
 	return nil, errors.Join(err, snapshot.File.Close())
 }
 
-// firstState returns the state that the first claim succeeds, which describes the source.
-func firstState(snapshot *follow.Snapshot) *migrationv1.State {
-	claim := &migrationv1.Claim{SnapshotRevision: snapshot.Revision, SourceGeneration: snapshot.Generation}
-	if snapshot.Etcd {
-		claim.SnapshotIndex = max(snapshot.Index, 1)
+// checkFlags returns an error if the source answers, and is not the cluster that the import in state copies.
+func (m *migrator) checkFlags(ctx context.Context, state *migrationv1.State) error {
+	if state == nil {
+		return nil
 	}
-	return &migrationv1.State{SourceClusterId: snapshot.ClusterID, Claim: claim}
+	source, err := m.probe(ctx)
+	if err == nil {
+		err = m.checkDirection(ctx)
+	}
+	if errors.Is(err, errSilent) {
+		return nil
+	}
+	m.warnAboutQuota(ctx)
+	return cmp.Or(err, checkSource(source, state))
 }
 
 // checkDirection refuses a source that is the target, or that is a standby itself.
@@ -63,7 +70,7 @@ func (m *migrator) checkDirection(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	imported, err := within(ctx, m, "source", m.sourceImport)
+	imported, err := within(ctx, m, "source", m.source.ImportStatus)
 	if err != nil {
 		return err
 	}
@@ -81,16 +88,6 @@ func (m *migrator) checkDirection(ctx context.Context) error {
 			"check that --from and --to are not swapped")
 	}
 	return nil
-}
-
-// sourceImport returns the state of the source's own import, or nil for etcd.
-func (m *migrator) sourceImport(ctx context.Context) (*migrationv1.ImportResponse, error) {
-	read := migrationv1.NewMigrationClient(m.source.Client).ImportStatus
-	response, err := connect.Call(ctx, m.log, "read the source's state", read, &migrationv1.ImportStatusRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		err = nil
-	}
-	return response, err
 }
 
 // checkDistinct decides whether two sides with one cluster ID are one cluster. Equal peer URLs and tokens give two
@@ -112,6 +109,35 @@ func (m *migrator) checkDistinct(ctx context.Context, sourceIsHoldfast bool) err
 	return nil
 }
 
+// checkOldPrimary returns an error unless the source is the cluster that the promoted standby followed, which may have
+// been restored. A site that was emptied to become the next standby can have the same address and cluster ID.
+func (m *migrator) checkOldPrimary(ctx context.Context, state *migrationv1.State) error {
+	source, err := within(ctx, m, "source", m.source.Head)
+	if err := cmp.Or(err, checkSource(source, state)); err != nil {
+		return err
+	}
+	err = m.onSource(ctx, func(ctx context.Context) error { return m.checkGeneration(ctx, state) })
+	if !errors.Is(err, follow.ErrDiverged) {
+		return err
+	}
+	imported, err := within(ctx, m, "source", m.source.ImportStatus)
+	switch {
+	case importedSince(imported.GetState(), state):
+		return errors.New("--to has been promoted, and --from was emptied and has become a standby or a primary " +
+			"since: nothing was changed")
+	case source.GetRevision() == 1 && imported.GetState() == nil:
+		return errEmptied
+	}
+	return err
+}
+
+// importedSince reports whether the old primary's own import is later than the promoted standby's. A primary that was
+// once a standby keeps the record of that, but its import finished before the first snapshot of it was copied.
+func importedSince(own, promoted *migrationv1.State) bool {
+	finished := own.GetFinished()
+	return own != nil && (finished == nil || finished.GetRevision() > promoted.GetClaim().GetSnapshotRevision())
+}
+
 // checkPrimary refuses to begin a standby that could not replace its primary.
 func (m *migrator) checkPrimary(ctx context.Context) error {
 	fences, err := within(ctx, m, "source", m.fences)
@@ -127,6 +153,21 @@ func (m *migrator) checkPrimary(ctx context.Context) error {
 	return m.checkV2(ctx, false)
 }
 
+// checkV2 refuses a source whose keys of etcd's v2 API would be lost.
+func (m *migrator) checkV2(ctx context.Context, cutover bool) error {
+	if m.discardV2 {
+		return nil
+	}
+	source := v2keys.Source{Client: m.source.Client, Log: m.log, Timeout: m.timeout}
+	urls, err := within(ctx, m, "source", func(ctx context.Context) ([]string, error) {
+		return source.URLs(ctx, m.from.Endpoints)
+	})
+	if err != nil || len(urls) == 0 {
+		return err
+	}
+	return source.Check(ctx, urls, cutover)
+}
+
 // warnAboutQuota logs if a quota has changed so that checkQuota fails. Stopping the copy would only lose more.
 func (m *migrator) warnAboutQuota(ctx context.Context) {
 	if err := m.checkQuota(ctx); errors.Is(err, errQuota) {
@@ -139,19 +180,38 @@ var errQuota = errors.New("the standby's quota is smaller than the primary's")
 // checkQuota refuses a target that can hold less than the source. etcd before 3.6 does not report its quota, so there
 // only its current size counts.
 func (m *migrator) checkQuota(ctx context.Context) error {
-	read := func(side string, client pb.MaintenanceClient) (*pb.StatusResponse, error) {
-		return within(ctx, m, side, func(ctx context.Context) (*pb.StatusResponse, error) {
-			return connect.Call(ctx, m.log, "read the "+side+"'s quota", client.Status, &pb.StatusRequest{})
-		})
-	}
-	source, err := read("source", pb.NewMaintenanceClient(m.source.Client))
+	source, err := m.readQuota(ctx, "source")
 	if err != nil {
 		return err
 	}
-	target, err := read("target", pb.NewMaintenanceClient(m.target))
+	target, err := m.readQuota(ctx, "target")
 	quota, needed := target.GetDbSizeQuota(), cmp.Or(source.GetDbSizeQuota(), source.GetDbSizeInUse())
 	if quota > 0 && (needed < 0 || quota < needed) { // a negative quota is no limit
 		return fmt.Errorf("%w: it is %d bytes; restart the standby with --quota-backend-bytes=%d", errQuota, quota, needed)
 	}
 	return err
+}
+
+// checkRoom refuses a standby that is over its quota, which applies again once it is promoted. It waits for the
+// command's timeout, because a compaction may be freeing the space of a catch-up.
+func (m *migrator) checkRoom(ctx context.Context) error {
+	m.warnAboutQuota(ctx)
+	for began := time.Now(); ; {
+		status, err := m.readQuota(ctx, "target")
+		if err != nil || status.GetDbSizeQuota() <= 0 || status.GetDbSizeInUse() < status.GetDbSizeQuota() {
+			return err
+		}
+		if time.Since(began) >= m.timeout {
+			return fmt.Errorf("the standby uses %d bytes and its quota is %d, so it would refuse writes: "+
+				"restart it with a larger --quota-backend-bytes", status.GetDbSizeInUse(), status.GetDbSizeQuota())
+		}
+		if err := clock.Pause(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+func (m *migrator) readQuota(ctx context.Context, side string) (*pb.StatusResponse, error) {
+	read := pb.NewMaintenanceClient(m.conn(side)).Status
+	return ask(ctx, m, side, "read the "+side+"'s quota", read, &pb.StatusRequest{})
 }

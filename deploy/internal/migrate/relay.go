@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -45,71 +47,85 @@ func (l *relayed) overdue(source *pb.LeaseTimeToLiveResponse) bool {
 	return time.Since(l.lastSecond) > time.Second
 }
 
-// leaseRelay passes renewals from a fenced source to the open target.
-type leaseRelay struct{ *migrator }
-
-// run keeps each lease on the target for at least as long as the source promises. A fenced etcd
+// relayLeases keeps each lease on the target for at least as long as the source promises. A fenced etcd
 // still acknowledges keepalives, so a client that has not moved yet would not notice that it lost its
-// lease. It returns when no lease is left, the source refuses the lookups, or the cutover was undone. Once the
-// source has been down for the command's timeout, a migration's relay returns, and a standby's waits for it.
-func (r leaseRelay) run(ctx context.Context) (reopened bool, _ error) {
-	if r.refusesKeepAlives(ctx) {
-		r.log.Info("the cutover has finished, and the source refuses keepalives, so none are passed on")
-		return false, nil
+// lease. It returns when no lease is left or the source refuses the lookups, and errDisplaced if the cutover was
+// undone. Once the source has been down for the command's timeout, a migration's relay returns, and a standby's waits.
+func (m *migrator) relayLeases(ctx context.Context) error {
+	if m.source.RefusesKeepAlives(ctx) {
+		m.log.Info("the cutover has finished, and the source refuses keepalives, so none are passed on")
+		return nil
 	}
-	list, err := r.targetLeases(ctx)
+	ttls, err := m.target.leases(ctx)
 	if err != nil {
-		return false, err
+		return err
 	}
 	leases := map[int64]*relayed{}
-	for _, lease := range list.GetLeases() {
-		leases[lease.GetID()] = &relayed{}
+	for id := range ttls {
+		leases[id] = &relayed{}
 	}
-	r.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, "+
+	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, "+
 		"until the source is stopped", "leases", len(leases))
 	for answered, wasUp := time.Now(), true; len(leases) > 0; {
-		target, err := r.target.status(ctx)
+		target, err := m.target.status(ctx)
 		if err != nil || target.GetState().GetFinished() == nil {
-			return err == nil, err
+			return cmp.Or(err, errDisplaced)
 		}
-		if retired, _ := r.retired(ctx, target); retired { // after an error, the next round asks again
-			return false, errors.New(retiredNotice)
+		if read := (sites{target: target}); read.diverged() {
+			read.targetAlarms, _ = m.targetFences(ctx) // after an error, the next round asks again
+			if read.retired() {
+				return errRetired
+			}
 		}
-		_, sourceErr := r.sourceTTL(ctx, 0)
+		_, sourceErr := m.sourceTTL(ctx, 0)
 		up := sourceErr == nil
 		if up {
 			answered = time.Now()
 		}
 		// When the source goes down, any lease may have been renewed just before.
-		lost := !up && time.Since(answered) >= r.timeout
+		lost := !up && time.Since(answered) >= m.timeout
 		if !lost || wasUp {
-			if err := r.relayDue(ctx, leases, up, wasUp && !up); err != nil {
-				return false, err
+			if err := m.relayDue(ctx, leases, up, wasUp && !up); err != nil {
+				return err
 			}
 		}
 		if _, isStatus := status.FromError(sourceErr); !up && isStatus && !connect.Transient(sourceErr) {
-			return false, fmt.Errorf("the source: %w; its leases are no longer renewed on the target", plain(sourceErr))
+			return fmt.Errorf("the source: %w; its leases are no longer renewed on the target", plain(sourceErr))
 		}
-		if lost && !r.standby {
-			r.log.Warn("the source does not respond, so its leases are no longer renewed on the target; "+
+		if lost && !m.standby {
+			m.log.Warn("the source does not respond, so its leases are no longer renewed on the target; "+
 				"unless it was stopped, run this command again", "leases", len(leases), "error", plain(sourceErr))
-			return false, nil
+			return nil
 		}
 		if wasUp = up; clock.Pause(ctx, pollInterval) != nil {
-			return false, ctx.Err()
+			return ctx.Err()
 		}
 	}
-	r.log.Info("the migration is complete: the source renews no more leases")
-	return false, nil
+	m.log.Info("the migration is complete: the source renews no more leases")
+	return nil
 }
 
-func (r leaseRelay) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
+// relayAfter runs a lease relay each time that the old primary has been fenced or has returned.
+func (m *migrator) relayAfter(ctx context.Context, returned <-chan struct{}) error {
+	for {
+		select {
+		case <-returned:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err := m.relayLeases(ctx); err != nil && !errors.Is(err, errDisplaced) {
+			return err
+		}
+	}
+}
+
+func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrentLeases)
 	now := time.Now()
 	for id, lease := range leases {
 		if all || !lease.due.After(now) {
-			group.Go(func() error { return r.relay(ctx, id, lease, sourceUp) })
+			group.Go(func() error { return m.relay(ctx, id, lease, sourceUp) })
 		}
 	}
 	err := group.Wait()
@@ -118,19 +134,19 @@ func (r leaseRelay) relayDue(ctx context.Context, leases map[int64]*relayed, sou
 }
 
 // relay renews one lease on the target unless it is known to outlast the source's.
-func (r leaseRelay) relay(ctx context.Context, id int64, lease *relayed, sourceUp bool) error {
+func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp bool) error {
 	// The source is read first, so that a delay between the reads can only understate the target's TTL, which
 	// errs toward renewing.
 	promised := int64(math.MaxInt64)
 	overdue := false
 	if sourceUp {
-		if source, err := r.sourceTTL(ctx, id); err == nil {
+		if source, err := m.sourceTTL(ctx, id); err == nil {
 			promised = source.GetTTL()
 			overdue = lease.overdue(source)
 		}
 	}
-	target, err := connect.Call(ctx, r.log, "look up a lease on the target",
-		pb.NewLeaseClient(r.target).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
+	target, err := connect.Call(ctx, m.log, "look up a lease on the target",
+		pb.NewLeaseClient(m.target).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
 	if err != nil {
 		return err
 	}
@@ -139,7 +155,7 @@ func (r leaseRelay) relay(ctx context.Context, id int64, lease *relayed, sourceU
 		return nil
 	}
 	if !overdue && promised >= remaining { // both are rounded down
-		if err := r.renew(ctx, id); err != nil {
+		if err := m.renew(ctx, id); err != nil {
 			return err
 		}
 		remaining = target.GetGrantedTTL()
@@ -149,34 +165,21 @@ func (r leaseRelay) relay(ctx context.Context, id int64, lease *relayed, sourceU
 	return nil
 }
 
-func (r leaseRelay) sourceTTL(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.source.Client.Wait(sourceTimeout))
+func (m *migrator) sourceTTL(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, m.source.Client.Wait(sourceTimeout))
 	defer cancel()
-	return pb.NewLeaseClient(r.source.Client).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
+	return pb.NewLeaseClient(m.source.Client).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
 }
 
 // renew renews a lease on the target, unless the cutover was undone: a closed target acknowledges no keepalive.
-func (r leaseRelay) renew(ctx context.Context, id int64) error {
-	return connect.Retry(ctx, r.log, "renew a lease on the target", func() error {
-		err := keepAlive(ctx, pb.NewLeaseClient(r.target), id)
+func (m *migrator) renew(ctx context.Context, id int64) error {
+	return connect.Retry(ctx, m.log, "renew a lease on the target", func() error {
+		err := follow.KeepAlive(ctx, m.target, id)
 		if err != nil {
-			if target, err := r.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
+			if target, err := m.target.status(ctx); err != nil || target.GetState().GetFinished() == nil {
 				return err
 			}
 		}
 		return err
 	})
-}
-
-// keepAlive sends one keepalive and waits for its response.
-func keepAlive(ctx context.Context, leases pb.LeaseClient, id int64) error {
-	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
-	defer cancel()
-	stream, err := leases.LeaseKeepAlive(ctx)
-	if err != nil {
-		return err
-	}
-	_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) // Recv returns the error
-	_, err = stream.Recv()
-	return err
 }

@@ -2,73 +2,55 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
+	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
-// retiredNotice explains why a retired target is of no further use.
-const retiredNotice = "the target is fenced, and cannot follow the source again because leases have expired on it since the cutover: " +
-	"stop it and migrate into a new cluster"
-
-// diverged reports whether the target has revisions of its own. It then refuses every claim.
-func diverged(target *migrationv1.ImportResponse) bool {
-	finished := target.GetState().GetFinished()
-	return finished != nil && target.GetRevision() > finished.GetRevision()
-}
-
-// retired reports whether "migrate abort" has fenced the target.
-func (m *migrator) retired(ctx context.Context, target *migrationv1.ImportResponse) (bool, error) {
-	if !diverged(target) {
-		return false, nil
+// returnLeases renews the target's leases on the source, which has not seen the keepalives of the clients
+// that have moved. A source that refuses keepalives restarts its leases itself when its fence is lifted.
+func (m *migrator) returnLeases(ctx context.Context) error {
+	if m.source.RefusesKeepAlives(ctx) {
+		return nil
 	}
-	fences, err := m.targetFences(ctx)
-	return slices.ContainsFunc(fences, fenceOf(target.GetState(), 0).sameImport), err
-}
-
-// checkNotRetired returns an error if the target is retired.
-func (m *migrator) checkNotRetired(ctx context.Context, target *migrationv1.ImportResponse) error {
-	retired, err := m.retired(ctx, target)
-	if retired {
-		return errors.New(retiredNotice)
-	}
-	return err
-}
-
-// retire closes a diverged target with the fence own, provided that the source's leases ending is all
-// that has changed on it. The source deletes the same keys once those leases expire there.
-func (m *migrator) retire(ctx context.Context, target *migrationv1.ImportResponse, own fence) error {
-	retired, err := m.retired(ctx, target)
+	leases, err := within(ctx, m, "target", m.target.leases)
 	if err != nil {
 		return err
 	}
-	if !retired {
-		if err := m.checkOnlyExpiry(ctx); err != nil { // a target that is in use must stay writable
-			return err
-		}
-		_, err = within(ctx, m, "target", func(ctx context.Context) (*pb.AlarmResponse, error) {
-			raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: uint64(own), Alarm: pb.AlarmType_CORRUPT}
-			return connect.Call(ctx, m.log, "fence the target", pb.NewMaintenanceClient(m.target).Alarm, raise)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(concurrentLeases)
+	for id := range leases {
+		group.Go(func() error { return m.returnLease(ctx, id) })
+	}
+	return group.Wait()
+}
+
+// returnLease fails if the lease is overdue on the source. etcd does not renew such a lease, and revokes
+// it once the fence is lifted.
+func (m *migrator) returnLease(ctx context.Context, id int64) error {
+	source, err := m.sourceLease(ctx, &pb.LeaseTimeToLiveRequest{ID: id})
+	switch {
+	case err != nil || source.GetGrantedTTL() == 0: // the target refuses the claim if it granted the lease itself
+		return err
+	case source.GetTTL() <= 0: // rounded towards 0
+		return fmt.Errorf("lease %x is live on the target but has run out on the source, which would revoke it: "+
+			"restart the source's leader, which restarts all leases, and run this command again at once", id)
+	}
+	return m.onSource(ctx, func(ctx context.Context) error {
+		return connect.Retry(ctx, m.log, "renew a lease on the source", func() error {
+			return follow.KeepAlive(ctx, m.source.Client, id)
 		})
-	}
-	var fences []fence
-	if err == nil {
-		fences, err = within(ctx, m, "source", m.fences)
-	}
-	if err == nil && slices.ContainsFunc(fences, own.sameImport) { // otherwise an earlier abort has passed this check
-		err = m.checkOnlyExpiry(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf(`%w; the target may now be fenced too: to continue with it, run "etcdctl alarm disarm" on it`, err)
-	}
-	return nil
+	})
+}
+
+func (m *migrator) sourceLease(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	return ask(ctx, m, "source", "look up a lease on the source", pb.NewLeaseClient(m.source.Client).LeaseTimeToLive, r)
 }
 
 // checkOnlyExpiry returns an error unless the target has what the source has, less some leases and
@@ -80,7 +62,9 @@ func (m *migrator) checkOnlyExpiry(ctx context.Context) error {
 	}
 	finished := target.GetState().GetFinished()
 	changed := fmt.Errorf("keys, leases or users have changed since the cutover at revision %d", finished.GetRevision())
-	written, err := within(ctx, m, "target", func(ctx context.Context) (bool, error) { return m.writtenSince(ctx, finished) })
+	written, err := within(ctx, m, "target", func(ctx context.Context) (bool, error) {
+		return m.writtenSince(ctx, finished)
+	})
 	if err != nil {
 		return err
 	}
@@ -91,10 +75,8 @@ func (m *migrator) checkOnlyExpiry(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	source, err := within(ctx, m, "source", func(ctx context.Context) (*pb.RangeResponse, error) {
-		all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Revision: finished.GetRevision()}
-		return connect.Call(ctx, m.log, "count the source's keys", pb.NewKVClient(m.source.Client).Range, all)
-	})
+	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Revision: finished.GetRevision()}
+	source, err := ask(ctx, m, "source", "count the source's keys", pb.NewKVClient(m.source.Client).Range, all)
 	if err != nil {
 		return err
 	}
@@ -132,33 +114,25 @@ type endedCounts struct{ withKeys, keys atomic.Int64 }
 // endedLeases counts the leases that only the source has, and reports whether the target has one that
 // the source lacks.
 func (m *migrator) endedLeases(ctx context.Context) (ended *endedCounts, granted bool, _ error) {
-	target, err := within(ctx, m, "target", m.targetLeases)
+	unmatched, err := within(ctx, m, "target", m.target.leases)
 	if err != nil {
 		return nil, false, err
 	}
-	leases := pb.NewLeaseClient(m.source.Client)
-	source, err := within(ctx, m, "source", func(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
-		return connect.Call(ctx, m.log, "list the source's leases", leases.LeaseLeases, &pb.LeaseLeasesRequest{})
-	})
+	list := pb.NewLeaseClient(m.source.Client).LeaseLeases
+	source, err := ask(ctx, m, "source", "list the source's leases", list, &pb.LeaseLeasesRequest{})
 	if err != nil {
 		return nil, false, err
-	}
-	unmatched := map[int64]bool{}
-	for _, lease := range target.GetLeases() {
-		unmatched[lease.GetID()] = true
 	}
 	ended = &endedCounts{}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrentLeases)
 	for _, lease := range source.GetLeases() {
-		if unmatched[lease.GetID()] {
+		if _, live := unmatched[lease.GetID()]; live {
 			delete(unmatched, lease.GetID())
 			continue
 		}
 		group.Go(func() error {
-			response, err := within(ctx, m, "source", func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
-				return connect.Call(ctx, m.log, "look up a lease on the source", leases.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: lease.GetID(), Keys: true})
-			})
+			response, err := m.sourceLease(ctx, &pb.LeaseTimeToLiveRequest{ID: lease.GetID(), Keys: true})
 			keys := int64(len(response.GetKeys()))
 			ended.withKeys.Add(min(keys, 1))
 			ended.keys.Add(keys)
@@ -166,16 +140,4 @@ func (m *migrator) endedLeases(ctx context.Context) (ended *endedCounts, granted
 		})
 	}
 	return ended, len(unmatched) > 0, group.Wait()
-}
-
-// targetFences returns all CORRUPT alarms of the target.
-func (m *migrator) targetFences(ctx context.Context) (all []fence, _ error) {
-	response, err := within(ctx, m, "target", func(ctx context.Context) (*pb.AlarmResponse, error) {
-		request := &pb.AlarmRequest{Alarm: pb.AlarmType_CORRUPT}
-		return connect.Call(ctx, m.log, "read the target's alarms", pb.NewMaintenanceClient(m.target).Alarm, request)
-	})
-	for _, alarm := range response.GetAlarms() {
-		all = append(all, fence(alarm.GetMemberID()))
-	}
-	return all, err
 }

@@ -100,18 +100,22 @@ func (t *target) asSource() *follow.Source {
 	return &follow.Source{Client: t.logins[t.current.Load()], Logger: t.log}
 }
 
-// disarmNoSpace clears the target's NOSPACE alarms.
-func (t *target) disarmNoSpace(ctx context.Context) error {
+// force promotes a standby, bump revisions higher. It first clears the NOSPACE alarms, which would refuse the
+// promotion although its compaction frees space. A write that does not fit raises them again.
+func (t *target) force(ctx context.Context, seen *migrationv1.State, bump int64) (*claim, error) {
 	alarm := pb.NewMaintenanceClient(t).Alarm
 	list := &pb.AlarmRequest{Alarm: pb.AlarmType_NOSPACE}
 	raised, err := connect.Call(ctx, t.log, "read the target's alarms", alarm, list)
 	for _, a := range raised.GetAlarms() {
 		request := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: a.GetMemberID(), Alarm: a.GetAlarm()}
 		if _, err := connect.Call(ctx, t.log, "disarm the target's alarm", alarm, request); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return err
+	if err != nil {
+		return nil, err
+	}
+	return t.take(ctx, seen, migrationv1.Purpose_PURPOSE_UNSPECIFIED, &migrationv1.Take{BumpRevision: bump})
 }
 
 // complete reports whether the target has all keys of the source as of its revision, and has
@@ -174,6 +178,29 @@ func (t *target) release(ctx context.Context, seen *migrationv1.State) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.wait(2*timing.T))
 	defer cancel()
 	_, _ = t.take(ctx, seen, migrationv1.Purpose_PURPOSE_UNSPECIFIED, &migrationv1.Take{})
+}
+
+// recordRefusal ends the claim in seen, and stores that the source has another history.
+func (t *target) recordRefusal(ctx context.Context, seen *migrationv1.State) {
+	if seen != nil && !seen.GetClaim().GetSourceRefused() {
+		seen = proto.CloneOf(seen)
+		seen.Claim.SourceRefused = true
+		t.release(ctx, seen)
+	}
+}
+
+// takeToFollow claims the target for a "run" command. If seen is nil, the first snapshot describes the source.
+func (t *target) takeToFollow(ctx context.Context, seen *migrationv1.State, first *follow.Snapshot, standby bool,
+) (*claim, error) {
+	if seen = proto.CloneOf(seen); seen == nil {
+		claim := &migrationv1.Claim{SnapshotRevision: first.Revision, SourceGeneration: first.Generation}
+		if first.Etcd {
+			claim.SnapshotIndex = max(first.Index, 1)
+		}
+		seen = &migrationv1.State{SourceClusterId: first.ClusterID, Claim: claim}
+	}
+	seen.Claim.Standby, seen.Claim.SourceRefused = standby, false
+	return t.take(ctx, seen, migrationv1.Purpose_PURPOSE_FOLLOW, &migrationv1.Take{})
 }
 
 // errFinished is returned by seize if the target is open.

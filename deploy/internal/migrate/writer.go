@@ -127,13 +127,13 @@ func (w *writer) edit(change func()) {
 	defer w.mu.Unlock()
 	change()
 	if !w.holding { // a message has a limited number of parts, so held batches are sent when they are full
-		w.notify()
+		notify(w.wake)
 	}
 }
 
-func (w *writer) notify() {
+func notify(wake chan<- struct{}) {
 	select {
-	case w.wake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }
@@ -147,7 +147,7 @@ func (w *writer) setCurrent(current time.Time) {
 	}
 	w.current = current
 	if w.claim.own.GetStandby() && time.Since(w.taken) >= progressInterval {
-		w.notify()
+		notify(w.wake)
 	}
 }
 

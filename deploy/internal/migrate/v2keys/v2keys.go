@@ -1,4 +1,5 @@
-package migrate
+// Package v2keys looks for keys of etcd's v2 API, which a migration does not copy.
+package v2keys
 
 import (
 	"context"
@@ -6,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -26,6 +29,13 @@ const (
 	v2Remedy = "or accept the loss of all v2 keys with --discard-v2-keys"
 )
 
+// Source is an etcd to check. Timeout limits the wait for one URL.
+type Source struct {
+	Client  *connect.Client
+	Log     *slog.Logger
+	Timeout time.Duration
+}
+
 // v2Answer is what one URL of the source says about the v2 API.
 type v2Answer struct {
 	served bool
@@ -35,20 +45,13 @@ type v2Answer struct {
 	err error
 }
 
-// checkV2 refuses a source with keys of the v2 API, which are not copied. For a cutover it refuses any
+// Check refuses a source with keys of the v2 API at the result of URLs. For a cutover it refuses any
 // source that serves the API: the fence does not stop v2 writes, and a listing omits hidden keys.
-func (m *migrator) checkV2(ctx context.Context, cutover bool) error {
-	if m.discardV2 {
-		return nil
-	}
-	urls, err := within(ctx, m, "source", m.v2URLs)
-	if err != nil || len(urls) == 0 {
-		return err
-	}
+func (s Source) Check(ctx context.Context, urls []string, cutover bool) error {
 	answers := make([]v2Answer, len(urls))
 	var group sync.WaitGroup
 	for i, url := range urls {
-		group.Go(func() { answers[i] = m.askV2(ctx, url) })
+		group.Go(func() { answers[i] = s.askV2(ctx, url) })
 	}
 	group.Wait()
 	var unanswered []string
@@ -63,32 +66,36 @@ func (m *migrator) checkV2(ctx context.Context, cutover bool) error {
 			return fmt.Errorf(serves+". It lists none, but hides names that start with _, and the fence does not stop v2 writes: "+
 				"restart its members without --enable-v2, %s", urls[i], v2Remedy)
 		case a.served:
-			m.log.Warn("the source serves etcd's v2 API, so the cutover needs --discard-v2-keys or a restart without --enable-v2", "url", urls[i])
+			s.Log.Warn("the source serves etcd's v2 API, so the cutover needs --discard-v2-keys or a restart "+
+				"without --enable-v2", "url", urls[i])
 		case a.err != nil:
 			unanswered = append(unanswered, fmt.Sprintf("%s: %v", urls[i], a.err))
 		}
 	}
 	if !cutover {
-		m.log.Warn("keys of etcd's v2 API are not migrated, and cannot be seen on a member that no longer serves that API")
+		s.Log.Warn("keys of etcd's v2 API are not migrated, and cannot be seen on a member " +
+			"that no longer serves that API")
 	}
 	switch reasons := strings.Join(unanswered, "; "); {
 	case len(unanswered) == len(urls):
 		return fmt.Errorf("cannot check the source for keys of etcd's v2 API (%s): add a member's HTTP client URL to --from, %s", reasons, v2Remedy)
 	case reasons != "":
-		m.log.Warn("some URLs of the source could not be checked for etcd's v2 API", "error", reasons)
+		s.Log.Warn("some URLs of the source could not be checked for etcd's v2 API", "error", reasons)
 	}
 	return nil
 }
 
-// v2URLs returns the URLs at which the source may serve the v2 API, which each member enables by
+// URLs returns the URLs at which the source may serve the v2 API, which each member enables by
 // itself. It returns none for a release without that API.
-func (m *migrator) v2URLs(ctx context.Context) ([]string, error) {
-	status, err := connect.Call(ctx, m.log, "read the source's version", pb.NewMaintenanceClient(m.source.Client).Status, &pb.StatusRequest{})
+func (s Source) URLs(ctx context.Context, endpoints []string) ([]string, error) {
+	status, err := connect.Call(ctx, s.Log, "read the source's version",
+		pb.NewMaintenanceClient(s.Client).Status, &pb.StatusRequest{})
 	if err != nil || !strings.HasPrefix(status.GetVersion(), "3.4.") && !strings.HasPrefix(status.GetVersion(), "3.5.") {
 		return nil, err
 	}
-	list, err := connect.Call(ctx, m.log, "list the source's members", pb.NewClusterClient(m.source.Client).MemberList, &pb.MemberListRequest{})
-	urls := slices.Clone(m.from.Endpoints)
+	list, err := connect.Call(ctx, s.Log, "list the source's members",
+		pb.NewClusterClient(s.Client).MemberList, &pb.MemberListRequest{})
+	urls := slices.Clone(endpoints)
 	for _, member := range list.GetMembers() {
 		urls = append(urls, member.GetClientURLs()...)
 	}
@@ -96,10 +103,10 @@ func (m *migrator) v2URLs(ctx context.Context) ([]string, error) {
 	return slices.Compact(urls), err
 }
 
-func (m *migrator) askV2(ctx context.Context, url string) v2Answer {
-	ctx, cancel := context.WithTimeout(ctx, min(m.timeout, m.source.Client.Wait(v2Timeout)))
+func (s Source) askV2(ctx context.Context, url string) v2Answer {
+	ctx, cancel := context.WithTimeout(ctx, min(s.Timeout, s.Client.Wait(v2Timeout)))
 	defer cancel()
-	response, err := m.source.Client.Get(ctx, url, "/v2/keys/?recursive=true")
+	response, err := s.Client.Get(ctx, url, "/v2/keys/?recursive=true")
 	if err != nil {
 		return v2Answer{err: err}
 	}

@@ -1,0 +1,103 @@
+package migrate
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// errRetired explains why a retired target is of no further use.
+var errRetired = errors.New("the target is fenced, and cannot follow the source again because leases have expired " +
+	"on it since the cutover: stop it and migrate into a new cluster")
+
+// abort is "migrate abort".
+func abort(s *state) plan {
+	if s.force {
+		return do(reportAbort, liftAll)
+	}
+	return do(closeTarget, readSource, readTarget)
+}
+
+// closeTarget cancels any cutover in progress, and undoes a finished one if the target allows that.
+func closeTarget(s *state) plan {
+	switch err := s.contactError(); {
+	case err != nil:
+		return keepFence(err)
+	case s.forced():
+		return keepFence(errors.New("a forced promotion cannot be undone"))
+	case !s.opened():
+		return do(unfenceSource, claimToReopen)
+	}
+	// The leases go back before the claim, because "migrate run" lifts the fence as soon as it sees that, and again
+	// afterwards, to cover the keepalives that the target acknowledged meanwhile.
+	return do(func(s *state) plan {
+		if s.cause = s.err; s.last == claimToReopen {
+			return do(retire, readTarget)
+		}
+		return unfenceSource(s)
+	}, returnLeases, claimToReopen, returnLeases)
+}
+
+// retire fences a target that has refused the claim, provided that the source's leases ending is all that has changed
+// on it. The source deletes the same keys once those leases expire there.
+func retire(s *state) plan {
+	s.own = fenceOf(s.target.GetState()) + 1 // the last claim is the cutover's
+	switch {
+	case !s.diverged():
+		return keepFence(s.cause)
+	case s.retired():
+		return do(checkRetired, readFences)
+	}
+	return do(checkRetired, checkOnlyExpiry, fenceTarget, readFences) // a target that is in use must stay writable
+}
+
+// checkRetired looks for a write just before the target's fence, unless an earlier abort has passed this check.
+func checkRetired(s *state) plan {
+	checked := func(s *state) plan {
+		if s.err != nil {
+			return keepFence(fmt.Errorf(`%w; the target may now be fenced too: to continue with it, `+
+				`run "etcdctl alarm disarm" on it`, s.err))
+		}
+		return do(unfenceSource, returnLeases)
+	}
+	switch {
+	case s.last == checkOnlyExpiry:
+		return keepFence(s.err)
+	case s.err == nil && slices.ContainsFunc(s.alarms, s.own.sameImport):
+		return do(checked, checkOnlyExpiry)
+	}
+	return checked(s)
+}
+
+// unfenceSource lifts the fences of all cutovers to a target that is closed or retired.
+func unfenceSource(s *state) plan {
+	if s.err != nil {
+		return keepFence(s.err)
+	}
+	if !s.diverged() {
+		s.hold()
+	}
+	return do(reportAbort, liftEarlier)
+}
+
+func keepFence(err error) plan {
+	return refuse("%w; no fence was lifted, because the target may accept writes: "+
+		"to discard the target and all that was written to it, stop it and add --force", err)
+}
+
+func reportAbort(s *state) plan {
+	switch foreign := foreignAlarm(s.alarms, s.own); {
+	case s.err != nil:
+		return refuse(`%w; it may still be fenced: run "holdfast migrate abort" again`, s.err)
+	case foreign != nil:
+		return end(foreign)
+	case len(s.alarms) > 0:
+		return refuse("another cutover has fenced the source since this command began")
+	case s.force:
+		return succeed("The source accepts writes. The target was not asked; make sure that it stays stopped.\n")
+	case s.diverged():
+		return succeed("The source accepts writes; %v.\n", errRetired)
+	}
+	return succeed("The source accepts writes and the target does not. " +
+		`"holdfast migrate run" continues the migration.` + "\n")
+}
