@@ -1,7 +1,11 @@
 package request
 
 import (
+	"math"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
@@ -11,12 +15,30 @@ import (
 )
 
 // checkFencedRead refuses a client's read that promises the latest keys if the cluster is fenced, because another
-// cluster may have changed them.
+// cluster may have changed them. It also refuses a search for the holders of a lock that a standby cannot answer yet.
 func checkFencedRead(state *apply.View, call *consensusv1.Call, k keyRead) error {
 	if state.Alarms.Fenced() && !call.GetCredentials().GetInternal() && k.promisesLatest() {
 		return fenceid.ErrFenced
 	}
+	if migration.Active(state.Import) && searchesForHolders(k.one, state.KV.Revision()) {
+		return errBehindLock
+	}
 	return nil
+}
+
+// errBehindLock is Unavailable, so the proxy retries until the standby has caught up, and the client then tries its
+// next endpoint.
+var errBehindLock = status.Error(codes.Unavailable, "holdfast: the standby has not reached the revision of the lock")
+
+// searchesForHolders recognizes the read with which a lock or an election looks for the last key that was created
+// before its own, if that revision is above head. The key was then written to another cluster, and an answer could
+// omit the holder. A limit that no cluster reaches only means that there is none.
+func searchesForHolders(r *pb.RangeRequest, head int64) bool {
+	const unlimited = math.MaxInt64 / 2
+	lastCreated := r.GetLimit() == 1 && r.GetSortTarget() == pb.RangeRequest_CREATE &&
+		r.GetSortOrder() == pb.RangeRequest_DESCEND
+	latest := !r.GetSerializable() && r.GetRevision() <= 0
+	return lastCreated && latest && r.GetMaxCreateRevision() > head && r.GetMaxCreateRevision() < unlimited
 }
 
 // promisesLatest reports whether the read is linearizable, and looks at keys without naming a revision.
