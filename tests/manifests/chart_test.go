@@ -276,6 +276,7 @@ func TestChartValuesTakeEffect(t *testing.T) {
 		{"volumes for a backup to a bucket", len(byName[*corev1.PersistentVolumeClaim](list)), 0},
 		{"service account", members.template.Spec.ServiceAccountName, "store"},
 		{"extra mount", members.template.Spec.Containers[0].VolumeMounts[1].MountPath, "/jwt"},
+		{"the backup's owner", *all["db-backup"].template.Spec.SecurityContext.FSGroupChangePolicy, "OnRootMismatch"},
 		{"the pod's user", members.template.Spec.SecurityContext.RunAsUser, nil},
 		{"the container's user", *members.template.Spec.Containers[0].SecurityContext.RunAsUser, 7},
 		{"zone spread", members.template.Spec.TopologySpreadConstraints[0].WhenUnsatisfiable, "ScheduleAnyway"},

@@ -31,6 +31,10 @@ spec:
     fsGroup: 65532
     seccompProfile: {type: RuntimeDefault}
     {{- end }}
+    {{- /* Otherwise the kubelet changes the owner of every file in the backup's volume at each start. */}}
+    {{- if and (eq .app "backup") (not (get (.root.Values.podSecurityContext | default dict) "fsGroupChangePolicy")) }}
+    fsGroupChangePolicy: OnRootMismatch
+    {{- end }}
   {{- with .root.Values.image.pullSecrets }}
   imagePullSecrets:
     {{- range . }}
