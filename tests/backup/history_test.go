@@ -93,6 +93,9 @@ func TestRestoredClusterWithTheSameCounters(t *testing.T) {
 				t.Parallel()
 				eachSource(t, func(t *testing.T, m *member) {
 					bucket := t.TempDir()
+					if m.tool == "etcdutl" { // an etcd that is restored to no keys is like any other with its ID
+						put(t, m.client, "shared", "")
+					}
 					backup := startBackup(t, m.Cluster, bucket, quickTakeover)
 					backup.catchUp(t)
 					before := restore(t, bucket)
@@ -171,20 +174,22 @@ func TestSnapshotThatContradictsTheBackupStartsATimeline(t *testing.T) {
 func TestCompactedSourceMustDescendFromTheBackup(t *testing.T) {
 	t.Parallel()
 	m, bucket := startMember(t, true), t.TempDir()
-	put(t, m.client, "a", "")
-	startBackup(t, m.Cluster, bucket).stop(t)
-	for i, step := range []struct{ key, reason string }{{"a", "compacted"}, {"b", "new-history"}} {
-		if step.reason != "compacted" {
-			m.replace(t, "")
-		}
+	rewrite := func(key string, times int) {
 		var last int64
-		for range 5 * (i + 1) {
-			last = put(t, m.client, step.key, "")
+		for range times {
+			last = put(t, m.client, key, "")
 		}
 		ok(m.client.Compact(bounded(t), last))(t)
-		startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)
-		require.Equal(t, step.reason, list(t, bucket)[i+1].Reason)
 	}
+	put(t, m.client, "a", "")
+	startBackup(t, m.Cluster, bucket).stop(t)
+	rewrite("a", 5)
+	startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)
+	require.Equal(t, "compacted", list(t, bucket)[1].Reason)
+
+	m.replace(t, "")
+	rewrite("b", 10)
+	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
 }
 
 func TestRestoreAfterALostVolumeAsksForTheTimeline(t *testing.T) {

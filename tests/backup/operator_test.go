@@ -65,7 +65,7 @@ func (o *operator) run() {
 		action()
 		o.client = o.member.client
 		o.write()
-		if stopped {
+		if o.backup == nil {
 			o.start()
 		}
 		o.settle()
@@ -100,7 +100,12 @@ func (o *operator) restoreUnderNewToken() {
 	o.restoreMember()
 }
 
+// wipe empties the member under a running backup. To a backup that starts later, it would be another cluster.
 func (o *operator) wipe() {
+	if o.backup == nil {
+		o.start()
+	}
+	o.backup.catchUp(o.T)
 	o.member.replace(o.T, "")
 	o.histories++
 }

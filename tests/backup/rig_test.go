@@ -7,11 +7,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log"
-	"maps"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,13 +17,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
@@ -92,67 +86,6 @@ func fails(t *testing.T, args ...string) string {
 	_, line, found := strings.Cut(string(out), "holdfast: ")
 	require.True(t, found, "%s", out)
 	return line
-}
-
-// s3Server is an S3 service with faults.
-type s3Server struct {
-	url string
-	// down fails every request. forgetful stores objects but reports a failure. careless ignores
-	// If-None-Match.
-	down, forgetful, careless atomic.Bool
-	failed                    atomic.Int64
-	// full rejects the uploads whose path contains it, until a snapshot is deleted.
-	full atomic.Pointer[string]
-	// cutAfter, if not 0, breaks the connection of each download after that many bytes, or before the first.
-	cutAfter atomic.Int64
-	// badRequest, if set, is the error code with which every request gets status 400.
-	badRequest atomic.Pointer[string]
-}
-
-func newS3(t *testing.T) *s3Server {
-	t.Helper()
-	backend := s3mem.New()
-	require.NoError(t, backend.CreateBucket("backups"))
-	s, service := &s3Server{}, gofakes3.New(backend).Server()
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.careless.Load() {
-			r.Header.Del("If-None-Match")
-		}
-		if r.URL.Query().Has("delete") {
-			body, _ := io.ReadAll(r.Body)
-			if r.Body = io.NopCloser(bytes.NewReader(body)); bytes.Contains(body, []byte("/snapshots/")) {
-				s.full.Store(nil)
-			}
-		}
-		switch full, code := s.full.Load(), s.badRequest.Load(); {
-		case code != nil:
-			w.WriteHeader(http.StatusBadRequest)
-			_, _ = io.WriteString(w, "<Error><Code>"+*code+"</Code><Message>"+*code+"</Message></Error>")
-		case r.Method == http.MethodPut && full != nil && strings.Contains(r.URL.Path, *full):
-			w.WriteHeader(http.StatusInsufficientStorage)
-		case !strings.Contains(r.Header.Get("Authorization"), "Credential="+accessKey+"/"):
-			w.WriteHeader(http.StatusForbidden)
-		case r.Method == http.MethodPut && s.forgetful.CompareAndSwap(true, false):
-			service.ServeHTTP(httptest.NewRecorder(), r)
-			fallthrough
-		case s.down.Load():
-			s.failed.Add(1)
-			w.WriteHeader(http.StatusServiceUnavailable)
-		case r.Method == http.MethodGet && r.URL.RawQuery == "" && s.cutAfter.Load() != 0:
-			whole := httptest.NewRecorder()
-			service.ServeHTTP(whole, r)
-			maps.Copy(w.Header(), whole.Header())
-			w.WriteHeader(whole.Code)
-			_, _ = io.CopyN(w, whole.Body, s.cutAfter.Load()) // the server closes a connection whose body is short
-		default:
-			service.ServeHTTP(w, r)
-		}
-	}))
-	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it reports every cancelled read
-	server.Start()
-	t.Cleanup(server.Close)
-	s.url = "s3://backups/prod/a?region=us-east-1&endpoint=" + server.URL
-	return s
 }
 
 // instance is a running `backup run`.

@@ -28,7 +28,7 @@ const (
 
 // announcer returns the part that reports the backup's health to the cluster, for `holdfast status`. It
 // announces a shutdown only if process has ended, so a backup that exits with an error is listed as down.
-func (r *runFlags) announcer(process context.Context, lag func() time.Duration) lifecycle.Part {
+func (r *runFlags) announcer(process context.Context, healthy func() error) lifecycle.Part {
 	return lifecycle.Part{Name: "status reports", Run: func(ctx context.Context) error {
 		// With its own client, a failed report does not move the backup to another endpoint.
 		client, err := r.cluster.Connect(slog.New(slog.DiscardHandler))
@@ -40,8 +40,8 @@ func (r *runFlags) announcer(process context.Context, lag func() time.Duration) 
 		var timeout connect.AdaptiveTimeout
 		send := func(ctx context.Context, stopping bool) error {
 			report := &statusv1.ReportRequest{Name: machine, Run: run, Destination: publicURL(r.to.url), Version: version.Holdfast, Stopping: stopping}
-			if problem := r.healthy(lag()); problem != nil {
-				report.Problem = problem.Error()
+			if problem := healthy(); problem != nil {
+				report.Problem = strings.ToValidUTF8(problem.Error(), "?") // it may quote the bucket's response
 			}
 			return timeout.Run(ctx, announceInterval, connect.CallTimeout, func(ctx context.Context) error {
 				_, err := statusv1.NewBackupsClient(client).Report(ctx, report)

@@ -40,6 +40,6 @@ func TestReportsReachAFarCluster(t *testing.T) {
 	defer server.Stop()
 
 	flags := &runFlags{cluster: &connect.Flags{Endpoints: []string{listener.Addr().String()}}, to: &Location{}}
-	require.NoError(t, flags.announcer(t.Context(), func() time.Duration { return 0 }).Run(ctx))
+	require.NoError(t, flags.announcer(t.Context(), func() error { return nil }).Run(ctx))
 	require.ErrorIs(t, ctx.Err(), context.Canceled, "no report was accepted")
 }

@@ -28,7 +28,8 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if r.includeLeased {
 		options.Leases = history.IncludeLeases
 	}
-	plan := history.NewPlan(client.History(c.Logger, 0), options)
+	cluster := client.History(c.Logger, 0)
+	plan := history.NewPlan(cluster, options)
 	defer plan.Close()
 	var result replay.Result
 	var now history.Point
@@ -38,15 +39,22 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 		now, err = plan.AddRestore(ctx, then, history.Restore{Prefix: r.prefix, To: cmp.Or(r.toPrefix, r.prefix), KeepExtra: !r.deleteExtra})
 		return err
 	})
-	if deleted := plan.Counts[history.Delete]; err == nil && !r.dryRun && deleted > 0 && now.ClusterID != result.ClusterID {
-		err = r.confirm(ctx, c, result.ClusterID, now.ClusterID, deleted)
+	if err != nil {
+		return err
 	}
-	switch {
-	case err != nil:
-	case r.dryRun:
+	unproved := r.prove(ctx, cluster, replayer, result)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if r.dryRun {
+		warnUnproved(c.Stdout, unproved)
 		err = listWrites(c.Stdout, plan)
-	default:
-		err = apply(ctx, plan)
+	} else {
+		warnUnproved(c.Stderr, unproved)
+		err = r.confirm(ctx, c, result.ClusterID, now.ClusterID, plan.Counts[history.Delete], unproved)
+		if err == nil {
+			err = apply(ctx, plan)
+		}
 	}
 	if err != nil {
 		return err
@@ -60,12 +68,42 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	return r.summarize(c.Stdout, result, plan.Counts)
 }
 
-// confirm asks before keys are deleted in another cluster than the backup's.
-func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup, cluster uint64, extra int64) error {
-	if r.yes {
+// prove returns an error unless the restored point belongs to the cluster's history, by the rules of "undo".
+func (r *restoreFlags) prove(ctx context.Context, cluster *history.Cluster, replayer *replay.Replayer,
+	result replay.Result,
+) error {
+	source := replay.Source{Replayer: replayer, Timeline: result.Timeline, TempDir: *r.tempDir}
+	timeline, err := source.Open(ctx, history.When{Revision: result.Revision})
+	if err != nil {
+		return err
+	}
+	keys := history.Prefix(cmp.Or(r.toPrefix, r.prefix))
+	if err := cluster.Prove(ctx, timeline, keys, result.Revision); err != nil {
+		return err
+	}
+	return cluster.ProveTime(ctx, timeline, keys, history.Point{Revision: result.Revision, Time: r.target.Time})
+}
+
+// warnUnproved names the difference between the histories. It is no error, because copying a prefix into another
+// cluster is a use of the command.
+func warnUnproved(w io.Writer, unproved error) {
+	if unproved != nil {
+		fmt.Fprintf(w, "Warning: the backup may be of another cluster or history: %v.\n", unproved)
+	}
+}
+
+// confirm asks before keys are deleted in another cluster than the backup's. unproved is the result of prove.
+func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup, cluster uint64, extra int64,
+	unproved error,
+) error {
+	if _, foreign := errors.AsType[*history.ForeignError](unproved); r.yes || extra == 0 || backup == cluster && !foreign {
 		return nil
 	}
-	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup is of cluster %x", extra, cluster, backup)
+	owner := fmt.Sprintf("is of cluster %x", backup)
+	if backup == cluster {
+		owner = "may be of another cluster with that ID"
+	}
+	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup %s", extra, cluster, owner)
 	switch confirmed, err := progress.Confirm(ctx, c.Stderr, warning+". Continue?"); {
 	case err != nil:
 		return subcommand.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning)

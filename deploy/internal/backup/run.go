@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,11 +99,12 @@ func (r *runFlags) run(ctx context.Context, c subcommand.Console) (err error) {
 	if err != nil {
 		return err
 	}
-	parts := []lifecycle.Part{r.announcer(ctx, exporter.Metrics.Lag)}
+	healthy := func() error { return cmp.Or(r.checkLag(exporter.Metrics.Lag()), exporter.Metrics.Problem()) }
+	parts := []lifecycle.Part{r.announcer(ctx, healthy)}
 	if len(listeners) > 0 {
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", telemetry.MetricsHandler(registry))
-		mux.Handle("GET /health", health.Handler(func() error { return r.healthy(exporter.Metrics.Lag()) }))
+		mux.Handle("GET /health", health.Handler(healthy))
 		parts = append(parts, listening.Serve(grpcserver.Config{Logger: c.Logger, HTTP: mux}, listeners...).Part("metrics"))
 	}
 	return lifecycle.NewGroup(c.Logger, export.StopWithin, append(parts, lifecycle.Part{Name: "backup", Run: func(ctx context.Context) error {
@@ -118,9 +120,9 @@ func explain(err error) error {
 	return err
 }
 
-// healthy returns an error if the backup lags by more than twice the takeover timeout, which leaves a passive
+// checkLag returns an error if the backup lags by more than twice the takeover timeout, which leaves a passive
 // instance time to take over.
-func (r *runFlags) healthy(lag time.Duration) error {
+func (r *runFlags) checkLag(lag time.Duration) error {
 	if lag > 2*r.TakeoverTimeout {
 		return fmt.Errorf("the backup is %v behind", lag.Round(time.Second))
 	}

@@ -107,28 +107,6 @@ func (a *Archive) Snapshots(ctx context.Context) (all []Snapshot, _ error) {
 	return all, nil
 }
 
-// Lacks returns the name of an object without which a snapshot cannot be replayed, or "": the snapshot itself, or
-// one of its segments up to number last. It only lists objects.
-func (a *Archive) Lacks(ctx context.Context, s Snapshot, last uint64) (name string, _ error) {
-	all, err := a.Snapshots(ctx)
-	if err != nil || !slices.ContainsFunc(all, func(stored Snapshot) bool { return stored.Name() == s.Name() }) {
-		return s.Name(), err
-	}
-	next := s.Sequence
-	for sequence, err := range a.sequences(ctx, next) {
-		if err != nil {
-			return "", err
-		} else if sequence != next {
-			break
-		}
-		next++
-	}
-	if next <= last {
-		return SegmentName(next), nil
-	}
-	return "", nil
-}
-
 func compareSnapshots(a, b Snapshot) int {
 	return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
 }

@@ -29,9 +29,9 @@ func (a *Archive) Append(ctx context.Context, sequence uint64, data []byte) erro
 
 const probePrefix = bucket.Unfinished + "/probe-"
 
-// CheckExclusive returns an error unless the bucket accepts writes and refuses to overwrite an object.
+// Probe returns an error unless the bucket can be written, read and listed, and refuses to overwrite an object.
 // Some S3-compatible services ignore the condition, and two writers would then corrupt the log.
-func (a *Archive) CheckExclusive(ctx context.Context) error {
+func (a *Archive) Probe(ctx context.Context) error {
 	name := probePrefix + rand.Text()
 	if err := a.Bucket.Create(ctx, name, []byte("first")); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -40,9 +40,12 @@ func (a *Archive) CheckExclusive(ctx context.Context) error {
 	switch err := a.Bucket.Create(ctx, name, []byte("second")); {
 	case err == nil:
 		return fmt.Errorf("%w: the service ignores If-None-Match, so two instances could overwrite each other's segments", bucket.ErrRefused)
-	case errors.Is(err, fs.ErrExist):
-		return nil
-	default:
+	case !errors.Is(err, fs.ErrExist):
 		return err
 	}
+	if _, err := bucket.Read(ctx, a.Bucket, name); err != nil {
+		return err
+	}
+	_, err := a.Snapshots(ctx)
+	return err
 }

@@ -32,6 +32,9 @@ type Bucket interface {
 	List(ctx context.Context, dir, after string) iter.Seq2[Object, error]
 	// Delete removes the objects that exist.
 	Delete(ctx context.Context, names ...string) error
+	// VersionRule returns "" unless a response has shown that the bucket keeps deleted objects as versions. It then
+	// returns a lifecycle configuration that expires those.
+	VersionRule() string
 }
 
 // Object is an entry of a listing. Size is in bytes.
@@ -54,7 +57,11 @@ func Open(location string, getenv func(string) string) (Bucket, error) {
 	case u.User != nil:
 		return nil, errors.New("the URL must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	case u.Scheme == "s3":
-		return openS3(u, getenv)
+		transport, err := s3Transport(getenv("AWS_CA_BUNDLE"))
+		if err != nil {
+			return nil, err
+		}
+		return openS3(u, getenv, transport)
 	case u.Scheme == "file" && u.Host == "" && u.Path != "" && u.RawQuery == "" && u.Fragment == "":
 		return directory(u.Path), nil
 	}
@@ -69,4 +76,15 @@ func Read(ctx context.Context, b Bucket, name string) ([]byte, error) {
 	}
 	defer object.Close()
 	return io.ReadAll(object)
+}
+
+// Lists reports whether the listing of a bucket has an object, whose name must have a directory.
+func Lists(ctx context.Context, b Bucket, name string) (bool, error) {
+	dir, _, _ := strings.Cut(name, "/")
+	for object, err := range b.List(ctx, dir, name[:len(name)-1]) {
+		if err != nil || object.Name >= name {
+			return object.Name == name, err
+		}
+	}
+	return false, nil
 }

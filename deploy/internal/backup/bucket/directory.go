@@ -89,6 +89,8 @@ func SyncDir(dir string) error {
 
 func (directory) AbortUploads(context.Context, string) error { return nil }
 
+func (directory) VersionRule() string { return "" }
+
 func (d directory) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

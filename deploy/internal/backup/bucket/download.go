@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -35,11 +36,27 @@ type download struct {
 func (s *s3) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	d := &download{s3: s, name: name}
 	d.ctx, d.stop = context.WithCancel(ctx)
-	if err := d.request(); err != nil { //nolint:contextcheck // d.ctx is derived from ctx
+	if err := d.begin(); err != nil { //nolint:contextcheck // d.ctx is derived from ctx
 		d.stop()
 		return nil, err
 	}
 	return d, nil
+}
+
+// begin makes the first request. A service denies the read of a missing object if it doubts that the caller may list
+// it, as Ceph does if s3:ListBucket is limited to a prefix. The listing then decides.
+func (d *download) begin() error {
+	err := d.request()
+	if !errors.Is(err, errDenied) {
+		return err
+	}
+	switch exists, err := Lists(d.ctx, d.s3, d.name); {
+	case err != nil:
+		return err
+	case !exists:
+		return fmt.Errorf("%s: %w", d.name, fs.ErrNotExist)
+	}
+	return d.request() // it may have been created since
 }
 
 // request asks for the rest of the object. The library retries until a response begins.
@@ -55,7 +72,7 @@ func (d *download) request() error {
 	}
 	if err != nil {
 		abort()
-		return translate(d.name, err)
+		return translate("s3:GetObject", d.name, err)
 	}
 	context.AfterFunc(ctx, func() { _ = body.Close() })
 	d.body, d.abort = body, abort

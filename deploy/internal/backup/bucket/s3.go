@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -27,12 +29,14 @@ type s3 struct {
 	bucket string
 	// prefix is empty or ends with a slash.
 	prefix string
+	// versioned is set once a response has named a version.
+	versioned atomic.Bool
 }
 
 // s3Attempts is how often the library tries a request.
 const s3Attempts = 4
 
-func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
+func openS3(u *url.URL, getenv func(string) string, transport http.RoundTripper) (Bucket, error) {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return nil, errors.New("its parameters are malformed")
@@ -45,7 +49,8 @@ func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, err
 	}
-	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	configured := cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"))
+	endpoint, err := url.Parse(cmp.Or(configured, "https://s3.amazonaws.com"))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("the endpoint must be http://HOST[:PORT] or https://HOST[:PORT]")
 	}
@@ -59,10 +64,6 @@ func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, err := s3Transport(getenv("AWS_CA_BUNDLE"))
-	if err != nil {
-		return nil, err
-	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Creds: creds, Transport: &silenceLimit{inner: transport}, Secure: endpoint.Scheme == "https",
 		BucketLookup: lookup, MaxRetries: s3Attempts,
@@ -71,6 +72,8 @@ func openS3(u *url.URL, getenv func(string) string) (Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The library replaces any of Amazon's endpoints with the dual-stack one, which private DNS in a VPC may not cover.
+	client.SetS3EnableDualstack(configured == "" || strings.Contains(endpoint.Host, "dualstack"))
 	return &s3{client: client, bucket: u.Host, prefix: strings.TrimPrefix(strings.Trim(u.Path, "/")+"/", "/")}, nil
 }
 
@@ -105,15 +108,34 @@ func s3Credentials(source string, getenv func(string) string) (*credentials.Cred
 		}
 		return credentials.NewStaticV4(id, secret, getenv("AWS_SESSION_TOKEN")), nil
 	case "file":
-		return credentials.NewFileAWSCredentials(getenv("AWS_SHARED_CREDENTIALS_FILE"), getenv("AWS_PROFILE")), nil
+		file := &credentials.FileAWSCredentials{
+			Filename: getenv("AWS_SHARED_CREDENTIALS_FILE"), Profile: getenv("AWS_PROFILE"),
+		}
+		return credentials.New(profileWithKeys{file}), nil
 	case "iam":
 		return credentials.NewIAM(""), nil
 	}
 	return nil, errors.New("credentials must be env, file or iam")
 }
 
-// translate maps the service's errors to those of Bucket.
-func translate(name string, err error) error {
+// profileWithKeys refuses a profile that gives no keys, for which the library would send unsigned requests.
+type profileWithKeys struct{ credentials.Provider }
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (p profileWithKeys) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	value, err := p.Provider.RetrieveWithCredContext(c)
+	if err == nil && value.AccessKeyID == "" {
+		err = fmt.Errorf("%w: the AWS profile gives no keys, and role_arn is not supported: "+
+			"use a profile with keys or a credential_process, or credentials=iam", ErrRefused)
+	}
+	return value, err
+}
+
+// errDenied is wrapped, together with ErrRefused, if the credentials are valid but lack a permission.
+var errDenied = errors.New("denied")
+
+// translate maps the service's errors to those of Bucket. action is the permission that the request needs.
+func translate(action, name string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -122,6 +144,8 @@ func translate(name string, err error) error {
 		err = fs.ErrNotExist
 	case response.StatusCode == http.StatusPreconditionFailed:
 		err = fs.ErrExist
+	case response.Code == "AccessDenied": // also within a response with status 200
+		return fmt.Errorf("%w: %s: %s was %w: %w", ErrRefused, name, action, errDenied, err)
 	case slices.Contains([]string{"RequestTimeout", "IncompleteBody", "BadDigest"}, response.Code):
 		// A broken transfer has status 400, like a wrong region or an expired token, but a retry can succeed.
 	case response.Code == "NoSuchBucket", slices.Contains([]int{
@@ -143,8 +167,25 @@ func (s *s3) Create(ctx context.Context, name string, data []byte) error {
 	options := putOptions()
 	options.DisableMultipart = true
 	options.SetMatchETagExcept("*")
-	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)), options)
-	return translate(name, err)
+	stored, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)), options)
+	s.noteVersion(stored.VersionID)
+	return translate("s3:PutObject", name, err)
+}
+
+// noteVersion records the version in a response. A bucket whose versioning is suspended names the version "null".
+func (s *s3) noteVersion(id string) {
+	if id != "" && id != "null" {
+		s.versioned.Store(true)
+	}
+}
+
+func (s *s3) VersionRule() string {
+	if !s.versioned.Load() {
+		return ""
+	}
+	prefix, _ := json.Marshal(s.prefix) // a string always encodes
+	return `{"Rules":[{"Status":"Enabled","Filter":{"Prefix":` + string(prefix) + `},` +
+		`"NoncurrentVersionExpiration":{"NoncurrentDays":7},"Expiration":{"ExpiredObjectDeleteMarker":true}}]}`
 }
 
 func (s *s3) Upload(ctx context.Context, name string, file *os.File) error {
@@ -160,7 +201,7 @@ func (s *s3) Upload(ctx context.Context, name string, file *os.File) error {
 			return nil
 		}
 	}
-	return translate(name, err)
+	return translate("s3:PutObject", name, err)
 }
 
 func (s *s3) AbortUploads(ctx context.Context, dir string) error {
@@ -173,7 +214,7 @@ func (s *s3) AbortUploads(ctx context.Context, dir string) error {
 			err = cmp.Or(err, core.AbortMultipartUpload(ctx, s.bucket, upload.Key, upload.UploadID))
 		}
 		if err != nil && minio.ToErrorResponse(err).Code != "NoSuchUpload" {
-			return translate(dir, err)
+			return translate("s3:ListBucketMultipartUploads or s3:AbortMultipartUpload", dir, err)
 		}
 	}
 	return nil
@@ -186,7 +227,8 @@ func (s *s3) List(ctx context.Context, dir, after string) iter.Seq2[Object, erro
 			options.StartAfter = s.prefix + after
 		}
 		for object := range s.client.ListObjectsIter(ctx, s.bucket, options) {
-			if !yield(Object{strings.TrimPrefix(object.Key, s.prefix), object.Size, object.LastModified}, translate(dir, object.Err)) || object.Err != nil {
+			listed := Object{strings.TrimPrefix(object.Key, s.prefix), object.Size, object.LastModified}
+			if !yield(listed, translate("s3:ListBucket", dir, object.Err)) || object.Err != nil {
 				return
 			}
 		}
@@ -209,7 +251,9 @@ func (s *s3) Delete(ctx context.Context, names ...string) error {
 		return err
 	}
 	for result := range results {
-		if failed := translate(result.ObjectName, result.Err); err == nil && !errors.Is(failed, fs.ErrNotExist) {
+		s.noteVersion(result.DeleteMarkerVersionID)
+		failed := translate("s3:DeleteObject", result.ObjectName, result.Err)
+		if err == nil && !errors.Is(failed, fs.ErrNotExist) {
 			err = failed
 		}
 	}

@@ -52,7 +52,10 @@ func (e *Exporter) abortUploads(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, checkEvery)
 	defer cancel()
 	if err := e.Archive.AbortUploads(limited); errors.Is(err, bucket.ErrRefused) {
-		e.Logger.WarnContext(ctx, "cannot abort unfinished multipart uploads: allow that, or add a lifecycle rule for them", "error", err)
+		e.abortWarning.Do(func() {
+			e.Logger.WarnContext(ctx, "the bucket keeps the parts of uploads that a crash has left: "+
+				"allow s3:ListBucketMultipartUploads and s3:AbortMultipartUpload, or add a lifecycle rule for them")
+		})
 	} else {
 		e.report(ctx, "abort unfinished multipart uploads", err)
 	}
@@ -66,32 +69,44 @@ func (e *Exporter) prune(ctx context.Context) bool {
 	limited, cancel := context.WithTimeout(ctx, cleanEvery) // the next prune deletes what is left
 	defer cancel()
 	deleted, err := e.Archive.Prune(limited, time.Now().Add(-e.Retention))
-	if deleted > 0 {
+	rule := e.Archive.Bucket.VersionRule()
+	if rule != "" { // the versions may be the user's protection, so they are not deleted
+		e.versionsWarning.Do(func() {
+			e.Logger.WarnContext(ctx, "the bucket is versioned, so retention frees no space unless a lifecycle rule "+
+				"expires the noncurrent versions", "lifecycle_rule", rule)
+		})
+	}
+	if deleted > 0 && rule != "" {
+		e.Logger.InfoContext(ctx, "made expired objects noncurrent", "objects", deleted)
+	} else if deleted > 0 {
 		e.Logger.InfoContext(ctx, "deleted expired objects", "objects", deleted)
 	}
 	e.report(ctx, "delete expired objects", err)
 	return deleted > 0
 }
 
-// probe checks that the bucket can be written. If not, it may be full, so probe applies the retention and
+// probe checks that the bucket can be used. If not, it may be full, so probe applies the retention and
 // tries again. It does not prune first, because a mistyped bucket must not lose another instance's objects.
 func (e *Exporter) probe(ctx context.Context) error {
-	err := e.Archive.CheckExclusive(ctx)
+	err := e.Archive.Probe(ctx)
 	if err != nil && e.Retention > 0 && e.holdsSource(ctx) && e.prune(ctx) {
-		return e.Archive.CheckExclusive(ctx)
+		return e.Archive.Probe(ctx)
 	}
 	return err
 }
 
-// holdsSource reports whether the newest snapshot is known to have the source's cluster ID.
+// holdsSource reports whether the newest snapshot is known to be of the source's generation and history.
 func (e *Exporter) holdsSource(ctx context.Context) bool {
 	snapshots, err := e.Archive.Snapshots(ctx)
 	if err != nil || len(snapshots) == 0 {
 		return false
 	}
-	header, _, err := e.Archive.Header(ctx, newestOf(snapshots).Sequence)
+	end, err := e.Archive.End(ctx, newestOf(snapshots).Sequence)
 	if err == nil {
-		_, err = e.check(ctx, follow.State{ClusterID: header.ClusterID})
+		_, err = e.check(ctx, end)
+	}
+	if err == nil || errors.Is(err, follow.ErrCompacted) {
+		_, err = e.Source.Continues(ctx, end.Generation, time.Time{})
 	}
 	return err == nil
 }

@@ -95,22 +95,31 @@ func (e *Exporter) compare(ctx context.Context, c replay.Comparison) (result err
 
 // checkOwner returns an error if a snapshot must not begin a timeline, because the bucket belongs to an
 // unrelated cluster. Retention would delete that cluster's backup. The active instance takes over
-// nothing: the cluster at its endpoints was replaced.
+// nothing: the cluster at its endpoints was replaced. After a compaction, confirm has already compared the two.
 func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error {
-	if s.log.at.own || s.log.at.broken == segment.First || first.ClusterID == s.log.at.header.ClusterID {
+	if at := s.log.at; at.own || at.broken == segment.First || at.broken == segment.Compacted {
 		return nil
+	}
+	origin, err := s.Source.Origin(ctx, first)
+	if err != nil {
+		return err
 	}
 	replayer := &replay.Replayer{Archive: s.Archive, Logger: s.Logger, Reporter: s.Reporter}
 	var owner uint64
-	err := s.retry(ctx, "compare the backup with a snapshot", false, func(ctx context.Context) (err error) {
-		owner, err = replayer.UnrelatedOwner(ctx, first, s.Source.TempDir)
+	err = s.retry(ctx, "compare the backup with a snapshot", false, func(ctx context.Context) (err error) {
+		owner, err = replayer.UnrelatedOwner(ctx, first, origin, s.Source.TempDir)
 		return err
 	})
-	if err != nil || owner == 0 {
+	const advice = "check --endpoints, or pass another bucket or prefix as --to"
+	switch {
+	case err != nil || owner == 0:
 		return err
+	case owner == first.ClusterID:
+		return fmt.Errorf("the bucket holds the backup of another cluster with the same ID %x, or of this one before "+
+			"it was emptied, and nothing shows that this one was restored or copied from it: %s", owner, advice)
 	}
 	return fmt.Errorf("the bucket holds the backup of cluster %x, and nothing shows that cluster %x was restored or "+
-		"copied from it: check --endpoints, or pass another bucket or prefix as --to", owner, first.ClusterID)
+		"copied from it: %s", owner, first.ClusterID, advice)
 }
 
 // errUnreadable means that a missing or damaged object prevents a comparison.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -41,6 +42,9 @@ type Exporter struct {
 	Logger   *slog.Logger
 	Reporter *progress.Reporter
 	Metrics  *Metrics
+
+	// Each of these warnings is logged once.
+	versionsWarning, abortWarning sync.Once
 }
 
 // Run exports until ctx ends, then stores the remaining changes and returns nil. It outlasts outages of

@@ -19,6 +19,7 @@ type Metrics struct {
 	follower atomic.Pointer[follow.Follower]
 	// Every write up to revision, and every write before complete (in Unix nanoseconds), is restorable.
 	revision, complete atomic.Int64
+	problem            atomic.Pointer[error]
 }
 
 // NewMetrics registers the metrics.
@@ -31,7 +32,7 @@ func NewMetrics(registry prometheus.Registerer) *Metrics {
 	m := &Metrics{
 		started: time.Now(),
 		active: with.NewGauge(gauge("holdfast_backup_active",
-			"1 while this instance writes to the bucket, and 0 while it starts or is passive.")),
+			"1 while this instance writes to the bucket, and 0 while it starts, is passive or has a fenced cluster.")),
 		lastSnapshot: with.NewGauge(gauge("holdfast_backup_last_snapshot_timestamp_seconds", "Unix time of the newest snapshot in the bucket, or 0.")),
 		lastGap:      with.NewGauge(gauge("holdfast_backup_last_gap_timestamp_seconds", "Unix time at which this process last had to start a new timeline or replace lost objects, or 0.")),
 		errors:       counter("holdfast_backup_errors_total", "Failed operations on the bucket, and failed snapshots."),
@@ -58,6 +59,16 @@ func (m *Metrics) Lag() time.Duration {
 	}
 	return time.Since(m.started)
 }
+
+// Problem returns why the backup may not be restorable, however small its lag, or nil.
+func (m *Metrics) Problem() error {
+	if problem := m.problem.Load(); problem != nil {
+		return *problem
+	}
+	return nil
+}
+
+func (m *Metrics) setProblem(err error) { m.problem.Store(&err) }
 
 // covered records that every write up to revision is restorable and, unless complete is zero, so is every
 // write before that time.

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // passive observes a log that another instance may be extending.
@@ -24,12 +25,14 @@ type passive struct {
 	warned bool
 }
 
-// awaitTakeover returns the last segment once the log has not grown for the takeover timeout.
+// awaitTakeover returns the last segment once the log has not grown for the takeover timeout. A fenced source
+// never takes over, because the bucket may have passed to the cluster that has replaced it.
 func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 	const checksPerTimeout = 10
 	e.Metrics.active.Set(0)
+	e.Metrics.setProblem(nil) // the active instance checks the bucket
 	s := &passive{Exporter: e}
-	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout; {
+	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout || e.sourceFenced(ctx, checkTimeout); {
 		if err := clock.Pause(ctx, e.TakeoverTimeout/checksPerTimeout); err != nil {
 			return 0, err
 		}
@@ -76,6 +79,14 @@ func (s *passive) observe(ctx context.Context, known uint64) (uint64, error) {
 		err = nil
 	}
 	return last, err
+}
+
+// sourceFenced reports whether the source is known to be fenced. An error counts as no.
+func (e *Exporter) sourceFenced(ctx context.Context, timeout timing.Wait) bool {
+	ctx, cancel := context.WithTimeout(ctx, e.Source.Client.Wait(timeout))
+	defer cancel()
+	fenced, _ := e.Source.Fenced(ctx)
+	return fenced
 }
 
 // sourceImports reports whether the source is known to be a standby or the target of a migration.

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/deploy/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/follow"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -29,8 +31,11 @@ type session struct {
 	log      *segmentLog
 	pending  *pending
 	follower *follow.Follower
-	// fenced is set if the source was fenced at the last flush.
-	fenced bool
+	// fencedAt is when the source was first seen to be fenced, or nil while it is not.
+	fencedAt atomic.Pointer[time.Time]
+	// alarmed is set if the source's alarms showed a fence at the time idleAt, when a heartbeat was last due.
+	alarmed bool
+	idleAt  time.Time
 }
 
 func newSession(e *Exporter, at position) *session {
@@ -40,9 +45,13 @@ func newSession(e *Exporter, at position) *session {
 // run follows the source until ctx ends or an error occurs. It stores what it has received in either
 // case.
 func (s *session) run(ctx context.Context) error {
-	defer s.keepCleaning(ctx, func(ctx context.Context) { s.prune(ctx) })()
-	first, err := s.open(ctx)
+	first, imported, err := s.download(ctx)
 	if err != nil {
+		return err
+	}
+	// Retention starts once the bucket is known to be this cluster's, and before a segment may wait for space.
+	defer s.keepCleaning(ctx, func(ctx context.Context) { s.prune(ctx) })()
+	if err := s.open(ctx, first, imported); err != nil {
 		return err
 	}
 	storing, stopStoring := context.WithCancel(context.WithoutCancel(ctx))
@@ -82,41 +91,48 @@ func (s *session) run(ctx context.Context) error {
 	return cmp.Or(err, maintainErr, followErr)
 }
 
-// open begins a new timeline if the last one cannot be continued, and returns the downloaded snapshot from
-// which it starts. Otherwise it returns nil.
-func (s *session) open(ctx context.Context) (*follow.Snapshot, error) {
+// download returns the snapshot from which a new timeline starts, or nil if the last one can be continued. imported
+// was read before the snapshot.
+func (s *session) download(ctx context.Context) (first *follow.Snapshot, imported follow.Import, err error) {
+	at := &s.log.at
+	if at.broken == 0 {
+		return nil, imported, nil
+	}
+	if imported, err = s.Source.Import(ctx); err != nil {
+		return nil, imported, err
+	}
+	if first, err = s.Source.Download(ctx, s.Reporter); err != nil {
+		return nil, imported, err
+	}
+	if at.broken == segment.Compacted && first.Bumped && first.CompactRevision > at.header.LastRevision {
+		at.broken = segment.Diverged
+	}
+	if err := s.checkOwner(ctx, first); err != nil {
+		return nil, imported, errors.Join(err, first.File.Close())
+	}
+	return first, imported, nil
+}
+
+// open begins a timeline with the snapshot first, or continues the last one if that is nil.
+func (s *session) open(ctx context.Context, first *follow.Snapshot, imported follow.Import) error {
 	at := &s.log.at
 	reason := at.broken
-	if reason == 0 {
+	if first == nil {
 		s.Logger.InfoContext(ctx, "continuing the backup", "timeline", at.header.Timeline, "revision", at.header.LastRevision)
 		if at.snapshot.Timeline == at.header.Timeline {
 			s.Metrics.snapshotStored(at.snapshot.Time)
 			s.Metrics.covered(at.header.LastRevision, time.Unix(0, at.header.Time))
 		}
-		return nil, nil
-	}
-	imported, err := s.Source.Import(ctx)
-	if err != nil {
-		return nil, err
-	}
-	first, err := s.Source.Download(ctx, s.Reporter)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.checkOwner(ctx, first); err != nil {
-		return nil, errors.Join(err, first.File.Close())
-	}
-	if reason == segment.Compacted && first.Bumped && first.CompactRevision > at.header.LastRevision {
-		reason, at.broken = segment.Diverged, segment.Diverged
+		return nil
 	}
 	if err := s.log.begin(ctx, first, imported); err != nil {
-		return nil, errors.Join(err, first.File.Close())
+		return errors.Join(err, first.File.Close())
 	}
 	if reason != segment.First {
 		s.Metrics.lastGap.SetToCurrentTime()
 	}
 	s.Logger.InfoContext(ctx, "started a timeline", "timeline", at.header.Timeline, "revision", first.Revision, "reason", reason.String())
-	return first, nil
+	return nil
 }
 
 // flushUntil stores the pending changes regularly, and a last time once followed is closed.
@@ -140,30 +156,44 @@ func (s *session) flushUntil(ctx context.Context, followed <-chan struct{}) erro
 func (s *session) flush(ctx context.Context, last bool) error {
 	const heartbeatsPerTimeout = 3
 	c := s.pending.take()
-	// An empty segment shows that this instance is alive and that nothing changed until its time. It needs
-	// a fresh progress record, so an instance that has lost the source lets a passive instance take over.
-	heartbeat := c.progress.Time.After(s.log.polled) &&
-		(last || s.log.stateDue.Load() || time.Since(s.log.appended) >= s.TakeoverTimeout/heartbeatsPerTimeout)
-	if len(c.records) > 0 || heartbeat {
-		if err := s.log.append(ctx, c); err != nil {
-			return err
-		}
+	// An empty segment, or heartbeat, shows that this instance is alive and that nothing changed until its time. It
+	// needs a fresh progress record, so an instance that has lost the source lets a passive instance take over.
+	fresh := c.progress.Time.After(s.log.polled)
+	interval := s.TakeoverTimeout / heartbeatsPerTimeout
+	idle := fresh && (last || time.Since(s.idleAt) >= interval && (s.alarmed || time.Since(s.log.appended) >= interval))
+	if idle && (!last || len(c.records) == 0) { // etcd shows a fence only among its alarms
+		s.idleAt = time.Now()
+		s.alarmed = !c.progress.Fenced && s.sourceFenced(ctx, timing.T)
 	}
-	s.reportProgress(ctx, c.progress)
-	return nil
+	// A fenced source gets one last heartbeat at most, so that the backup of the new primary can take over.
+	fenced := c.progress.Fenced || s.alarmed
+	heartbeat := idle && !s.alarmed && (!fenced || c.progress.Complete().UnixNano() > s.log.at.header.Time)
+	var err error
+	if len(c.records) > 0 || heartbeat || fresh && s.log.stateDue.Load() {
+		err = s.log.append(ctx, c)
+	} else if idle && !last && errors.Is(s.log.checkNotOvertaken(ctx, s.log.at.header.Sequence), archive.ErrTaken) {
+		err = archive.ErrTaken
+	}
+	if err == nil {
+		s.reportProgress(ctx, c.progress, fenced)
+	}
+	return err
 }
 
 // reportProgress updates the metrics after a flush. The lag grows while the source is fenced, because the backup
 // lacks the writes to the cluster that has replaced it.
-func (s *session) reportProgress(ctx context.Context, progress follow.Record) {
-	if progress.Fenced && !s.fenced {
+func (s *session) reportProgress(ctx context.Context, progress follow.Record, fenced bool) {
+	if !fenced {
+		s.fencedAt.Store(nil)
+		s.log.covered(progress.Time)
+		return
+	}
+	if s.fencedAt.CompareAndSwap(nil, new(time.Now())) {
 		s.Logger.WarnContext(ctx, "the cluster is fenced by a promotion or a migration, so later times cannot be "+
 			"restored from this backup: back up the new primary")
 	}
-	s.fenced = progress.Fenced
-	if s.fenced {
+	s.Metrics.active.Set(0)
+	if progress.Fenced {
 		s.log.covered(progress.Complete())
-	} else {
-		s.log.covered(progress.Time)
 	}
 }

@@ -23,21 +23,20 @@ const (
 	snapshotAfterBytes = 512 << 20
 	// retryAfter is the pause after a failed snapshot.
 	retryAfter = 30 * time.Second
-	// checkEvery is the time between checks that the bucket still has the newest snapshot and the segments since.
-	checkEvery = 8 * time.Second
 )
 
 // maintain takes snapshots, and replaces one that the bucket has lost, until ctx ends. It returns
 // follow.ErrDiverged if a snapshot contradicts the backup, and otherwise nil.
 func (s *session) maintain(ctx context.Context) error {
 	var checked time.Time
+	check := &checker{session: s}
 	aborted := false // no snapshot upload has been left unfinished since
 	started, _, _ := s.log.end()
 	for pause := time.Duration(0); clock.Pause(ctx, pause) == nil; {
 		pause = min(s.FlushInterval, s.SnapshotInterval, checkEvery)
 		if time.Since(checked) >= checkEvery {
 			checked = time.Now()
-			s.checkBucket(ctx)
+			check.run(ctx)
 		}
 		header, newest, changedBytes := s.log.end()
 		// After a segment of its own this instance is the writer, and its uploads run in this goroutine.
@@ -45,7 +44,10 @@ func (s *session) maintain(ctx context.Context) error {
 			aborted = true
 			s.abortUploads(ctx)
 		}
-		if newest.Timeline != header.Timeline || time.Since(newest.Time) >= s.SnapshotInterval || changedBytes >= max(snapshotAfterBytes, newest.Size) {
+		// A fenced source needs no second snapshot, whose segment would keep the bucket from the new primary.
+		fenced := s.fencedAt.Load()
+		due := time.Since(newest.Time) >= s.SnapshotInterval && (fenced == nil || newest.Time.Before(*fenced))
+		if due || newest.Timeline != header.Timeline || changedBytes >= max(snapshotAfterBytes, newest.Size) {
 			aborted = false // a retry may leave one
 			if err := s.takeSnapshot(ctx); errors.Is(err, follow.ErrDiverged) {
 				return err
@@ -55,21 +57,6 @@ func (s *session) maintain(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// checkBucket notices a bucket that was emptied, which would go on accepting segments that cannot be restored.
-func (s *session) checkBucket(ctx context.Context) {
-	header, newest, _ := s.log.end()
-	if newest.Timeline != header.Timeline {
-		return
-	}
-	limited, cancel := context.WithTimeout(ctx, checkEvery)
-	defer cancel()
-	if name, err := s.Archive.Lacks(limited, newest, header.Sequence); name != "" && err == nil { // uploads report an outage
-		s.Metrics.errors.Inc()
-		s.log.snapshotLost()
-		s.Logger.ErrorContext(ctx, "the bucket has lost an object that restores need; taking a new snapshot", "name", name)
-	}
 }
 
 // report logs and counts the failure of a task that will be repeated. It returns whether err is nil.

@@ -13,38 +13,83 @@ import (
 	"github.com/holdfastdb/holdfast/internal/scratch"
 )
 
-// UnrelatedOwner returns the ID of the cluster whose backup the archive holds. It returns 0 instead if the
-// archive has no writes, or if the snapshot's cluster has written a timeline or descends from one.
-func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, tempDir string) (owner uint64, _ error) {
+// UnrelatedOwner returns the ID of the cluster whose backup the archive holds. It returns 0 instead if the archive has
+// no writes, or if the snapshot's cluster continues a timeline: its origin has that generation, or its keys
+// descend from the timeline's. An equal cluster ID proves nothing, because one configuration always gives the same.
+func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origin follow.Origin, tempDir string,
+) (owner uint64, _ error) {
 	timelines, err := r.Archive.Timelines(ctx)
 	if err != nil {
 		return 0, err
 	}
 	const firstWrite = 2
 	ends, err := r.ends(ctx, timelines, firstWrite)
-	if err != nil || slices.ContainsFunc(ends, func(e end) bool { return e.ClusterID == s.ClusterID }) {
+	if err != nil {
 		return 0, err
+	}
+	generations := make([]uint64, len(ends))
+	for i, e := range ends {
+		generations[i], err = r.generationOf(ctx, e.timeline)
+		if err != nil || generations[i] != 0 && slices.Contains(origin.Generations, generations[i]) {
+			return 0, err
+		}
 	}
 	oldest, err := oldestPut(s)
 	if err != nil {
 		return 0, err
 	}
-	for _, e := range slices.Backward(ends) {
+	for i, e := range slices.Backward(ends) {
 		owner = cmp.Or(owner, e.ClusterID)
-		if oldest == 0 || oldest > e.LastRevision {
+		// A cluster that began empty has only its own writes, even if a script has made the same ones on both.
+		if generations[i] != 0 && origin.BeganEmpty {
 			continue
 		}
-		// A restore may have gone back to any revision, so the earliest one is the most likely to be shared.
-		// The others help if that one is damaged or has no keys.
-		revisions := []int64{max(oldest, e.timeline.Snapshots[0].Revision), e.FirstRevision, e.LastRevision}
-		for _, revision := range slices.Compact(revisions) {
-			descends, err := r.descends(ctx, s, Target{Timeline: e.timeline.ID, Revision: revision}, tempDir)
-			if descends || err != nil && !archive.IsFault(err) {
-				return 0, err
-			}
+		switch descends, err := r.descendsFromTimeline(ctx, s, oldest, e, tempDir); {
+		case descends, err != nil && !archive.IsFault(err):
+			return 0, err
+		case err != nil && generations[i] == 0 && e.ClusterID == s.ClusterID:
+			return 0, nil // the damage that prevents a comparison must not also prevent a new snapshot
 		}
 	}
 	return owner, nil
+}
+
+// generationOf returns the generation of a timeline's source, or 0 if it is unknown.
+func (r *Replayer) generationOf(ctx context.Context, t archive.Timeline) (uint64, error) {
+	segment, err := r.Archive.Segment(ctx, t.Snapshots[len(t.Snapshots)-1].Sequence)
+	switch {
+	case archive.IsFault(err):
+		return 0, nil
+	case err != nil || segment.Generation == nil:
+		return 0, err
+	}
+	return *segment.Generation, nil
+}
+
+// descendsFromTimeline reports whether a snapshot, whose oldest value has the given revision, descends from a
+// revision of a timeline. Its error is a fault only if no revision could be compared.
+func (r *Replayer) descendsFromTimeline(ctx context.Context, s *follow.Snapshot, oldest int64, e end, tempDir string,
+) (bool, error) {
+	var fault error
+	if oldest == 0 || oldest > e.LastRevision {
+		return false, nil
+	}
+	// A restore may have gone back to any revision, so the earliest one is the most likely to be shared.
+	// The others help if that one is damaged or has no keys.
+	revisions := []int64{max(oldest, e.timeline.Snapshots[0].Revision), e.FirstRevision, e.LastRevision}
+	compared := false
+	for _, revision := range slices.Compact(revisions) {
+		descends, err := r.descends(ctx, s, Target{Timeline: e.timeline.ID, Revision: revision}, tempDir)
+		if descends || err != nil && !archive.IsFault(err) {
+			return descends, err
+		}
+		fault = cmp.Or(fault, err)
+		compared = compared || err == nil
+	}
+	if compared {
+		return false, nil
+	}
+	return false, fault
 }
 
 // oldestPut returns the revision of the oldest value in a snapshot, or 0 if it has none.

@@ -49,13 +49,7 @@ func (s Source) Open(ctx context.Context, at history.When) (history.Timeline, er
 		Source: s, ID: timeline.ID, ClusterID: end.ClusterID, Last: end.LastRevision,
 		LastTime: end.LastTime,
 	}
-	segment, err := s.Replayer.Archive.Segment(ctx, newest.Snapshots[0].Sequence)
-	if archive.IsFault(err) { // the generation stays unknown
-		return t, nil
-	}
-	if err == nil && segment.Generation != nil {
-		t.Generation = *segment.Generation
-	}
+	t.Generation, err = s.Replayer.generationOf(ctx, timeline)
 	return t, err
 }
 

@@ -1,0 +1,67 @@
+package bucket
+
+import (
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// emptyService is a transport that records the requests, and has no object. No request leaves the process.
+type emptyService struct{ requests []*http.Request }
+
+func (s *emptyService) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.requests = append(s.requests, r)
+	w := httptest.NewRecorder()
+	w.WriteHeader(http.StatusNotFound)
+	return w.Result(), nil
+}
+
+// readFrom reads an object at a location, and returns the requests.
+func readFrom(t *testing.T, location string, env map[string]string) ([]*http.Request, error) {
+	t.Helper()
+	u, err := url.Parse(location)
+	require.NoError(t, err)
+	service := &emptyService{}
+	b, err := openS3(u, func(name string) string { return env[name] }, service)
+	require.NoError(t, err)
+	_, err = Read(t.Context(), b, "segments/1")
+	return service.requests, err
+}
+
+func TestAConfiguredEndpointIsKept(t *testing.T) {
+	for endpoint, want := range map[string]string{
+		"https://s3.eu-west-1.amazonaws.com":           "backups.s3.eu-west-1.amazonaws.com",
+		"https://s3.dualstack.eu-west-1.amazonaws.com": "backups.s3.dualstack.eu-west-1.amazonaws.com",
+		"": "backups.s3.dualstack.eu-west-1.amazonaws.com",
+	} {
+		env := map[string]string{"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": endpoint}
+		requests, err := readFrom(t, "s3://backups?region=eu-west-1", env)
+		require.ErrorIs(t, err, fs.ErrNotExist)
+		require.Equal(t, want, requests[0].URL.Host)
+	}
+}
+
+func TestAProfileWithoutKeysSendsNoRequest(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "credentials")
+	const profiles = "[keys]\naws_access_key_id=id\naws_secret_access_key=secret\n" +
+		"[role]\nrole_arn=arn:aws:iam::123456789012:role/backup\nsource_profile=keys\n"
+	require.NoError(t, os.WriteFile(file, []byte(profiles), 0o600))
+	read := func(profile string) ([]*http.Request, error) {
+		env := map[string]string{"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": profile}
+		return readFrom(t, "s3://backups?region=test&endpoint=http://s3.test&credentials=file", env)
+	}
+	requests, err := read("role")
+	require.Empty(t, requests)
+	require.ErrorIs(t, err, ErrRefused)
+	require.ErrorContains(t, err, "role_arn")
+
+	requests, err = read("keys")
+	require.ErrorIs(t, err, fs.ErrNotExist)
+	require.Contains(t, requests[0].Header.Get("Authorization"), "Credential=id/")
+}
