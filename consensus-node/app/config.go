@@ -129,7 +129,8 @@ func NewConfig() *Config {
 func (c *Config) DeclareMember(set *config.Set) {
 	set.Group("Member", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Name, "name", bootstrap.DefaultName, "Human-readable name of this member.")
-		f.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory (default \"${name}.holdfast\").")
+		f.StringVar(&c.DataDir, "data-dir", "",
+			"Path to the data directory (default \"${name}.holdfast\"; \"${name}.etcd\" if holdfast runs as etcd).")
 		f.Var(c.ListenPeerURLs, "listen-peer-urls", "URLs to listen on for the other members and services.")
 		f.UintVar(&c.HeartbeatMs, "heartbeat-interval", 100, "Interval in milliseconds between the leader's heartbeats.")
 		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "Time in milliseconds without a heartbeat before an election starts.")

@@ -4,8 +4,10 @@ COPY root /
 ENV PATH=/usr/local/bin
 # Only root can read kubeadm's keys and data directory.
 USER 0:0
+# As in etcd's image. Without --data-dir, the data is in NAME.etcd below it.
+WORKDIR /var/lib/etcd
 EXPOSE 2379 2380
-CMD ["etcd"]
+CMD ["/usr/local/bin/etcd"]
 ARG VERSION=unknown
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="holdfast etcd" \

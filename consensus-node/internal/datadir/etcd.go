@@ -59,10 +59,13 @@ func (d Dir) ConvertRestored(ctx context.Context, log *slog.Logger) error {
 func (d Dir) checkUnused(name string) error {
 	dir, etcdDefault, etcd := d.Path, d.EtcdDefault, Dir{Path: d.EtcdDefault}
 	_, err := store.ReadMeta(d.DatabasePath())
+	byEtcd := exists(d.etcdWALDir()) || errors.Is(err, store.ErrForeign)
 	switch {
-	case exists(d.etcdWALDir()), errors.Is(err, store.ErrForeign):
-		return refuse("data directory %s was written by etcd: "+migrateHint+
-			`; to keep this path instead, run "holdfast migrate data-dir --from %[1]s --in-place"`,
+	case byEtcd && d.WALDir != "": // which cannot be converted in place
+		return refuse("data directory %s was written by etcd: "+migrateHint, dir, dir, d.migrationTarget(name))
+	case byEtcd: // in place comes first, because in a container a copy beside the directory may be outside the volume
+		return refuse("data directory %s was written by etcd: stop etcd, and run "+
+			`"holdfast migrate data-dir --from %[1]s --in-place"; to convert a copy instead, `+migrateHint,
 			dir, dir, d.migrationTarget(name))
 	case exists(filepath.Join(dir, "snap", "db")):
 		return refuse("%s is the member folder of a data directory: set --data-dir to %s", dir, filepath.Join(dir, ".."))

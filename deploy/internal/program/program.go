@@ -38,6 +38,7 @@ var commonFlags = []string{
 
 // Run runs the subcommand that the arguments name, or else the server. extra are further subcommands.
 func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra ...process.Command) error {
+	src.ReadFile = standalone.ReadConfigFile(src.ReadFile)
 	return standalone.Serve(func(prog process.Program) error {
 		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
 		prog.Examples = examples

@@ -18,6 +18,12 @@ type settings struct {
 	lease *lease.Config
 
 	bus busSettings
+
+	flags *config.Set
+	// embedded is set for a member inside another program, whose name and working directory mean nothing to it.
+	embedded bool
+	// ignoredDataDirs hold data and could have been the data directory; see chooseDataDir.
+	ignoredDataDirs []string
 }
 
 // feedBuffer is how many bytes of recent changes the node retains for watches: half of the
@@ -43,6 +49,7 @@ func (s *settings) processFlags() process.Flags {
 }
 
 func (s *settings) declare(set *config.Set) {
+	s.flags = set
 	s.node.DeclareMember(set)
 	s.proxy.DeclareClients(set)
 	set.Group("Leases", s.lease.DeclareClock)
@@ -55,6 +62,9 @@ func (s *settings) finish(outcome config.Outcome) error {
 	var unadvertised error
 	if !outcome.File && outcome.Has("listen-client-urls") && !outcome.Has("advertise-client-urls") { // as in etcd, a file is exempt
 		unadvertised = failure.New(failure.Config, "--advertise-client-urls is required when --listen-client-urls is set: set it to the URLs that clients use")
+	}
+	if err := s.chooseDataDir(); err != nil {
+		return err
 	}
 	if err := config.Join(unadvertised, s.bus.validate(), s.node.Finish()); err != nil {
 		return err

@@ -16,10 +16,11 @@ const program = "holdfast"
 
 // Serve passes the server, as a program without subcommands, to main. It does so again each time that
 // --auto-membership replaces the member.
-func Serve(main func(process.Program) error) error { return serve(announce, main) }
+func Serve(main func(process.Program) error) error { return serve(false, announce, main) }
 
-func serve(ready readyFunc, main func(process.Program) error) error {
+func serve(embedded bool, ready readyFunc, main func(process.Program) error) error {
 	for s := newSettings(); ; {
+		s.embedded = embedded
 		err := main(s.program(ready))
 		if s = newSettings(); !s.node.RejoinAfter(err) {
 			return err
@@ -35,8 +36,7 @@ func Embed(ctx context.Context, flags []string, memoryLimit int64, log io.Writer
 	first := func(_ context.Context, _ *process.Process, urls *config.URLs) {
 		once.Do(func() { ready(urls.Strings()) })
 	}
-	return serve(first, func(prog process.Program) error {
-		prog.Embedded = true
+	return serve(true, first, func(prog process.Program) error {
 		env := []string{fmt.Sprint("GOMEMLIMIT=", memoryLimit)}
 		return prog.Main(ctx, config.Source{Args: flags, Env: env, ReadFile: os.ReadFile}, log, log)
 	})
@@ -48,7 +48,7 @@ type readyFunc func(ctx context.Context, p *process.Process, clientURLs *config.
 func (s *settings) program(ready readyFunc) process.Program {
 	return process.Program{
 		Name: program, Composite: true, Audited: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
-		HealthHTTPURLs: s.proxy.HTTP.ListenURLs,
+		HealthHTTPURLs: s.proxy.HTTP.ListenURLs, Embedded: s.embedded,
 		Declare:        s.declare, Finish: s.finish,
 		Run: func(ctx context.Context, p *process.Process) error { return s.run(ctx, p, ready) },
 	}

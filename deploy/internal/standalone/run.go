@@ -30,6 +30,10 @@ import (
 
 // run runs all four services as one group, starting the node first and the proxy last.
 func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc) error {
+	for _, path := range s.ignoredDataDirs {
+		p.Logger.Warn("ignoring another directory that has data: set --data-dir to its full path to use it",
+			"path", path, "data_dir", s.node.DataDir)
+	}
 	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network, Metrics: p.Metrics, Audit: p.Audit}
 	if err := consensus.JoinWith(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
