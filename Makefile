@@ -542,14 +542,15 @@ test-kubeadm: $(NODE_PROGRAMS)
 test-conformance: $(NODE_PROGRAMS) bin/conformance bin/ginkgo bin/agnhost bin/sample-apiserver
 	$(KUBEADM_TEST) -run TestConformance -focus '$(FOCUS)'
 
-## test-old-etcd: Test history, diff and undo on etcd 3.5 to 3.7, and on OLD_ETCD (the etcd in PATH, such as Debian's 3.4)
+## test-old-etcd: Test history, diff, undo and the way back on etcd 3.5 to 3.7; OLD_ETCD (the etcd in PATH) adds one such as Debian's 3.4
 .PHONY: test-old-etcd
 OLD_ETCD ?= $(shell command -v etcd)
-test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdutl bin/nats-server
+test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdctl bin/etcdutl bin/nats-server
 	@$(call need,test -x '$(OLD_ETCD)',etcd-server) $(needed)
 	cd tests && go test -count=1 -v -timeout 10m ./undo -run TestOtherVersionsOfEtcd \
 		-etcd '$(abspath $(OLD_ETCD)),$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6,$(CURDIR)/bin/etcd'
 	cd tests && go test -count=1 -v ./migrate -run TestStandbyCopiesTheAuthOfEtcd -etcd '$(abspath $(OLD_ETCD))'
+	cd tests && go test -count=1 -v ./snapshot -run TestBackToEachEtcd -etcd '$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6'
 
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients

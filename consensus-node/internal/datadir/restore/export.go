@@ -10,14 +10,19 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
+// exportedVersion is the storage version of an exported snapshot. etcd refuses a later version than its own, and
+// upgrades an earlier one. The rows of 3.5 to 3.7 are otherwise the same.
+const exportedVersion = "3.5.0"
+
 // Export writes the content of a snapshot to a new snapshot file with plain values, at the lowest feature level that
-// the content allows, so that etcd and earlier releases can restore it. It returns the values that are lost, as in
-// Result. Errors are as for Run.
+// the content allows, so that etcd 3.5 to 3.7 and earlier releases can restore it. It returns the values that are
+// lost, as in Result. Errors are as for Run.
 func Export(ctx context.Context, snapshot, output string, skipHash bool) (lost []store.LostValue, err error) {
 	if _, err := os.Lstat(output); err == nil {
 		return nil, refuse("%s exists: choose another --output", output)
@@ -69,8 +74,13 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 		Expand: true,
 		Lost:   func(values []store.LostValue) { lost = values },
 		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
-			if bucket == auth.Bucket {
+			switch {
+			case bucket == auth.Bucket:
 				return value, true, users.Row(key, value)
+			case bucket == store.BucketMeta && string(key) == storageVersionKey:
+				return []byte(exportedVersion), true, nil
+			case bucket == member.ClusterBucket: // etcd refuses a later cluster version, and decides on its own
+				return nil, false, nil
 			}
 			return value, true, ctx.Err()
 		},
