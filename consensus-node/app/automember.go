@@ -61,6 +61,7 @@ func (n *Node) buildAutoMembership() {
 	n.admission = &membership.Auto{
 		Manager: n.server.Manager, Enabled: c.auto.Enabled, Token: c.InitialToken, Names: slices.Sorted(maps.Keys(c.listed())),
 		Election: c.election(), Client: n.client, Describe: n.reconciler.Describe, OverQuota: n.overQuota,
+		Claimed: n.prober.Claimed,
 	}
 	n.server.Manager.Inspect = n.client.Inspect
 	n.admission.ListedURLs = map[string][]string{}

@@ -3,6 +3,7 @@ package app
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
@@ -43,6 +44,10 @@ func (n *Node) founderCheck() func(context.Context, *consensusv1.Topology) error
 	if initial == nil { // the flags have changed since the first start
 		initial = n.views.Members().Members()
 	}
+	if len(initial) == 1 { // it elects itself before any check ends, so the Prober stops it, and records that
+		n.loneFounder = true
+		return nil
+	}
 	return func(ctx context.Context, topology *consensusv1.Topology) error {
 		return flags.CheckFounder(ctx, n.memberID, initial, topology)
 	}
@@ -50,6 +55,9 @@ func (n *Node) founderCheck() func(context.Context, *consensusv1.Topology) error
 
 // admit implements transport.Config.Admit. It calls a member that announces no URLs at its listed ones.
 func (n *Node) admit(ctx context.Context, id uint64, peerURLs []string) error {
+	if n.loneFounder && len(n.views.Members().Members()) <= 1 {
+		return fmt.Errorf("this member has started empty and alone, and has not added member %x", id)
+	}
 	if len(peerURLs) == 0 {
 		m, _ := n.views.Members().Get(id)
 		peerURLs = m.PeerURLs

@@ -90,9 +90,12 @@ func TestWipedFirstMemberBootsAlone(t *testing.T) {
 		all.whole()
 		all.stopAll()[:1].wipe().start(all[:1]).ready()
 		all[1:].start(all)
-		all[0].reportsConflict(http.StatusServiceUnavailable, "started empty")
-		all[1].reportsConflict(http.StatusOK, "started empty")
+		all[0].exits(1, "formed another cluster")
 		require.Equal(t, []string{"key"}, all[2].keys())
+
+		all[:1].wipe().start(all[:1]) // the others call it before it bootstraps
+		all.whole()
+		require.Equal(t, []string{"key"}, all[0].keys())
 	})
 }
 

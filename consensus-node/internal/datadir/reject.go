@@ -19,18 +19,39 @@ var errRejected = errors.New("keep the data directory until you no longer need i
 	"with an empty --data-dir, or start it with --auto-membership, which does that")
 
 func (d Dir) rejectedPath() string { return filepath.Join(d.Path, "member", "rejected") }
+func (d Dir) disownedPath() string { return filepath.Join(d.Path, "member", "disowned") }
 
 // Reject records that the member must not run on this data, and returns the error with which it exits. The record
 // is needed because only some states of the cluster reveal the cause, and a restart could miss them.
 func (d Dir) Reject(cause string) error {
+	return d.record(d.rejectedPath(), cause, d.rejection(cause))
+}
+
+// Disown is like Reject, for a member that has started empty although it belongs to another cluster. Its flags do
+// not lead to that cluster, so --auto-membership cannot replace it.
+func (d Dir) Disown(cause string) error { return d.record(d.disownedPath(), cause, d.disowned(cause)) }
+
+// record writes the cause of verdict to a file, and returns verdict.
+func (d Dir) record(path, cause string, verdict error) error {
 	if err := d.CheckPins(); err != nil { // the cause is not about the data that is there now
 		return err
 	}
-	err := os.WriteFile(d.rejectedPath(), []byte(cause+"\n"), 0o600)
+	err := os.WriteFile(path, []byte(cause+"\n"), 0o600)
 	if err == nil {
-		err = vfs.OS{}.SyncDir(filepath.Dir(d.rejectedPath()))
+		err = vfs.OS{}.SyncDir(filepath.Dir(path))
 	}
-	return errors.Join(d.rejection(cause), err)
+	return errors.Join(verdict, err)
+}
+
+func (d Dir) disowned(cause string) error {
+	paths := filepath.Join(d.Path, "member")
+	if d.WALDir != "" {
+		paths += " and the files in " + d.WALDir
+	}
+	return refuse("%s: move away %s, with any writes that it has accepted since. Then put its data back; or run "+
+		`"etcdctl member remove" and "etcdctl member add" on that cluster, and start it with the settings that the `+
+		"latter prints. To keep this as a separate cluster instead, remove it there and use --force-new-cluster",
+		cause, paths)
 }
 
 func (d Dir) rejection(cause string) error {
@@ -38,8 +59,11 @@ func (d Dir) rejection(cause string) error {
 		errRejected, d.Path))
 }
 
-// checkRejected repeats the error of an earlier Reject.
+// checkRejected repeats the error of an earlier Reject or Disown.
 func (d Dir) checkRejected() error {
+	if cause, err := os.ReadFile(d.disownedPath()); err == nil {
+		return d.disowned(cmp.Or(strings.TrimSpace(string(cause)), "this member of another cluster has started empty"))
+	}
 	cause, err := os.ReadFile(d.rejectedPath())
 	if err != nil {
 		return nil //nolint:nilerr // there is no record, or opening the log reports the same error
@@ -47,10 +71,12 @@ func (d Dir) checkRejected() error {
 	return d.rejection(cmp.Or(strings.TrimSpace(string(cause)), "the cluster has rejected this member's data"))
 }
 
-// clearRejected deletes the record, once the data is that of a new generation.
+// clearRejected deletes the records, once the data is that of a new generation.
 func (d Dir) clearRejected() error {
-	if err := os.Remove(d.rejectedPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
+	for _, path := range []string{d.rejectedPath(), d.disownedPath()} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
+		}
 	}
 	return nil
 }

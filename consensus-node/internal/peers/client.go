@@ -13,7 +13,7 @@
 //     applied, with each peer's. It stops this member if the majority differs from it.
 //   - [Prober] calls Inspect at the peer URLs to which Raft has no connection, such as those of
 //     absent members. It reports other clusters there, and stops this process if another one
-//     answers as this member.
+//     answers as this member, or if this member has lost its data and begun a cluster of its own.
 //   - [FounderCheck] stops an initial member that has started empty if a peer knows that it has run
 //     before.
 //   - [Receiver] verifies the snapshots that the leader sends.

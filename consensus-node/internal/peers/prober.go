@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -29,7 +30,7 @@ const (
 
 // Prober finds out who answers at the addresses where Raft is not connected: those of absent members, of
 // --initial-cluster, and of callers from other clusters. It reports other clusters there, and stops this process
-// if another one answers as this member.
+// if another one answers as this member, or if it has started empty and another cluster claims it as a member.
 type Prober struct {
 	Reconciler *MembershipReconciler
 	// Copied returns the error for a process whose member runs in another process, at the URLs.
@@ -41,6 +42,9 @@ type Prober struct {
 	// locating is set while checkOwn runs, and only that call uses ownURLs, which have been found to lead to this process.
 	locating atomic.Bool
 	ownURLs  []string
+	// called signals that the table has a new caller.
+	called chan struct{}
+	claims chan *peerv1.Claim
 
 	mu sync.Mutex
 	// table has the addresses that are watched, by URL.
@@ -61,6 +65,7 @@ type occupant struct {
 // NewProber completes p, and returns it. configured are the URLs to watch besides those of the member list.
 func NewProber(p *Prober, configured []string) *Prober {
 	p.table = map[string]*occupant{}
+	p.called, p.claims = make(chan struct{}, 1), make(chan *peerv1.Claim, 1)
 	for _, url := range configured {
 		p.table[url] = &occupant{target: target{url: url}}
 	}
@@ -87,11 +92,15 @@ func (p *Prober) Called(urls []string) {
 	}
 	if len(urls) > 0 && p.table[urls[0]] == nil && callers < callersMax {
 		p.table[urls[0]] = &occupant{target: target{url: urls[0], caller: true}}
+		select {
+		case p.called <- struct{}{}:
+		default:
+		}
 	}
 }
 
 // Run asks each address once a second until ctx ends. Each has its own pace, because some may be silent.
-// It returns the result of Copied if this process is a copy.
+// It returns the result of Copied if this process is a copy, and an error if it is claimed.
 func (p *Prober) Run(ctx context.Context) error {
 	queries, ctx := errgroup.WithContext(ctx)
 	ticker := clock.Boottime{}.NewTicker(probeInterval)
@@ -101,6 +110,13 @@ func (p *Prober) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return queries.Wait()
+		case claim := <-p.claims:
+			queries.Go(func() error { return p.yield(claim) })
+			<-ctx.Done()
+			continue
+		case <-p.called: // without delay, because this member may be serving an empty store in place of the caller's
+			p.askCallers(ctx, queries)
+			continue
 		case <-ticker.C():
 		}
 		p.askOthers(ctx, queries)
@@ -120,10 +136,26 @@ func (p *Prober) askOthers(ctx context.Context, queries *errgroup.Group) {
 	p.followMembers()
 	p.publish()
 	for _, o := range p.table {
-		if to := o.target; !o.asking && !time.Now().Before(o.notBefore) {
-			o.asking = true
-			queries.Go(func() error { p.record(o, p.ask(ctx, to)); return nil })
+		p.startQuery(ctx, queries, o)
+	}
+}
+
+// askCallers starts the first query of each new caller.
+func (p *Prober) askCallers(ctx context.Context, queries *errgroup.Group) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, o := range p.table {
+		if o.caller && o.relation == unknown {
+			p.startQuery(ctx, queries, o)
 		}
+	}
+}
+
+// startQuery asks an address if that is due. The caller holds mu.
+func (p *Prober) startQuery(ctx context.Context, queries *errgroup.Group, o *occupant) {
+	if to := o.target; !o.asking && !time.Now().Before(o.notBefore) {
+		o.asking = true
+		queries.Go(func() error { p.record(o, p.ask(ctx, to)); return nil })
 	}
 }
 

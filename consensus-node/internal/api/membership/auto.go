@@ -36,12 +36,17 @@ type Auto struct {
 	Describe func() *peerv1.InspectResponse
 	// OverQuota returns the value of InspectResponse.OverQuota.
 	OverQuota func() bool
+	// Claimed receives InspectRequest.Claim.
+	Claimed func(*peerv1.Claim)
 
 	outages outages
 }
 
 // Inspect implements peerv1.MembershipServer.
 func (a *Auto) Inspect(_ context.Context, request *peerv1.InspectRequest) (*peerv1.InspectResponse, error) {
+	if claim := request.GetClaim(); claim != nil {
+		a.Claimed(claim)
+	}
 	response := a.Describe()
 	response.OverQuota = a.OverQuota()
 	if state := a.Manager.backend.Node.State(); state != nil {

@@ -85,7 +85,7 @@ func (e *entrant) keepRole(ctx context.Context, leader *automember.Report) (wait
 func (e *entrant) rosters(ctx context.Context, urls []string) map[uint64]automember.Roster {
 	rosters := map[uint64]automember.Roster{}
 	for _, t := range e.client.Topologies(ctx, slices.Compact(slices.Sorted(slices.Values(urls)))) {
-		if members := membersOf(t); len(members) > 0 {
+		if members := peers.MembersOf(t); len(members) > 0 {
 			rosters[t.GetMemberId()] = automember.Roster{
 				ClusterID: t.GetClusterId(), Leader: t.GetLeader(), List: member.NewList(members, nil, member.Version{}),
 			}

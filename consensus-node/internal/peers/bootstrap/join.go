@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -49,7 +50,7 @@ func (d discovery) checkFirstStart(ctx context.Context) error {
 // acknowledgements, so it must not vote under the same ID. A member has run once its client URLs are
 // recorded. A removed member, which a supervisor may restart before it is added again, is refused too.
 func (f *Flags) CheckFounder(ctx context.Context, id uint64, initial []member.Member, topology *consensusv1.Topology) error {
-	members, own := membersOf(topology), findByID(initial, id).PeerURLs
+	members, own := peers.MembersOf(topology), findByID(initial, id).PeerURLs
 	listed, known := findByURLs(ctx, members, own), findByID(members, id)
 	changed := topology.GetMembersVersion() > uint64(len(initial)) // each initial member counts as one change
 	switch {
@@ -148,7 +149,7 @@ func (d discovery) awaitListed(ctx context.Context, cluster config.Cluster, fres
 		topology, err := d.bestTopology(ctx, cluster.PeerURLs(d.Name))
 		if err == nil {
 			joined := &datadir.Joined{
-				ClusterID: topology.GetClusterId(), Members: membersOf(topology), FromLeader: topology.GetLeader() == topology.GetMemberId(),
+				ClusterID: topology.GetClusterId(), Members: peers.MembersOf(topology), FromLeader: topology.GetLeader() == topology.GetMemberId(),
 			}
 			if fresh {
 				joined.Self, err = d.findSelf(ctx, joined.Members, cluster)
@@ -265,13 +266,4 @@ func findByID(members []member.Member, id uint64) member.Member {
 
 func sameURLs(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
-}
-
-func membersOf(topology *consensusv1.Topology) (members []member.Member) {
-	for _, m := range topology.GetMembers() {
-		members = append(members, member.Member{
-			ID: m.GetId(), Name: m.GetName(), ClientURLs: m.GetClientUrls(), PeerURLs: m.GetPeerUrls(), Learner: m.GetLearner(),
-		})
-	}
-	return members
 }

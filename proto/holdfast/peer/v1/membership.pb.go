@@ -211,7 +211,9 @@ type InspectRequest struct {
 	// The caller's peer URLs, if it has the data of a cluster. An empty process must then not bootstrap another.
 	PeerUrls []string `protobuf:"bytes,1,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	// If set, the response has operators_learner for this member name.
-	Name          string `protobuf:"bytes,30,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,30,opt,name=name,proto3" json:"name,omitempty"`
+	// If set, the caller has found that the called process is one of its members and has lost its data.
+	Claim         *Claim `protobuf:"bytes,31,opt,name=claim,proto3" json:"claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +262,77 @@ func (x *InspectRequest) GetName() string {
 	return ""
 }
 
+func (x *InspectRequest) GetClaim() *Claim {
+	if x != nil {
+		return x.Claim
+	}
+	return nil
+}
+
+// A leader's finding that one of its members has started empty and begun a generation of its own. That member stops.
+type Claim struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Describes the leader's cluster.
+	Leader *InspectResponse `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"`
+	// The member's ID in that cluster.
+	MemberId uint64 `protobuf:"varint,2,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// The generation that the member has begun. A process of any other ignores the claim.
+	Generation    uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claim) Reset() {
+	*x = Claim{}
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claim) ProtoMessage() {}
+
+func (x *Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
+func (*Claim) Descriptor() ([]byte, []int) {
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Claim) GetLeader() *InspectResponse {
+	if x != nil {
+		return x.Leader
+	}
+	return nil
+}
+
+func (x *Claim) GetMemberId() uint64 {
+	if x != nil {
+		return x.MemberId
+	}
+	return 0
+}
+
+func (x *Claim) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 type InspectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A random number: the ID of a waiting process's data directory, or of one run of a member.
@@ -296,7 +369,7 @@ type InspectResponse struct {
 
 func (x *InspectResponse) Reset() {
 	*x = InspectResponse{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +381,7 @@ func (x *InspectResponse) String() string {
 func (*InspectResponse) ProtoMessage() {}
 
 func (x *InspectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[3]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +394,7 @@ func (x *InspectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectResponse.ProtoReflect.Descriptor instead.
 func (*InspectResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *InspectResponse) GetTicket() uint64 {
@@ -458,7 +531,7 @@ type ReconcileRequest struct {
 
 func (x *ReconcileRequest) Reset() {
 	*x = ReconcileRequest{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[4]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +543,7 @@ func (x *ReconcileRequest) String() string {
 func (*ReconcileRequest) ProtoMessage() {}
 
 func (x *ReconcileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[4]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +556,7 @@ func (x *ReconcileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconcileRequest.ProtoReflect.Descriptor instead.
 func (*ReconcileRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReconcileRequest) GetGoal() ReconcileGoal {
@@ -562,7 +635,7 @@ type ReconcileResponse struct {
 
 func (x *ReconcileResponse) Reset() {
 	*x = ReconcileResponse{}
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[5]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -574,7 +647,7 @@ func (x *ReconcileResponse) String() string {
 func (*ReconcileResponse) ProtoMessage() {}
 
 func (x *ReconcileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[5]
+	mi := &file_holdfast_peer_v1_membership_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -587,7 +660,7 @@ func (x *ReconcileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReconcileResponse.ProtoReflect.Descriptor instead.
 func (*ReconcileResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_peer_v1_membership_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReconcileResponse) GetWait() string {
@@ -617,10 +690,17 @@ const file_holdfast_peer_v1_membership_proto_rawDesc = "" +
 	"generation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1b\n" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x127\n" +
-	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"A\n" +
+	"\x05found\x18\x04 \x03(\v2!.holdfast.peer.v1.InspectResponseR\x05found\"p\n" +
 	"\x0eInspectRequest\x12\x1b\n" +
 	"\tpeer_urls\x18\x01 \x03(\tR\bpeerUrls\x12\x12\n" +
-	"\x04name\x18\x1e \x01(\tR\x04name\"\x9c\x04\n" +
+	"\x04name\x18\x1e \x01(\tR\x04name\x12-\n" +
+	"\x05claim\x18\x1f \x01(\v2\x17.holdfast.peer.v1.ClaimR\x05claim\"\x7f\n" +
+	"\x05Claim\x129\n" +
+	"\x06leader\x18\x01 \x01(\v2!.holdfast.peer.v1.InspectResponseR\x06leader\x12\x1b\n" +
+	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\"\x9c\x04\n" +
 	"\x0fInspectResponse\x12\x16\n" +
 	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\x04R\x04plan\x12\x14\n" +
@@ -690,32 +770,35 @@ func file_holdfast_peer_v1_membership_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_peer_v1_membership_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_holdfast_peer_v1_membership_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_holdfast_peer_v1_membership_proto_goTypes = []any{
 	(ReconcileGoal)(0),        // 0: holdfast.peer.v1.ReconcileGoal
 	(*LocateRequest)(nil),     // 1: holdfast.peer.v1.LocateRequest
 	(*LocateResponse)(nil),    // 2: holdfast.peer.v1.LocateResponse
 	(*InspectRequest)(nil),    // 3: holdfast.peer.v1.InspectRequest
-	(*InspectResponse)(nil),   // 4: holdfast.peer.v1.InspectResponse
-	(*ReconcileRequest)(nil),  // 5: holdfast.peer.v1.ReconcileRequest
-	(*ReconcileResponse)(nil), // 6: holdfast.peer.v1.ReconcileResponse
-	(Origin)(0),               // 7: holdfast.peer.v1.Origin
+	(*Claim)(nil),             // 4: holdfast.peer.v1.Claim
+	(*InspectResponse)(nil),   // 5: holdfast.peer.v1.InspectResponse
+	(*ReconcileRequest)(nil),  // 6: holdfast.peer.v1.ReconcileRequest
+	(*ReconcileResponse)(nil), // 7: holdfast.peer.v1.ReconcileResponse
+	(Origin)(0),               // 8: holdfast.peer.v1.Origin
 }
 var file_holdfast_peer_v1_membership_proto_depIdxs = []int32{
-	4, // 0: holdfast.peer.v1.LocateResponse.found:type_name -> holdfast.peer.v1.InspectResponse
-	7, // 1: holdfast.peer.v1.InspectResponse.origin:type_name -> holdfast.peer.v1.Origin
-	0, // 2: holdfast.peer.v1.ReconcileRequest.goal:type_name -> holdfast.peer.v1.ReconcileGoal
-	3, // 3: holdfast.peer.v1.Membership.Inspect:input_type -> holdfast.peer.v1.InspectRequest
-	5, // 4: holdfast.peer.v1.Membership.Reconcile:input_type -> holdfast.peer.v1.ReconcileRequest
-	1, // 5: holdfast.peer.v1.Locator.Locate:input_type -> holdfast.peer.v1.LocateRequest
-	4, // 6: holdfast.peer.v1.Membership.Inspect:output_type -> holdfast.peer.v1.InspectResponse
-	6, // 7: holdfast.peer.v1.Membership.Reconcile:output_type -> holdfast.peer.v1.ReconcileResponse
-	2, // 8: holdfast.peer.v1.Locator.Locate:output_type -> holdfast.peer.v1.LocateResponse
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 0: holdfast.peer.v1.LocateResponse.found:type_name -> holdfast.peer.v1.InspectResponse
+	4, // 1: holdfast.peer.v1.InspectRequest.claim:type_name -> holdfast.peer.v1.Claim
+	5, // 2: holdfast.peer.v1.Claim.leader:type_name -> holdfast.peer.v1.InspectResponse
+	8, // 3: holdfast.peer.v1.InspectResponse.origin:type_name -> holdfast.peer.v1.Origin
+	0, // 4: holdfast.peer.v1.ReconcileRequest.goal:type_name -> holdfast.peer.v1.ReconcileGoal
+	3, // 5: holdfast.peer.v1.Membership.Inspect:input_type -> holdfast.peer.v1.InspectRequest
+	6, // 6: holdfast.peer.v1.Membership.Reconcile:input_type -> holdfast.peer.v1.ReconcileRequest
+	1, // 7: holdfast.peer.v1.Locator.Locate:input_type -> holdfast.peer.v1.LocateRequest
+	5, // 8: holdfast.peer.v1.Membership.Inspect:output_type -> holdfast.peer.v1.InspectResponse
+	7, // 9: holdfast.peer.v1.Membership.Reconcile:output_type -> holdfast.peer.v1.ReconcileResponse
+	2, // 10: holdfast.peer.v1.Locator.Locate:output_type -> holdfast.peer.v1.LocateResponse
+	8, // [8:11] is the sub-list for method output_type
+	5, // [5:8] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_membership_proto_init() }
@@ -724,14 +807,14 @@ func file_holdfast_peer_v1_membership_proto_init() {
 		return
 	}
 	file_holdfast_peer_v1_history_proto_init()
-	file_holdfast_peer_v1_membership_proto_msgTypes[3].OneofWrappers = []any{}
+	file_holdfast_peer_v1_membership_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_peer_v1_membership_proto_rawDesc), len(file_holdfast_peer_v1_membership_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -1,0 +1,224 @@
+package identity
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+)
+
+const formedAnother = "has started without its data and formed another cluster"
+
+// grownFromFirst returns a running cluster that grew as under kubeadm, so that its first member lists only itself.
+func grownFromFirst(t *testing.T, split bool) (c *cluster, first *process) {
+	t.Helper()
+	c = newCluster(t, split, "prod", "a").startAll()
+	first = c.members[0]
+	first.flags = []string{"--initial-cluster=a=" + first.peerURL()}
+	c.join(c.newMember("b"))
+	c.join(c.newMember("c"))
+	return c, first
+}
+
+// wipe stops a member, and moves its data to the returned path.
+func (p *process) wipe() (volume string) {
+	volume = filepath.Join(p.t.TempDir(), "volume")
+	require.NoError(p.t, os.Rename(p.stop().data, volume))
+	return volume
+}
+
+// yields waits until the process exits because a cluster has claimed it.
+func (p *process) yields() {
+	p.t.Helper()
+	require.Equal(p.t, 1, p.run.ExitCode(p.t))
+	require.Contains(p.t, p.run.Output(), formedAnother)
+}
+
+// restoreInto restores a database file as the member's data, in a cluster of all the members.
+func (p *process) restoreInto(c *cluster, database string) {
+	p.t.Helper()
+	var initial []string
+	for _, m := range c.members {
+		initial = append(initial, m.name+"="+m.peerURL())
+	}
+	p.data = filepath.Join(p.t.TempDir(), "restored")
+	output, code := harness.Holdfast(p.t, "snapshot", "restore", database, "--skip-hash-check", "--data-dir", p.data,
+		"--name", p.name, "--initial-advertise-peer-urls", p.peerURL(), "--initial-cluster", strings.Join(initial, ","),
+		"--initial-cluster-token=restored")
+	require.Zero(p.t, code, output)
+}
+
+func (p *process) database() string { return filepath.Join(p.data, "member", "snap", "db") }
+
+func TestAWipedFirstMemberStopsUntilItHasItsVolume(t *testing.T) {
+	bothShapes(t, func(t *testing.T, split bool) {
+		c, first := grownFromFirst(t, split)
+		volume := first.wipe()
+		time.Sleep(10 * time.Second) // the others dial it at their longest interval
+		began := time.Now()
+		c.launch(first)
+		first.yields()
+		require.Less(t, time.Since(began), 3*time.Second)
+
+		// No peer needs to show it again.
+		stopAll(c.members[1:]...)
+		lone := first.flags
+		for _, flag := range []string{"--initial-cluster-state=new", "--auto-membership"} {
+			first.flags = append(slices.Clone(lone), flag)
+			c.launch(first)
+			first.refuses(formedAnother)
+		}
+
+		require.NoError(t, os.RemoveAll(first.data))
+		require.NoError(t, os.Rename(volume, first.data))
+		first.flags = lone
+		for _, s := range c.services { // one that has seen the later generation has exited, for its supervisor to restart
+			s.run.Kill()
+		}
+		c.start(slices.Concat(c.members, c.services)...)
+		c.works()
+	})
+}
+
+func TestAWipedFirstMemberIsReplaced(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		id, client := first.id(), c.members[1].client()
+		first.wipe()
+		c.launch(first)
+		first.yields()
+		harness.Await(t, func(ctx context.Context) error {
+			_, err := client.MemberRemove(ctx, id)
+			return err
+		})
+		harness.Await(t, func(ctx context.Context) error {
+			_, err := client.MemberAdd(ctx, []string{first.peerURL()})
+			return err
+		})
+
+		// A supervisor may start it with the old flags once more.
+		require.NoError(t, os.RemoveAll(filepath.Join(first.data, "member")))
+		c.launch(first)
+		first.yields()
+
+		require.NoError(t, os.RemoveAll(filepath.Join(first.data, "member")))
+		first.flags = []string{"--initial-cluster-state=existing"}
+		c.start(first)
+		c.works()
+	})
+}
+
+func TestAWipedFirstMemberStopsOnceTheOthersWork(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		stopAll(c.members[1:]...)
+		first.wipe()
+		c.start(first)
+		c.startAlone(c.members[1])
+		staysHealthy(t, first)
+		c.start(c.members[2])
+		first.yields()
+
+		first.flags = append(first.flags, "--force-new-cluster")
+		c.launch(first)
+		first.await(ready)
+		first.stop().flags = first.flags[:1]
+		c.launch(first)
+		first.await(ready)
+		first.keepsRunning()
+	})
+}
+
+// keepsRunning checks that the process outlasts several rounds of its peers' queries.
+func (p *process) keepsRunning() {
+	p.t.Helper()
+	select {
+	case <-p.run.Exited():
+		require.FailNow(p.t, "the member has stopped", p.run.Output())
+	case <-time.After(10 * time.Second):
+	}
+}
+
+// Only one direction works: the others reach the member, and their names lead nowhere from it.
+func TestAWipedFirstMemberStopsWithoutReachingTheOthers(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		first.wipe()
+		others := c.members[1:]
+		require.Eventually(t, func() bool { return use(t.Context(), others[0].client()) == nil }, timeout, poll)
+		for _, m := range others { // their connections to each other stay open
+			misdirect(m.machine, "nowhere")
+		}
+		c.launch(first)
+		first.yields()
+	})
+}
+
+// The restore of docs/kubeadm.md gives the cluster other IDs than the first member's flags do.
+func TestAWipedFirstMemberOfARestoredClusterStops(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		stopAll(c.members...)
+		database := first.database()
+		for _, m := range c.members {
+			m.restoreInto(c, database)
+		}
+		c.start(c.members...)
+		first.wipe()
+		c.launch(first)
+		first.yields()
+	})
+}
+
+func TestARestoredMemberIsNotStoppedByItsFormerPeers(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		stopAll(c.members...)
+		first.restoreAlone(c.members[1])
+		c.start(first)
+		c.launch(c.members[1:]...)
+		first.await("two generations run on the listed peers")
+		first.keepsRunning()
+	})
+}
+
+// An operator who wants three members lists the lone one in a new cluster, instead of adding the others.
+func TestALoneMemberIsNotStoppedByAClusterThatOnlyListsIt(t *testing.T) {
+	t.Parallel()
+	for _, how := range []string{"empty", "restored"} {
+		sim.Run(t, how, func(t *testing.T) {
+			c := newCluster(t, false, "prod", "a").startAll()
+			lone := c.members[0].stop()
+			c.members = append(c.members, c.newMember("b"), c.newMember("c"))
+			for _, m := range c.members[1:] {
+				if how == "restored" {
+					m.restoreInto(c, lone.database())
+				}
+			}
+			c.start(c.members[1:]...)
+			c.launch(lone)
+			lone.await(ready)
+			lone.keepsRunning()
+		})
+	}
+}
+
+func TestALoneMemberIsNotStoppedByAMistypedMemberAdd(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, other := newCluster(t, false, "prod", "a", "b", "c").startAll(), newCluster(t, false, "prod", "x").startAll()
+		client := c.members[0].client()
+		harness.Await(t, func(ctx context.Context) error {
+			_, err := client.MemberAdd(ctx, []string{other.members[0].peerURL()})
+			return err
+		})
+		staysHealthy(t, other.members[0])
+	})
+}
