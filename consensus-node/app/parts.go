@@ -39,7 +39,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "raft log", Run: n.disk.PrepareLog},
 		{Name: "transport", Stop: func(context.Context) error { n.transport.Close(); return nil }},
 		{Name: "apply", Run: n.runApply},
-		{Name: "raft", Run: n.runRaft, Stop: n.leaders.HandOver},
+		{Name: "raft", Run: n.runRaft, Stop: n.handOver},
 		{Name: "proposals", Run: n.packer.Run},
 		{Name: "leases", Run: n.server.RunLeases},
 		{Name: "tokens", Run: n.extendTokens},
@@ -63,7 +63,25 @@ func (n *Node) Parts() []lifecycle.Part {
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while
 // the successor's messages still arrive and new calls can be redirected to it.
 func (n *Node) LastPart() lifecycle.Part {
-	return lifecycle.Part{Name: "leadership", Stop: n.leaders.HandOver}
+	return lifecycle.Part{Name: "leadership", Stop: n.handOver}
+}
+
+// handOver transfers leadership, unless too few voters are connected to elect a successor.
+func (n *Node) handOver(ctx context.Context) error {
+	voters, connected := 0, 0
+	for _, m := range n.views.Members().Members() {
+		if m.Learner {
+			continue
+		}
+		voters++
+		if m.ID == n.memberID || !n.transport.ActiveSince(m.ID).IsZero() {
+			connected++
+		}
+	}
+	if connected <= voters/2 {
+		return nil
+	}
+	return n.leaders.HandOver(ctx)
 }
 
 // watchStore notifies readers and waiting writes of database commits. It returns the first write

@@ -151,6 +151,8 @@ func (s *Service) leave(ctx context.Context) error {
 	limit := min(s.wait(leaveTimeout), leaveMax)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	ctx, release := s.cfg.Nodes.UntilStranded(ctx)
+	defer release()
 	s.prepareLeave(ctx, limit*45/100)
 	s.mu.Lock()
 	s.left.Store(true)
