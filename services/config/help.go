@@ -19,7 +19,8 @@ func (s *Set) Examples(text string) { s.examples = text }
 func (s *Set) Command(name, summary string) { s.commands = append(s.commands, command{name, summary}) }
 
 // CommonFlags limits the flags in the help text to the named ones, in that order, and adds the flag --help-all for
-// the full list. The named flags must be declared before WriteHelp is called.
+// the full list. Without names, the help text has all flags. The named flags must be declared before WriteHelp
+// is called.
 func (s *Set) CommonFlags(names ...string) {
 	s.common = names
 	general := s.groups[0].flags

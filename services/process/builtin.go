@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -93,12 +94,23 @@ func helpCommand() *cobra.Command {
 	return cmd
 }
 
+// versionText returns the output of --version. Under the name etcd it begins with etcd's four lines, because scripts
+// read them by position.
+func versionText(program string) string {
+	if filepath.Base(os.Args[0]) != "etcd" {
+		return version.Text(program)
+	}
+	return fmt.Sprintf("etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n", version.API,
+		version.Commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH) +
+		fmt.Sprintf("%s Version: %s\netcd API Version: %s\n", program, version.Holdfast, version.API)
+}
+
 func versionCommand() *cobra.Command {
 	return builtin("version", "Print version information.", func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return usageError(cmd, "version takes no arguments")
 		}
-		_, err := io.WriteString(cmd.OutOrStdout(), version.Text(cmd.Root().Name()))
+		_, err := io.WriteString(cmd.OutOrStdout(), versionText(cmd.Root().Name()))
 		return err
 	})
 }
@@ -151,7 +163,7 @@ func (prog Program) healthCommand(set *config.Set, security *config.TLS, src con
 		case outcome.Help:
 			return writeHelp(cmd)
 		case outcome.Version:
-			_, err := io.WriteString(cmd.OutOrStdout(), version.Text(prog.Name))
+			_, err := io.WriteString(cmd.OutOrStdout(), versionText(prog.Name))
 			return err
 		}
 		if own := prog.HealthHTTPURLs; own != nil && len(own.List()) > 0 {

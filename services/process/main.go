@@ -25,7 +25,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // Exec is the body of a main function. It applies the process-wide settings, calls main with the
@@ -109,7 +108,7 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 	case outcome.Help:
 		return set.WriteHelp(stdout)
 	case outcome.Version:
-		_, err := fmt.Fprint(stdout, version.Text(prog.Name))
+		_, err := fmt.Fprint(stdout, versionText(prog.Name))
 		return err
 	}
 	if err := config.Join(prog.Finish(outcome), security.Check()); err != nil {

@@ -34,6 +34,7 @@ var commonFlags = []string{
 	"name", "data-dir", "listen-client-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls",
 	"initial-cluster", "auto-membership", "auto-compaction-retention", "quota-backend-bytes", "cert-file", "key-file",
 	"listen-console-urls", "log-level", "config-file",
+	"unsafe-no-fsync", // controller-runtime's envtest passes it only if --help lists it
 }
 
 // Run runs the subcommand that the arguments name, or else the server. extra are further subcommands.
@@ -45,7 +46,11 @@ func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra
 		declare := prog.Declare
 		prog.Declare = func(set *config.Set) {
 			declare(set)
-			set.CommonFlags(commonFlags...)
+			if standalone.RunsAsEtcd() {
+				set.CommonFlags() // scripts look for any flag in etcd's help
+			} else {
+				set.CommonFlags(commonFlags...)
+			}
 		}
 		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
 			[]process.Command{top.Command(), backup.Command(), migrate.Standby()},
