@@ -121,7 +121,7 @@ func (n *Node) openDisk() error {
 	if err != nil {
 		return err
 	}
-	member.Joined = n.cfg.discovered.Joined
+	member.Joined, member.Routed = n.cfg.discovered.Joined, n.cfg.routed
 	member.Existing = member.Existing || n.cfg.discovered.JoinState.Used // its list may not have it yet
 	storage := n.cfg.storage
 	options := datadir.Options{

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/pkg/v3/netutil"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/internal/advertise"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -59,6 +61,8 @@ type Config struct {
 	// listedCluster is InitialCluster as the operator gave it, before a default or discovery filled it in.
 	listedCluster string
 	finished      bool
+	// routed is as in datadir.Member.
+	routed bool
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
 	// avoidDegraded enables the detection of members that are much slower than the others.
@@ -192,9 +196,17 @@ func (c *Config) Finish() error { return c.finish(context.Background()) }
 
 func (c *Config) finish(ctx context.Context) error {
 	if !c.finished {
+		// As in etcd, the flag's default may be spelled out, and follows --name. A replica lists only the others.
+		if c.InitialCluster == bootstrap.DefaultCluster && c.Name != bootstrap.DefaultName && !c.auto.Replica {
+			c.InitialCluster = ""
+		}
 		c.listedCluster, c.finished = c.InitialCluster, true
 	}
 	flags := c.flags()
+	flags.RoutedURL = advertise.Routed(c.ListenPeerURLs, netutil.GetDefaultHost)
+	if flags.RoutedURL != "" && !flags.Listed && c.AdvertisePeerURLs.String() == bootstrap.DefaultPeerURL {
+		c.routed = true
+	}
 	err := flags.Finish(ctx)
 	c.DataDir, c.etcdDataDir, c.InitialCluster = flags.Dir.Path, flags.Dir.EtcdDefault, flags.Cluster
 	return config.Join(c.checkRate(), c.checkRequestSize(), config.CheckElection(c.HeartbeatMs, c.ElectionMs), c.Consistency.check(),

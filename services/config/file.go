@@ -112,12 +112,24 @@ func (r *fileReader) key(path string, value *yaml.Node) {
 		r.warn("%s is ignored: it has no flag, in etcd or in %s", from, r.program)
 	default:
 		current := cmp.Or(r.all.Lookup(renamedFlags()[flag.Name]), flag)
-		if text, err := flagText(current, value, r.isEtcds(current)); err != nil {
+		switch text, err := flagText(current, value, r.isEtcds(current)); {
+		case err != nil:
 			r.problem("%s %s", from, err)
-		} else {
+		case value.Kind == yaml.ScalarNode && text == "" && emptyMeansUnset(current):
+		default:
 			r.settings = append(r.settings, setting{flag, text, from})
 		}
 	}
+}
+
+// emptyMeansUnset reports whether a flag keeps its default if a file gives it an empty text, as it does in etcd.
+// Templates write that for a setting that the user has left out.
+func emptyMeansUnset(flag *pflag.Flag) bool {
+	switch flag.Value.(type) {
+	case *URLs, *Choice, *LogLevel:
+		return true
+	}
+	return false
 }
 
 func (r *fileReader) unknown(path string) {

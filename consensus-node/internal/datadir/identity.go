@@ -20,6 +20,9 @@ type Member struct {
 	Unnamed bool
 	// Existing is true for --initial-cluster-state existing.
 	Existing bool
+	// Routed means that the flags name no peer URL, and a first start takes the address of the default route. That
+	// address may have changed since, so the flags do not show which IDs the directory should have.
+	Routed bool
 	// Joined is the reply of the cluster to join, or nil if there was none.
 	Joined *Joined
 }
@@ -112,7 +115,9 @@ func (d *Disk) checkListed(m Member) error {
 	if err != nil {
 		return d.dir.openError("database", err)
 	}
-	if !known && !m.Existing {
+	// After an early crash the list is only in the log.
+	unlisted := m.Routed && d.Meta.Index == 0 && d.bootstrapped()
+	if !known && !m.Existing && !unlisted {
 		return refuse("data directory %s belongs to another cluster (%x) or member: choose another --data-dir, "+
 			`or fix --name, --initial-cluster and --initial-cluster-token; to make an independent cluster from a copy, use "holdfast snapshot restore"`,
 			d.dir.Path, d.ClusterID)

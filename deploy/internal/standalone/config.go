@@ -3,7 +3,10 @@ package standalone
 import (
 	"fmt"
 
+	"go.etcd.io/etcd/pkg/v3/netutil"
+
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
+	"github.com/holdfastdb/holdfast/internal/advertise"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -69,7 +72,7 @@ func (s *settings) finish(outcome config.Outcome) error {
 	if err := config.Join(unadvertised, s.bus.validate(), s.node.Finish()); err != nil {
 		return err
 	}
-	if err := s.introduce(); err != nil {
+	if err := config.Join(s.introduce(), s.defaultClientURL()); err != nil {
 		return err
 	}
 	p := s.proxy
@@ -78,6 +81,18 @@ func (s *settings) finish(outcome config.Outcome) error {
 	p.Zone, s.lease.Zone = s.node.Zone, s.node.Zone
 	s.lease.Name, s.lease.AdvertisePeerURLs = s.node.Name, s.node.AdvertisePeerURLs
 	return config.Join(p.Finish(), s.lease.Finish())
+}
+
+// defaultClientURL advertises the address of the default route instead of localhost if the member listens on
+// 0.0.0.0. As in etcd, that also applies if the default is spelled out.
+func (s *settings) defaultClientURL() error {
+	if s.node.AdvertiseClientURLs.String() != consensus.NewConfig().AdvertiseClientURLs.String() {
+		return nil
+	}
+	if routed := advertise.Routed(s.proxy.ListenClientURLs, netutil.GetDefaultHost); routed != "" {
+		return s.node.AdvertiseClientURLs.Set(routed)
+	}
+	return nil
 }
 
 // introduce gives the other services the addresses of the node and its peers.

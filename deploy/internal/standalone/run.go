@@ -6,12 +6,14 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
+	"github.com/holdfastdb/holdfast/internal/advertise"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
@@ -62,6 +64,7 @@ type assembly struct {
 
 	settings  *settings
 	ready     readyFunc
+	bound     []string // the addresses of the client listeners
 	changes   *processBus
 	inProcess *direct.Conn
 	buffers   *buffers.Pool // for the node's large responses; the proxy returns them to the pool
@@ -77,6 +80,12 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	metricsListeners, metricsErr := a.Network.ListenMetrics(ctx, s.proxy.ListenMetricsURLs)
 	if err := cmp.Or(clientErr, peerErr, metricsErr); err != nil {
 		return nil, lifecycle.StartError(ctx, err)
+	}
+	if err := advertise.FillPorts(s.node.AdvertiseClientURLs, s.proxy.ListenClientURLs, clientListeners); err != nil {
+		return nil, err
+	}
+	for _, l := range clientListeners {
+		a.bound = append(a.bound, l.Addr().String())
 	}
 	if a.changes, err = newProcessBus(s.bus, a.Network, a.Memory, component(a.Logger, "bus")); err != nil {
 		return nil, err
@@ -245,7 +254,9 @@ func (a *assembly) announceReady(ctx context.Context) error {
 		}
 	}
 	urls := a.settings.proxy.AdvertiseClientURLs
-	component(a.Logger, proxy.Program).Info("ready to serve client requests", "urls", urls.String())
+	// Test harnesses wait for etcd's message, or for its status.
+	component(a.Logger, proxy.Program).Info("ready to serve client requests",
+		"urls", urls.String(), "address", strings.Join(a.bound, ","), "status", "SERVING")
 	a.ready(ctx, a.Process, urls)
 	return nil
 }

@@ -54,6 +54,7 @@ import (
 const (
 	DefaultName    = "default"
 	DefaultPeerURL = "http://localhost:2380"
+	DefaultCluster = DefaultName + "=" + DefaultPeerURL
 	DefaultToken   = "etcd-cluster"
 )
 
@@ -68,6 +69,8 @@ type Flags struct {
 	Force    bool         // --force-new-cluster
 	Listed   bool         // the operator has set --initial-cluster
 	Election time.Duration
+	// RoutedURL, if set, may replace the default of PeerURLs; see advertise.Routed.
+	RoutedURL string
 	// Discovery selects a source of the initial members other than Cluster.
 	Discovery initialcluster.Config
 	Auto      Auto
@@ -83,6 +86,9 @@ func (f *Flags) Finish(ctx context.Context) error {
 		f.Dir = f.Dir.Default(f.Name)
 	}
 	if err := f.checkDiscovery(); err != nil {
+		return err
+	}
+	if err := f.defaultPeerURL(ctx); err != nil {
 		return err
 	}
 	unlisted := f.Cluster == "" || f.Auto.Replica && !strings.Contains(","+f.Cluster, ","+f.Name+"=") // a replica may have the voters' list

@@ -10,7 +10,7 @@ import (
 // checkDiscovery validates the discovery flags against --initial-cluster, which must not have been
 // filled in yet.
 func (f *Flags) checkDiscovery() error {
-	if f.Discovery.Enabled() && f.Cluster == DefaultName+"="+DefaultPeerURL { // etcd's sample value
+	if f.Discovery.Enabled() && f.Cluster == DefaultCluster { // etcd's sample value
 		f.Cluster = ""
 	}
 	if f.Auto.Enabled && f.Discovery.Enabled() && f.Discovery.Domain == "" {
