@@ -242,7 +242,7 @@ SUITES := $(addprefix tests/,e2e robustness backup upgrade migrate automember op
 	reachability tls identity observe catchup replica differential trace status gateway docs badinput locks flags console undo deps) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
-SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes tests/clients
+SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes tests/clients tests/dropin
 
 # The other packages have Holdfast's code in the process of their tests.
 RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfastdb/holdfast/%,%,$(shell go list $(PATTERNS))))
@@ -551,6 +551,15 @@ test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdctl bin/etcdutl 
 		-etcd '$(abspath $(OLD_ETCD)),$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6,$(CURDIR)/bin/etcd'
 	cd tests && go test -count=1 -v ./migrate -run TestStandbyCopiesTheAuthOfEtcd -etcd '$(abspath $(OLD_ETCD))'
 	cd tests && go test -count=1 -v ./snapshot -run TestBackToEachEtcd -etcd '$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6'
+
+## test-drop-in: Run set-ups that were written for etcd's image on Holdfast's, and on real etcd; needs Docker
+.PHONY: test-drop-in
+test-drop-in: export HOLDFAST_TAG := $(or $(HOLDFAST_TAG),test)
+test-drop-in: bin/released-99730ecd
+	@deploy/images/drop-in-controls.sh $<
+	@VERSION='$(VERSION)' deploy/images/ours.sh etcd
+	cd tests && go test -count=1 -v -vet=off -timeout 30m ./dropin -image "holdfast/etcd:$$HOLDFAST_TAG" \
+	-control "holdfast/etcd-control:$$HOLDFAST_TAG" -earlier "holdfast/etcd-earlier:$$HOLDFAST_TAG"
 
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients

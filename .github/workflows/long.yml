@@ -42,7 +42,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-kubernetes, test-chart, test-kubeadm, test-conformance]
+        target: [test-kubernetes, test-chart, test-kubeadm, test-conformance, test-drop-in]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
