@@ -117,8 +117,8 @@ func rows() []row {
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
 	three = append(three, scalingRows()...)
-	three = append(three, tracingRows()...)
 	three = append(append(three, usageRows()...), memoryRows()...)
+	three = append(three, tracingRows()...)
 	all := make([]row, 0, 2*len(three))
 	for _, r := range three {
 		r.nodes = 3
