@@ -342,7 +342,8 @@ func (n *Node) buildLoops() {
 	}
 	n.tracker = &peers.Tracker{
 		Self: &consensusv1.Member{Id: n.memberID, Name: n.cfg.Name, ClientUrls: n.cfg.AdvertiseClientURLs.Strings()},
-		Dir:  n.dir, Disk: n.disk, Views: n.views, Raft: n.raft, Events: n.events, Addresses: n.addresses, Transport: n.transport, Server: n.peerServer,
+		Dir:  n.dir, Disk: n.disk, Views: n.views, Raft: n.raft, Events: n.events,
+		Addresses: n.addresses, Transport: n.transport, Server: n.peerServer,
 		Client: n.client, Founder: n.founder, SetMember: n.server.SetMember, Linger: n.cfg.election(), Log: n.log,
 	}
 	n.hashes = consistency.Members{

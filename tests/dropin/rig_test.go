@@ -104,7 +104,7 @@ func (p *project) expand(text, member string) string {
 	var file string
 	if strings.Contains(text, "$FILE") {
 		file = filepath.Join(p.t.TempDir(), "etcd.yml")
-		require.NoError(p.t, os.WriteFile(file, []byte(p.expand(p.config, member)), 0o644)) //nolint:gosec // for any user
+		require.NoError(p.t, os.WriteFile(file, []byte(p.expand(p.config, member)), 0o644))
 	}
 	return strings.NewReplacer("$NAME", member, "$VOLUME", p.container(member), "$FILE", file).Replace(text)
 }
@@ -154,8 +154,8 @@ func (p *project) client(args ...string) string {
 		endpoint = "http://$NAME:2379"
 	}
 	endpoint = "--endpoints=" + p.expand(endpoint, p.members[0])
-	run := []string{"run", "--rm", "--label", p.id, "--network", p.id, *control, "etcdctl", "--command-timeout=30s", endpoint}
-	return docker(p.t, append(run, args...)...)
+	run := []string{"run", "--rm", "--label", p.id, "--network", p.id, *control}
+	return docker(p.t, slices.Concat(run, []string{"etcdctl", "--command-timeout=30s", endpoint}, args)...)
 }
 
 // inside runs a command in the first member's container.
@@ -167,7 +167,8 @@ func (p *project) inside(command string) string {
 // address returns the first member's IP address.
 func (p *project) address() string {
 	p.t.Helper()
-	return docker(p.t, "inspect", "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", p.container(p.members[0]))
+	const format = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
+	return docker(p.t, "inspect", format, p.container(p.members[0]))
 }
 
 // takeAddress starts a container that takes the first free address, so that the next member gets another one.

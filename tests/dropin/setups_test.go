@@ -28,7 +28,8 @@ var setUps = map[string]setUp{
 	"like Patroni: three members and no data directory": {
 		members: []string{"e1", "e2", "e3"},
 		options: "-v $VOLUME:/var/lib/etcd -e ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380 -e ETCD_INITIAL_CLUSTER=" + three +
-			" -e ETCD_INITIAL_CLUSTER_STATE=new -e ETCD_INITIAL_CLUSTER_TOKEN=tutorial -e ETCD_UNSUPPORTED_ARCH=arm64" + listenEnv,
+			" -e ETCD_INITIAL_CLUSTER_STATE=new -e ETCD_INITIAL_CLUSTER_TOKEN=tutorial" +
+			" -e ETCD_UNSUPPORTED_ARCH=arm64" + listenEnv,
 		command: "etcd --name $NAME --initial-advertise-peer-urls http://$NAME:2380",
 	},
 	"like etcd's manual: a full path and wildcard URLs": {
@@ -112,7 +113,9 @@ func TestDataOfTheEarlierImageOpens(t *testing.T) {
 			options: "-v $VOLUME:/state -v $FILE:/etcd.yml", command: "etcd --config-file etcd.yml",
 			config: "data-dir: state/data\nwal-dir: state/log\nlisten-client-urls: http://0.0.0.0:2379\n",
 		},
-		"relative log directory": {options: "-v $VOLUME:/state", command: "etcd --data-dir=/state/data --wal-dir=state/log" + listen},
+		"relative log directory": {
+			options: "-v $VOLUME:/state", command: "etcd --data-dir=/state/data --wal-dir=state/log" + listen,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -168,9 +171,12 @@ func TestAdvertisedURLsAreThoseOfEtcd(t *testing.T) {
 		"defaults as flags":  {command: "etcd --name m1" + wildcards},
 		"another peer port":  {command: "etcd --name m1 --listen-peer-urls=http://0.0.0.0:7001"},
 		"the sample cluster": {command: "etcd --name m1 --initial-cluster=default=http://localhost:2380" + wildcards},
-		"loopback by number": {command: "etcd --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://127.0.0.1:2379"},
+		"loopback by number": {
+			command: "etcd --listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://127.0.0.1:2379",
+		},
 		"two listeners": {
-			command: "etcd --listen-client-urls=http://127.0.0.1:2379,http://0.0.0.0:4001 --advertise-client-urls=http://localhost:2379",
+			command: "etcd --listen-client-urls=http://127.0.0.1:2379,http://0.0.0.0:4001" +
+				" --advertise-client-urls=http://localhost:2379",
 		},
 		"a file": setUps["like Vault: a file that advertises nothing"],
 	} {
@@ -201,9 +207,9 @@ func (p *project) awaitListed() {
 // The member's ID and peer URL stay, and its client URL follows the container.
 func TestMemberKeepsItsIdentityAtAnotherAddress(t *testing.T) {
 	for name, c := range map[string]struct {
-		first      *string
-		kill       bool
-		flag string
+		first *string
+		kill  bool
+		flag  string
 	}{
 		"after a stop":          {first: ours},
 		"after a crash":         {first: ours, kill: true},

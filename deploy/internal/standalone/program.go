@@ -49,7 +49,7 @@ func (s *settings) program(ready readyFunc) process.Program {
 	return process.Program{
 		Name: program, Composite: true, Audited: true, Flags: s.processFlags(), HealthURLs: s.proxy.ListenClientURLs,
 		HealthHTTPURLs: s.proxy.HTTP.ListenURLs, Embedded: s.embedded,
-		Declare:        s.declare, Finish: s.finish,
+		Declare: s.declare, Finish: s.finish,
 		Run: func(ctx context.Context, p *process.Process) error { return s.run(ctx, p, ready) },
 	}
 }

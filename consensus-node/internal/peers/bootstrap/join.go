@@ -149,7 +149,8 @@ func (d discovery) awaitListed(ctx context.Context, cluster config.Cluster, fres
 		topology, err := d.bestTopology(ctx, cluster.PeerURLs(d.Name))
 		if err == nil {
 			joined := &datadir.Joined{
-				ClusterID: topology.GetClusterId(), Members: peers.MembersOf(topology), FromLeader: topology.GetLeader() == topology.GetMemberId(),
+				ClusterID: topology.GetClusterId(), Members: peers.MembersOf(topology),
+				FromLeader: topology.GetLeader() == topology.GetMemberId(),
 			}
 			if fresh {
 				joined.Self, err = d.findSelf(ctx, joined.Members, cluster)
