@@ -10,8 +10,8 @@
 //     entry is in a leader's log but may still be lost; its outcome arrives through the Applier, if
 //     at all.
 //   - [Node.ReadIndex] returns an index that covers every write acknowledged by any member before
-//     the call, confirmed by a majority after the call began. It uses neither responses to earlier
-//     requests nor clocks.
+//     the call. A majority, which may include this node, was still in the leader's term after the call
+//     began. It uses neither responses to earlier requests nor clocks.
 //   - The log is never truncated beyond the database's durable index.
 //   - The first failure of the log, the Applier or Raft's own checks ends Run with a [*FatalError].
 //     No response that depends on the failed write is sent.

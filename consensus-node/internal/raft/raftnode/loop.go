@@ -285,7 +285,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	}
 	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
-	if l.reads.holds(m) {
+	if l.reads.holds(m) || l.answersAtOnce(m) {
 		return
 	}
 	if m.GetType() == raftpb.MsgHeartbeat { // Now is later than the start of any read that m helps to confirm
