@@ -159,7 +159,7 @@ func (t *Table) learnerReason(n *Node, q *Query) Reason {
 
 // preferredVoter returns the reason for which a voter comes before the leader, if there is one.
 func (t *Table) preferredVoter(n *Node, q *Query) Reason {
-	leads, near := n.ID == t.Leader, t.near(n) && q.Work >= Range
+	leads, near := n.ID == t.Leader, t.near(n) && t.staysInZone(q)
 	switch {
 	case !t.fit(n, q):
 	case n.Endpoint == t.Own:
@@ -176,6 +176,22 @@ func (t *Table) preferredVoter(n *Node, q *Query) Reason {
 		return Relief
 	}
 	return excluded
+}
+
+// staysInZone reports whether the voters in the proxy's zone come first for a read. A small read is not worth
+// taking off a leader in that zone. Otherwise a follower answers it sooner, if the two are a quorum: that takes
+// one round trip between zones, and the way to the leader and its heartbeats take two.
+func (t *Table) staysInZone(q *Query) bool {
+	switch {
+	case q.Work >= Range:
+		return true
+	case q.Work == Control && q.Class == Linearizable:
+		return false
+	case q.Class == Linearizable:
+		leader := slices.IndexFunc(t.Nodes, func(n Node) bool { return n.ID == t.Leader })
+		return leader < 0 || !t.near(&t.Nodes[leader])
+	}
+	return true
 }
 
 func (t *Table) otherVoter(n *Node, q *Query) Reason {
@@ -235,7 +251,7 @@ func (t *Table) hedgeAfter(n *Node, q *Query) time.Duration {
 		return t.Timing.Of(timing.T / 10)
 	case q.Class == Linearizable && (q.Work == Control || n.ID == t.Leader): // every other member waits for the leader too
 		return 0
-	case q.Work == Key && n.Replica: // clients should not notice a replica's failure
+	case q.Work == Key && (n.Replica || t.near(n)): // clients should not notice the failure of such a member
 		return t.Timing.Of(timing.T / 2)
 	}
 	return t.Timing.Of(2 * timing.T)
