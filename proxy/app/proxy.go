@@ -268,6 +268,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
 			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log, Opened: movableWatches,
+			Known:  func() (wire.Header, bool) { return p.edge.KnownHeader() },
 			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),

@@ -1,12 +1,15 @@
 package edge
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -30,6 +33,20 @@ func (e *Edge) acknowledge(revision int64) {
 	if e.config.Topology.Table().Own == "" {
 		e.config.Topology.Committed(revision)
 	}
+}
+
+// KnownHeader returns the header for the created response of a watch that does not wait for a read barrier. It
+// includes every revision that this proxy has acknowledged. ok is false unless the proxy's barriers succeed, twice
+// a second, and its watches get events.
+func (e *Edge) KnownHeader() (header wire.Header, ok bool) {
+	table, confirmed := e.config.Topology.Table(), e.config.Topology.Position().Revision
+	if condition, _ := e.config.Freshness.Condition(); condition != freshness.Current || confirmed == 0 {
+		return wire.Header{}, false
+	}
+	return wire.Header{
+		ClusterID: table.ClusterID, MemberID: cmp.Or(table.Node(table.Own).ID, table.Leader), Term: table.Term,
+		Revision: max(confirmed, e.acknowledged.Load()),
+	}, table.HasLeader()
 }
 
 // catchUpTo returns the revision that a read must include because other connections have been sent

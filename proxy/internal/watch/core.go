@@ -135,13 +135,15 @@ type Core struct {
 	effects Effects
 }
 
-// waiting is a client request or a withheld revision that waits for a read barrier, or a request behind one.
+// waiting is a client request, a withheld revision or an early watch that waits for a read barrier, or a request
+// behind one.
 type waiting struct {
 	request  *pb.WatchRequest
 	withheld *withheld
+	early    *Watch
 }
 
-func (w waiting) needsBarrier() bool { return w.withheld != nil || w.request.GetCreateRequest() != nil }
+func (w waiting) needsBarrier() bool { return w.request == nil || w.request.GetCreateRequest() != nil }
 
 // entry is an item in the response queue: a prepared response, a watch's events, or a progress
 // notification that is computed when it reaches the front.

@@ -115,7 +115,9 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		if d.HasArg("noput") {
 			req.Filters = append(req.Filters, pb.WatchCreateRequest_NOPUT)
 		}
-		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: req}})
+		if !d.HasArg("known") || !c.CreateEarly(req, wire.Header{ClusterID: 1, Revision: a.int("known")}) {
+			c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: req}})
+		}
 	case "cancel":
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
 			CancelRequest: &pb.WatchCancelRequest{WatchId: a.int("id")},

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,7 +26,12 @@ func (c *Core) Request(request *pb.WatchRequest) {
 	if request.GetProgressRequest() != nil || request.GetCreateRequest().GetWatchId() != 0 {
 		c.pinned = true
 	}
-	if w := (waiting{request: request}); len(c.pending) > 0 || w.needsBarrier() {
+	w := waiting{request: request}
+	waits := len(c.pending) > 0 || w.needsBarrier()
+	if request.GetCancelRequest() != nil {
+		waits = !c.answeredAll()
+	}
+	if waits {
 		c.pending = append(c.pending, w)
 		return
 	}
@@ -41,9 +47,12 @@ func (c *Core) BarrierDone(n int, barrier Barrier) {
 	c.header = barrier.Header
 	served := c.pending[:min(n, len(c.pending))]
 	for _, w := range served {
-		if w.withheld != nil {
+		switch {
+		case w.withheld != nil:
 			c.resolve(w.withheld, barrier.CompactRevision)
-		} else {
+		case w.early != nil:
+			c.confirm(w.early, &barrier)
+		default:
 			c.handle(w.request, &barrier)
 		}
 	}
@@ -61,7 +70,9 @@ func (c *Core) BarrierDone(n int, barrier Barrier) {
 func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 	switch union := request.GetRequestUnion().(type) {
 	case *pb.WatchRequest_CreateRequest:
-		c.create(union.CreateRequest, barrier)
+		if w := c.create(union.CreateRequest, barrier.Header); w != nil {
+			c.begin(w, barrier)
+		}
 	case *pb.WatchRequest_CancelRequest:
 		if union.CancelRequest != nil {
 			c.cancel(union.CancelRequest.GetWatchId(), "")
@@ -73,17 +84,25 @@ func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 	}
 }
 
-func (c *Core) create(request *pb.WatchCreateRequest, barrier *Barrier) {
-	w, at, reason := c.admit(request, barrier)
+// create answers a create request, and returns the new watch, or nil if it refuses the request.
+func (c *Core) create(request *pb.WatchCreateRequest, header wire.Header) *Watch {
+	w, at, reason := c.admit(request, header.Revision)
 	if reason != "" {
 		c.control(wire.WatchHead{
-			Header: barrier.Header, WatchID: invalidID, Created: true, Canceled: true, CancelReason: reason,
+			Header: header, WatchID: invalidID, Created: true, Canceled: true, CancelReason: reason,
 		})
-		return
+		return nil
 	}
 	c.watches.insert(at, w)
 	c.live++
 	c.answer(entry{creates: w})
+	return w
+}
+
+// begin registers a new watch with a hub, or ends it if its start revision is compacted.
+func (c *Core) begin(w *Watch, barrier *Barrier) {
+	w.sentRevision = max(w.sentRevision, barrier.Header.Revision)
+	w.compacted, w.catchesUp = w.start == barrier.CompactRevision, w.start <= barrier.Header.Revision
 	if w.start < barrier.CompactRevision { // a watch may start at the compact revision itself
 		c.compacted(w, barrier.CompactRevision)
 		return
@@ -93,11 +112,9 @@ func (c *Core) create(request *pb.WatchCreateRequest, barrier *Barrier) {
 
 // admit validates request and returns the new watch and its index in c.watches, or etcd's cancel
 // reason.
-func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch, at int, reason string) {
-	key, end, start := buffers.String(request.GetKey()), buffers.String(request.GetRangeEnd()), request.GetStartRevision()
-	if key == "" {
-		key = "\x00" // the smallest key
-	}
+func (c *Core) admit(request *pb.WatchCreateRequest, revision int64) (w *Watch, at int, reason string) {
+	key, end := rangeOf(request)
+	start := request.GetStartRevision()
 	if start < 0 {
 		return nil, 0, rpctypes.ErrCompacted.Error()
 	}
@@ -120,7 +137,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 		return nil, 0, reasonDuplicateID
 	}
 	if start == 0 {
-		start = barrier.Header.Revision + 1
+		start = revision + 1
 	}
 	return &Watch{
 		Spec: Spec{
@@ -129,10 +146,14 @@ func (c *Core) admit(request *pb.WatchCreateRequest, barrier *Barrier) (w *Watch
 			NoDelete: slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NODELETE),
 			fragment: request.GetFragment(),
 		},
-		id: id, start: start, sentRevision: barrier.Header.Revision, covered: start - 1,
+		id: id, start: start, sentRevision: revision, covered: start - 1,
 		notify: request.GetProgressNotify(), idle: true,
-		compacted: start == barrier.CompactRevision, catchesUp: start <= barrier.Header.Revision,
 	}, at, ""
+}
+
+func rangeOf(request *pb.WatchCreateRequest) (key, end string) {
+	const smallestKey = "\x00"
+	return cmp.Or(buffers.String(request.GetKey()), smallestKey), buffers.String(request.GetRangeEnd())
 }
 
 // cancel ends a watch, with a reason unless the client asked for it. It silently ignores an unknown ID, as

@@ -24,10 +24,14 @@ type Denial struct {
 	Err      error
 }
 
+func (c *Core) permits(key, end string) bool {
+	return c.rights == nil || c.rights.Refusal == nil && c.rights.Readable.Covers(key, end)
+}
+
 // deny returns etcd's cancel reason for a watch on a range and records the Denial, or returns "" if the
 // watch is permitted.
 func (c *Core) deny(key, end string) string {
-	if c.rights == nil || c.rights.Refusal == nil && c.rights.Readable.Covers(key, end) {
+	if c.permits(key, end) {
 		return ""
 	}
 	err := cmp.Or(c.rights.Refusal, rpctypes.ErrGRPCPermissionDenied)

@@ -7,13 +7,16 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 )
 
-// Barriers batches linearizable read barriers. Callers that arrive while one is in progress
-// share the next, which starts after their call.
+// barriersMax limits the barriers in progress.
+const barriersMax = 8
+
+// Barriers batches linearizable read barriers. Each starts after the calls that share it, and at once unless
+// barriersMax are in progress: a watch misses the writes that commit while its barrier waits for another.
 type Barriers struct {
 	take func(context.Context) (watch.Barrier, error)
 
 	mu      sync.Mutex
-	running bool
+	running int
 	next    []func(watch.Barrier, error)
 }
 
@@ -23,14 +26,14 @@ func NewBarriers(take func(context.Context) (watch.Barrier, error)) *Barriers {
 	return &Barriers{take: take}
 }
 
-// Then passes a barrier that was taken after the call began to use, which must not block. One goroutine
-// serves all callers, so that thousands of new watches do not each start one.
+// Then passes a barrier that was taken after the call began to use, which must not block. A few goroutines
+// serve all callers, so that thousands of new watches do not each start one.
 func (f *Barriers) Then(ctx context.Context, use func(watch.Barrier, error)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.next = append(f.next, use)
-	if !f.running {
-		f.running = true
+	if len(f.next) == 1 && f.running < barriersMax { // otherwise a goroutine is about to take them
+		f.running++
 		go f.rounds(context.WithoutCancel(ctx)) // not bound to the first caller's context, since others share it
 	}
 }
@@ -55,11 +58,13 @@ func (f *Barriers) rounds(ctx context.Context) {
 	for {
 		f.mu.Lock()
 		round := f.next
-		f.next, f.running = nil, len(round) > 0
-		f.mu.Unlock()
+		f.next = nil
 		if len(round) == 0 {
+			f.running--
+			f.mu.Unlock()
 			return
 		}
+		f.mu.Unlock()
 		barrier, err := f.take(ctx)
 		for _, use := range round {
 			use(barrier, err)

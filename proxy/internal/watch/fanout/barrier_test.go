@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
-// Who asks while a barrier is under way waits for the next one, which all of them share.
+// Barriers overlap up to a limit. Further callers wait for the next one, which all of them share.
 func TestBarriersAreShared(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		var rounds atomic.Int64
@@ -29,26 +29,38 @@ func TestBarriersAreShared(t *testing.T) {
 				got <- barrier
 			}
 		}
-		go ask()
-		synctest.Wait()
+		occupy := func() {
+			for range barriersMax {
+				before := rounds.Load()
+				f.Then(t.Context(), func(watch.Barrier, error) {})
+				synctest.Wait()
+				require.Equal(t, before+1, rounds.Load(), "it starts at once")
+			}
+		}
+		releaseAll := func() {
+			for range barriersMax + 1 {
+				release <- nil
+			}
+			synctest.Wait()
+		}
+		occupy()
 		for range 3 {
 			go ask()
 		}
 		synctest.Wait()
-		require.EqualValues(t, 1, rounds.Load())
-		release <- nil
-		require.EqualValues(t, 1, (<-got).CompactRevision)
-		synctest.Wait()
-		release <- nil
+		require.EqualValues(t, barriersMax, rounds.Load())
+		releaseAll()
 		for range 3 {
-			require.EqualValues(t, 2, (<-got).CompactRevision, "taken after they asked")
+			require.EqualValues(t, barriersMax+1, (<-got).CompactRevision, "taken after they asked")
 		}
 		// A failed barrier returns the error to its waiters, and the next one starts afresh.
 		failed := make(chan error, 1)
 		go func() { _, err := f.Wait(t.Context()); failed <- err }()
 		release <- errors.New("no leader")
 		require.ErrorContains(t, <-failed, "no leader")
-		// One who goes away does not take the barrier along.
+		synctest.Wait()
+		// A caller that leaves does not end the barrier of the others.
+		occupy()
 		gone, cancel := context.WithCancel(t.Context())
 		go func() { _, err := f.Wait(gone); failed <- err }()
 		synctest.Wait()
@@ -56,8 +68,7 @@ func TestBarriersAreShared(t *testing.T) {
 		synctest.Wait()
 		cancel()
 		require.ErrorIs(t, <-failed, context.Canceled)
-		release <- nil
-		release <- nil
-		require.EqualValues(t, 5, (<-got).CompactRevision)
+		releaseAll()
+		require.Equal(t, rounds.Load(), (<-got).CompactRevision)
 	})
 }

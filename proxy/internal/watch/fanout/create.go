@@ -4,12 +4,24 @@ import (
 	"context"
 	"math/rand/v2"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
+
+// createEarly answers a create request without waiting for a barrier, and reports whether that was possible.
+// request may be nil. The caller holds cs.mu.
+func (cs *clientStream) createEarly(request *pb.WatchCreateRequest) bool {
+	if request.GetStartRevision() <= 0 || cs.server.config.Known == nil || !cs.guard.Current(cs.core.Rights()) {
+		return false
+	}
+	header, ok := cs.server.config.Known()
+	header.Revision = max(header.Revision, cs.raiseRevision(0))
+	return ok && cs.core.CreateEarly(request, header)
+}
 
 // requestBarrier starts a read barrier if the Core waits for one. The caller holds cs.mu.
 func (cs *clientStream) requestBarrier() {

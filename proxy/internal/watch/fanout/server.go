@@ -58,6 +58,9 @@ type Config struct {
 	Memory         *Memory // nil means that of a default budget
 	NotifyInterval time.Duration
 	Observer       Observer
+	// Known, if not nil, returns the header for a watch that is created before its barrier, or false if
+	// watches must wait for that. It must not block.
+	Known func() (wire.Header, bool)
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
 	// not block.
 	Denied func(context.Context, watch.Denial)
@@ -227,7 +230,9 @@ func (cs *clientStream) admit(request *pb.WatchRequest) {
 	if request.GetCreateRequest() != nil {
 		cs.guard.ExtendToken(cs.grpc.Context())
 	}
-	cs.core.Request(request)
+	if !cs.createEarly(request.GetCreateRequest()) {
+		cs.core.Request(request)
+	}
 	cs.settle(false)
 	if cs.ticker == nil && request.GetCreateRequest().GetProgressNotify() {
 		interval := cs.server.config.NotifyInterval
