@@ -87,5 +87,6 @@ var table = []Method{
 	{ID: consensusv1.Method_METHOD_CHECK, Access: Public},
 	{ID: consensusv1.Method_METHOD_AUTHORIZE, Access: ByRequest, ServedByLearner: true},
 	{ID: consensusv1.Method_METHOD_EXTEND_TOKENS},
+	{ID: consensusv1.Method_METHOD_BLOCK_AND_REVOKE, Access: AnyUser}, // the revoke that follows has its own check
 	{ID: consensusv1.Method_METHOD_ROOT},
 }

@@ -82,7 +82,7 @@ type Server struct {
 
 	backend   *backend.Backend
 	usage     *usage.Service
-	forwarder leaseowner.Forwarder
+	forwarder *leaseowner.Forwarder
 	// deferredBytes is the size of the answers, over all streams, that wait for space in their queues.
 	deferredBytes atomic.Int64
 	answerQueues  sync.Map // its keys are the queues of the open streams
@@ -92,9 +92,10 @@ type Server struct {
 func New(cfg Config) *Server {
 	b := cfg.Backend
 	members := membership.New(b, cfg.ActiveSince, cfg.StartedLevel)
+	forwarder := &leaseowner.Forwarder{Timing: b.Limits.Timing}
 	return &Server{
 		Dispatcher: request.New(request.Config{
-			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward,
+			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward, AskOwner: forwarder.Ask,
 			Maintenance: maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
 			Auth:        &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, UnsafeProxies: cfg.Registry.UnsafeProxies},
 		}),
@@ -104,14 +105,14 @@ func New(cfg Config) *Server {
 		Service:     discovery.New(b, cfg.Registry),
 		backend:     b,
 		usage:       usage.New(b),
-		forwarder:   leaseowner.Forwarder{Timing: b.Limits.Timing},
+		forwarder:   forwarder,
 	}
 }
 
 // Register adds the services for proxies, watch-hubs and lease-services to a server.
 func (s *Server) Register(registrar grpc.ServiceRegistrar) {
 	consensusv1.RegisterConsensusServer(registrar, s)
-	leasev1.RegisterForwarderServer(registrar, &s.forwarder)
+	leasev1.RegisterForwarderServer(registrar, s.forwarder)
 	statusv1.RegisterNodeUsageServer(registrar, s.usage)
 }
 

@@ -35,6 +35,24 @@ func (n *Node) AtIndex(ctx context.Context, index uint64) (*View, error) {
 	return n.Current()
 }
 
+// CatchUp waits until the node has applied the entry at index or a read index, whichever comes first, or
+// until ctx ends. The read index ends the wait for an entry that the cluster has lost in a rollback.
+func (n *Node) CatchUp(ctx context.Context, index uint64) {
+	if n.applied.value() >= index {
+		return
+	}
+	defer stage.Begin(ctx, stage.Stage{Name: stage.ApplyWait})()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		defer cancel()
+		if latest, err := n.cfg.Raft.ReadIndex(ctx); err == nil {
+			_ = n.applied.wait(ctx, latest) // either outcome ends the wait
+		}
+	}()
+	_ = n.applied.wait(ctx, index) // as above
+}
+
 // Readable returns nil if the node can serve a linearizable read before ctx ends.
 func (n *Node) Readable(ctx context.Context) error {
 	view, err := n.Linearize(ctx)

@@ -27,7 +27,10 @@ func (s *Service) remaining(ctx context.Context, via path, request *leasev1.Rema
 	s.mu.Lock()
 	for i, id := range request.GetLeases() {
 		verdict, remaining := s.core.Remaining(now, id)
-		response.Remaining[i] = &leasev1.Remaining{Lease: id, Outcome: outcomeOf(verdict), RemainingTtlS: remaining}
+		lease, _ := s.core.Lease(id)
+		response.Remaining[i] = &leasev1.Remaining{
+			Lease: id, Outcome: outcomeOf(verdict), RemainingTtlS: remaining, GrantedSequence: lease.Granted,
+		}
 		if verdict == decider.Unknown {
 			unknown, places = append(unknown, id), append(places, i)
 		}

@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"slices"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -32,15 +34,14 @@ func (s *Service) runExistenceChecks(ctx context.Context) error {
 func (s *Service) checkExistence(ctx context.Context) bool {
 	s.mu.Lock()
 	n := min(len(s.existenceChecks), readsMax)
-	questions := s.existenceChecks[:n:n]
-	s.existenceChecks, s.checking = s.existenceChecks[n:], n
+	s.checking, s.existenceChecks = s.existenceChecks[:n:n], s.existenceChecks[n:]
+	ids := make([]int64, n)
+	for i, q := range s.checking {
+		ids[i], q.place = q.lease, i
+	}
 	s.mu.Unlock()
 	if n == 0 || ctx.Err() != nil {
 		return false
-	}
-	ids := make([]int64, n)
-	for i, q := range questions {
-		ids[i] = q.lease
 	}
 	// These requests all arrived before the read starts, so a lease that it does not find did not
 	// exist.
@@ -48,13 +49,14 @@ func (s *Service) checkExistence(ctx context.Context) bool {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.checking = 0
-	for i, q := range questions {
+	questions := s.checking
+	s.checking = nil
+	for _, q := range questions {
 		q.answer.Revision = s.revision
 		switch {
 		case err != nil:
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
-		case response.GetTtlS()[i] == 0:
+		case response.GetTtlS()[q.place] == 0:
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_NOT_FOUND
 		case len(s.parked) >= s.waitingMax:
 			q.answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE
@@ -72,4 +74,17 @@ func (s *Service) checkExistence(ctx context.Context) bool {
 		s.revisitLocked()
 	}
 	return true
+}
+
+// parkGrantedLocked moves the requests whose lease has arrived on the feed to the parked ones, and returns
+// the others. Only "not found" needs a read. The caller holds the lock.
+func (s *Service) parkGrantedLocked(questions []*question) []*question {
+	return slices.DeleteFunc(questions, func(q *question) bool {
+		lease, known := s.core.Lease(q.lease)
+		if !known || lease.State == expiry.Gone || len(s.parked) >= s.waitingMax {
+			return false
+		}
+		s.parked = append(s.parked, q)
+		return true
+	})
 }

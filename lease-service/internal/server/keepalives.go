@@ -62,6 +62,8 @@ type question struct {
 	// that must be applied before the request is reconsidered.
 	until time.Duration
 	after uint64
+	// place is the request's position in the read that checks whether its lease exists.
+	place int
 }
 
 // batches is the transport of a KeepAlives stream. Recv returns once the handler has returned.

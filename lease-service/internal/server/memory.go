@@ -28,7 +28,7 @@ func (u *usage) track(budget *fair.Budget) {
 
 // measureLocked updates the usage. The caller holds the lock.
 func (s *Service) measureLocked() {
-	bytes := (len(s.parked) + len(s.existenceChecks) + s.checking) * questionBytes
+	bytes := (len(s.parked) + len(s.existenceChecks) + len(s.checking)) * questionBytes
 	for st := range s.streams {
 		bytes += st.sendQueue.Queued() * queuedAnswerBytes
 	}

@@ -69,8 +69,8 @@ type Service struct {
 	// linearizable read. Each holds up to waitingMax.
 	parked, existenceChecks []*question
 	waitingMax              int
-	// checking is the number of requests whose read is in flight.
-	checking int
+	// checking holds the requests whose read is in flight.
+	checking []*question
 	// streams holds the open KeepAlives streams.
 	streams map[*stream]struct{}
 	// revisited is the epoch in which the parked requests were last reconsidered.
@@ -172,6 +172,8 @@ func (s *Service) View() *feedv1.View {
 // only if the epoch has changed and otherwise leaves them to the next tick. The caller holds the lock.
 func (s *Service) changedLocked() {
 	now := s.cfg.Clock.Now()
+	s.existenceChecks = s.parkGrantedLocked(s.existenceChecks)
+	s.checking = s.parkGrantedLocked(s.checking)
 	if s.core.Current(now) || s.core.Epoch() != s.revisited {
 		s.revisitLocked()
 	}

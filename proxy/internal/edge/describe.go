@@ -66,12 +66,28 @@ func describeAlarm(call *calls.Call, table *routing.Table) {
 	}
 }
 
-// describeMemberList sends MemberList to the leader even if any member could serve it, because
-// after a MemberAdd etcdctl 3.4 waits until the same member answers both Get and MemberList.
+// describeMemberList routes MemberList like a linearizable Get even if any member could serve it, because
+// after a MemberAdd etcdctl 3.4 waits until the same member answers both.
 func describeMemberList(call *calls.Call, table *routing.Table) {
 	call.Class = routing.Serializable
 	if wire.MemberListLinearizable(call.Request) || table.Own == "" && table.ReachesLeader() {
 		call.Class = routing.Linearizable
+		allowFollower(call, table)
+	}
+}
+
+// describeTimeToLive keeps a list of keys at one member, because it may be large.
+func describeTimeToLive(call *calls.Call, table *routing.Table) {
+	call.Class = routing.Linearizable
+	if !wire.TimeToLiveKeys(call.Request) {
+		allowFollower(call, table)
+	}
+}
+
+// allowFollower lets a follower in the proxy's zone serve a small linearizable read.
+func allowFollower(call *calls.Call, table *routing.Table) {
+	if table.Own == "" && table.Zone != "" {
+		call.Work = routing.Barrier
 	}
 }
 

@@ -39,7 +39,7 @@ func (e *Edge) routes() map[string]route {
 
 		"LeaseGrant":      {describe: writes},
 		"LeaseRevoke":     {describe: writes, serve: e.answer(e.permitted(e.config.Leases.Revoke))},
-		"LeaseTimeToLive": {describe: reads, serve: e.answer(e.config.Leases.TimeToLive)},
+		"LeaseTimeToLive": {describe: describeTimeToLive, serve: e.answer(e.config.Leases.TimeToLive)},
 		"LeaseLeases":     {describe: describeLeases, serve: e.answer(e.config.Calls.DoOrLocal)},
 
 		"MemberList":    {describe: describeMemberList, serve: e.answer(e.memberList)},

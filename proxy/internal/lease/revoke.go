@@ -68,6 +68,8 @@ func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.An
 	if err := proto.Unmarshal(call.Request, &request); err != nil {
 		return nil, malformed(err)
 	}
+	s.revoking.Add(1)
+	defer s.revoking.Add(-1)
 	for end := time.Now().Add(s.topology.Timing().Request()); ; {
 		answer, err := s.revoke(ctx, &revoking{service: s, call: call, lease: request.GetID(), ticket: rand.Uint64()})
 		switch {
@@ -85,6 +87,9 @@ func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.An
 // revoke makes one attempt. It returns code Aborted if the blocked lease is gone and another lease
 // has its ID.
 func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer, error) {
+	if answer, err := r.atLeader(ctx); answer != nil || err != nil {
+		return r.conclude(ctx, answer, err)
+	}
 	switch err := r.stop(ctx); {
 	case errors.Is(err, errAbsent):
 		none := *r.call
@@ -103,6 +108,12 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 		call.Request = request
 	}
 	answer, err := s.caller.Do(ctx, &call)
+	return r.conclude(ctx, answer, err)
+}
+
+// conclude returns the result of the revoke once no owner acknowledges keepalives of a lease that is gone. It ends the
+// block if the revoke had no effect.
+func (r *revoking) conclude(ctx context.Context, answer *consensusv1.Answer, err error) (*consensusv1.Answer, error) {
 	switch {
 	case r.missed && (err == nil || status.Code(err) == codes.NotFound): // this revoke or a concurrent one succeeded
 		if err != nil {
@@ -112,7 +123,7 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 		// time is enough: a heartbeat that the leader confirms after the revoke lets the owner acknowledge
 		// keepalives only once its lease table has caught up, and an earlier heartbeat is valid for at most
 		// that time.
-		if ended := clock.Pause(ctx, s.removal); ended != nil {
+		if ended := clock.Pause(ctx, r.service.removal); ended != nil {
 			return nil, status.FromContextError(ended).Err()
 		}
 	case err == nil:
@@ -212,13 +223,7 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	// Record the instance whatever the outcome, because it may have received the request.
 	r.stopped = &to
 	answered := make(verdict, 1)
-	// The proxy waits at most the removal time plus the margin for the response, and then starts
-	// the revoke call.
-	model := r.service.topology.Timing()
-	succeeds := r.service.removal + model.Request() + model.Of(stopMargin+revokeMargin)
-	id, err := stream.Go(&leasev1.KeepAlive{
-		Lease: r.lease, Ask: leasev1.Ask_ASK_STOP, Ticket: r.ticket, SpanContext: r.call.SpanContext, RevokeMs: uint32(succeeds.Milliseconds()),
-	}, keepAliveBytes, answered)
+	id, err := stream.Go(r.stopRequest(), keepAliveBytes, answered)
 	if err != nil {
 		return leasev1.Outcome_OUTCOME_UNAVAILABLE
 	}
@@ -235,6 +240,18 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	case <-ctx.Done():
 		stream.Cancel(id)
 		return leasev1.Outcome_OUTCOME_UNAVAILABLE
+	}
+}
+
+// stopRequest returns the request to block renewals.
+func (r *revoking) stopRequest() *leasev1.KeepAlive {
+	// The proxy waits at most the removal time plus the margin for the response, and then starts
+	// the revoke call.
+	model := r.service.topology.Timing()
+	succeeds := r.service.removal + model.Request() + model.Of(stopMargin+revokeMargin)
+	return &leasev1.KeepAlive{
+		Lease: r.lease, Ask: leasev1.Ask_ASK_STOP, Ticket: r.ticket, SpanContext: r.call.SpanContext,
+		RevokeMs: uint32(succeeds.Milliseconds()),
 	}
 }
 

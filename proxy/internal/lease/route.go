@@ -47,6 +47,8 @@ type route struct {
 	probed atomic.Pointer[chan struct{}]
 	stop   context.CancelFunc
 	ended  chan struct{}
+	// distance comes from the probes of the direct path.
+	distance distance
 }
 
 // choice is the path in use. Its context ends, and with it all calls, when another is chosen.
@@ -187,9 +189,11 @@ func (w *route) probe(ctx context.Context, groups [][]path) (_ reply, ok bool) {
 }
 
 func (w *route) probeOne(ctx context.Context, p path, replies chan<- reply) {
+	began := time.Now()
 	response, err := p.remaining(ctx, w.instances.pool, w.to)
 	if p.hop == hopNone {
 		w.instances.pool.Check(p.address, err)
+		w.distance.observe(time.Since(began), err)
 	}
 	select {
 	case replies <- reply{p, response.GetAddress(), err}:
@@ -236,14 +240,14 @@ func (w *route) openOn(chosen *choice) (*keepStream, error) {
 }
 
 // remaining requests a lease's remaining TTL over the path that keepalives use.
-func (w *route) remaining(ctx context.Context, lease int64) (*leasev1.RemainingResponse, error) {
+func (w *route) remaining(caller context.Context, lease int64) (*leasev1.RemainingResponse, error) {
 	chosen := w.chosen.Load()
-	ctx, cancel := context.WithTimeout(ctx, w.wait(silenceMax))
+	ctx, cancel := context.WithTimeout(caller, w.wait(silenceMax))
 	defer cancel()
 	defer context.AfterFunc(chosen.ctx, cancel)() //nolint:contextcheck // either context ends the call
 	defer time.AfterFunc(w.wait(suspectAfter), w.suspect).Stop()
 	answer, err := chosen.remaining(ctx, w.instances.pool, w.to, lease)
-	if err != nil {
+	if err != nil && caller.Err() == nil {
 		w.suspect()
 	}
 	return answer, err

@@ -3,7 +3,9 @@ package lease
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,6 +34,8 @@ func (gone) Remaining(_ context.Context, request *leasev1.RemainingRequest) (*le
 // until is a consensus tier that has a lease before a revision. Each question finds it one revision further.
 type until struct{ revision, end int64 }
 
+func (*until) LeaderIsOlder() bool { return false }
+
 func (u *until) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 	response := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{Revision: u.revision}, ID: 1, TTL: -1}
 	if u.revision < u.end {
@@ -48,7 +52,7 @@ func TestALeaseIsGoneWhereItIs(t *testing.T) {
 		i, _ := only(t, gone{&owning{}})
 		ask := func(end int64) (*pb.LeaseTimeToLiveResponse, error) {
 			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
-			answer, err := service.TimeToLive(t.Context(), &calls.Call{})
+			answer, err := service.TimeToLive(t.Context(), timeToLiveOfLeaseOne(t))
 			response := &pb.LeaseTimeToLiveResponse{}
 			require.NoError(t, proto.Unmarshal(answer.GetResponse(), response))
 			require.Equal(t, response.GetHeader().GetRevision(), answer.GetRevision())
@@ -62,4 +66,70 @@ func TestALeaseIsGoneWhereItIs(t *testing.T) {
 		_, err = ask(1000)
 		require.Equal(t, codes.Unavailable, status.Code(err), "it comes and goes all the time")
 	})
+}
+
+func timeToLiveOfLeaseOne(t *testing.T) *calls.Call {
+	t.Helper()
+	request, err := proto.Marshal(&pb.LeaseTimeToLiveRequest{ID: 1})
+	require.NoError(t, err)
+	return &calls.Call{Request: request}
+}
+
+// counting is an owner whose lease has as many seconds left as it has had requests.
+type counting struct {
+	*owning
+	granted  uint64
+	requests atomic.Int64
+}
+
+func (c *counting) Remaining(_ context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
+	response := &leasev1.RemainingResponse{}
+	for _, id := range request.GetLeases() {
+		response.Remaining = append(response.Remaining, &leasev1.Remaining{
+			Lease: id, Outcome: leasev1.Outcome_OUTCOME_RENEWED, RemainingTtlS: c.requests.Add(1), GrantedSequence: c.granted,
+		})
+	}
+	return response, nil
+}
+
+// delayed is a consensus tier that reports a lease after a delay.
+type delayed struct {
+	granted uint64
+	delay   time.Duration
+}
+
+func (delayed) LeaderIsOlder() bool { return false }
+
+func (d delayed) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
+	time.Sleep(d.delay)
+	encoded, err := proto.Marshal(&pb.LeaseTimeToLiveResponse{ID: 1, TTL: 5, GrantedTTL: 5})
+	return &consensusv1.Answer{Response: encoded, GrantedSequence: d.granted}, err
+}
+
+func TestTheOwnersFirstResponseMustBeRecentAndOfTheSameGrant(t *testing.T) {
+	const soon = 50 * time.Millisecond
+	for name, c := range map[string]struct {
+		node     delayed
+		owner    uint64
+		requests int64
+	}{
+		"same grant":    {delayed{3, soon}, 3, 1},
+		"granted again": {delayed{4, soon}, 3, 2},
+		"older owner":   {delayed{3, soon}, 0, 2},
+		"both older":    {delayed{0, soon}, 0, 2},
+		"slow node":     {delayed{3, time.Second}, 3, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				i, _ := only(t, &counting{owning: &owning{}, granted: c.owner})
+				log := slog.New(slog.DiscardHandler)
+				service := NewService(i, i.topology, c.node, rights.New(nil, i.topology), RemovalTimeDefault, log)
+				answer, err := service.TimeToLive(t.Context(), timeToLiveOfLeaseOne(t))
+				require.NoError(t, err)
+				response := &pb.LeaseTimeToLiveResponse{}
+				require.NoError(t, proto.Unmarshal(answer.GetResponse(), response))
+				require.Equal(t, c.requests, response.GetTTL())
+			})
+		})
+	}
 }

@@ -9,6 +9,7 @@ const (
 	rangeEnd               protowire.Number = 2
 	rangeSerializable      protowire.Number = 7
 	memberListLinearizable protowire.Number = 1
+	timeToLiveKeys         protowire.Number = 2
 	txnSuccess             protowire.Number = 2
 	txnFailure             protowire.Number = 3
 	deletePrevious         protowire.Number = 3
@@ -29,6 +30,9 @@ func RangeMany(request []byte) bool {
 
 // MemberListLinearizable reports whether an encoded etcdserverpb.MemberListRequest is linearizable.
 func MemberListLinearizable(request []byte) bool { return peekBool(request, memberListLinearizable) }
+
+// TimeToLiveKeys reports whether an encoded etcdserverpb.LeaseTimeToLiveRequest asks for the lease's keys.
+func TimeToLiveKeys(request []byte) bool { return peekBool(request, timeToLiveKeys) }
 
 // AlarmChanges reports whether an encoded etcdserverpb.AlarmRequest has an action other than GET.
 func AlarmChanges(request []byte) bool { return peekBool(request, alarmAction) }

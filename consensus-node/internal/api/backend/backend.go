@@ -202,11 +202,14 @@ func (b *Backend) ViewFor(ctx context.Context, call *consensusv1.Call, linear bo
 //
 // An etcd member applies a write before acknowledging it. Here the leader acknowledges, and followers
 // learn of the commit slightly later, so RecentView waits for acknowledged writes and for a leader.
+// minIndex, if not 0, limits that to the writes of the caller, once this member has joined its cluster.
 // After Limits.CatchUpTimeout it returns the current view: such requests must work without a leader.
-func (b *Backend) RecentView(ctx context.Context) (*node.View, error) {
+func (b *Backend) RecentView(ctx context.Context, minIndex uint64) (*node.View, error) {
 	bounded, cancel := context.WithTimeout(ctx, b.Limits.CatchUpTimeout)
 	defer cancel()
-	if view, err := b.Node.Linearize(bounded); err == nil {
+	if minIndex != 0 && b.Node.Joined() && b.Raft.Status().Leader != 0 {
+		b.Node.CatchUp(bounded, minIndex)
+	} else if view, err := b.Node.Linearize(bounded); err == nil {
 		return view, nil
 	}
 	return b.Node.Current()

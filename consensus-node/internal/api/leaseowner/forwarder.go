@@ -141,18 +141,20 @@ func (f *Forwarder) KeepAlives(proxy leasev1.Forwarder_KeepAlivesServer) error {
 	}
 }
 
+// once returns a call that has one request, and lasts until ctx ends.
+func once(ctx context.Context, request *leasev1.ForwardedRequest) forwarded {
+	return forwarded{first: request, next: func() (*leasev1.ForwardedRequest, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}}
+}
+
 // Remaining forwards one request.
 func (f *Forwarder) Remaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	to := target{request.GetInstance(), request.GetIncarnation()}
-	instance, err := f.connect(ctx, to, forwarded{
-		first: &leasev1.ForwardedRequest{Remaining: request},
-		next: func() (*leasev1.ForwardedRequest, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		},
-	})
+	instance, err := f.connect(ctx, to, once(ctx, &leasev1.ForwardedRequest{Remaining: request}))
 	if err != nil {
 		return nil, err
 	}
@@ -161,4 +163,24 @@ func (f *Forwarder) Remaining(ctx context.Context, request *leasev1.RemainingReq
 		return nil, to.disconnected()
 	}
 	return response.GetRemaining(), nil
+}
+
+// Ask sends a batch of one request to the instance that it names, and returns the answer. It fails when ctx ends.
+func (f *Forwarder) Ask(ctx context.Context, batch *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	to := target{batch.GetInstance(), batch.GetIncarnation()}
+	instance, err := f.connect(ctx, to, once(ctx, &leasev1.ForwardedRequest{KeepAlives: batch}))
+	if err != nil {
+		return nil, err
+	}
+	for {
+		response, err := instance.Recv()
+		if err != nil {
+			return nil, to.disconnected()
+		}
+		if answers := response.GetAnswers().GetAnswers(); len(answers) > 0 { // otherwise it only returns credit
+			return answers[0], nil
+		}
+	}
 }

@@ -39,9 +39,9 @@ func New(b *backend.Backend, quotaBytes int64, claimCopy func(bytes int64) (rele
 	return &Service{backend: b, quotaBytes: quotaBytes, claimCopy: claimCopy, hashing: make(chan struct{}, 1)}
 }
 
-// Status describes this member. It also works without a leader.
-func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest, _ *node.View) (proto.Message, error) {
-	view, err := s.backend.RecentView(ctx)
+// Status describes this member. It also works without a leader. minIndex is as in Backend.RecentView.
+func (s *Service) Status(ctx context.Context, minIndex uint64) (proto.Message, error) {
+	view, err := s.backend.RecentView(ctx, minIndex)
 	if err != nil {
 		return nil, err
 	}

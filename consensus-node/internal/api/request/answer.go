@@ -19,6 +19,9 @@ func (a *arrival) answer(call *consensusv1.Call, answer *consensusv1.Answer) {
 
 // answerAt answers the call, with its stages until now if the caller may need them.
 func (a *arrival) answerAt(now stage.Time, call *consensusv1.Call, answer *consensusv1.Answer) {
+	if state := a.dispatcher.backend.Node.State(); state != nil { // it is published before a write's outcome
+		answer.AppliedIndex = state.Index
+	}
 	if afterUs := int64(call.GetStagesAfterUs()); afterUs != 0 {
 		d, p := a.dispatcher, a.progress
 		answer.Logged = p.Logged.Load()

@@ -119,6 +119,7 @@ func TestLongReadsEndWithTheirTime(t *testing.T) {
 	var long Cancels
 	answers := 0
 	a := &arrival{ctx: t.Context(), reply: func(*consensusv1.Call, *consensusv1.Answer) { answers++ }}
+	a.dispatcher = newDispatcher(backend.Backend{})
 	r := long.begin(7, read{arrival: a, call: &consensusv1.Call{TimeoutMs: 1}})
 	other := long.begin(8, read{arrival: a, call: &consensusv1.Call{}})
 	<-r.ctx.Done()

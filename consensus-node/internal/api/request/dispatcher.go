@@ -31,6 +31,7 @@ import (
 	"github.com/holdfastdb/holdfast/internal/fit"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
 // Config holds the dependencies of a Dispatcher.
@@ -42,6 +43,8 @@ type Config struct {
 	Auth        *authorize.Service
 	// Forward sends a call to the leader.
 	Forward func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	// AskOwner sends a batch of one request to the lease-service instance that it names.
+	AskOwner func(context.Context, *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error)
 }
 
 // Dispatcher runs calls. It implements the Single and Stream calls of the Consensus service.
@@ -55,6 +58,7 @@ type Dispatcher struct {
 	membership  *membership.Manager
 	checker     authorize.Checker
 	forward     func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	askOwner    func(context.Context, *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error)
 	handlers    []handler // indexed by consensusv1.Method
 
 	encoders sync.Pool // of *mvcc.Encoder
@@ -78,6 +82,7 @@ func New(cfg Config) *Dispatcher {
 	fits := func(bytes int64) error { return fit.Now(cfg.Backend.Memory, bytes) }
 	d := &Dispatcher{
 		backend: cfg.Backend, guard: cfg.Guard, maintenance: cfg.Maintenance, membership: cfg.Membership, forward: cfg.Forward,
+		askOwner: cfg.AskOwner,
 		checker:  authorize.Checker{Tokens: cfg.Auth.Tokens},
 		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{Fits: fits} }},
 		lag:      lag{backend: cfg.Backend},
@@ -250,6 +255,8 @@ func (a *arrival) execute(call *consensusv1.Call, w *work, id authorize.Identity
 	case w.write != nil:
 		id.Sign(w.write)
 		d.submit(a, call, w)
+	case w.block != nil:
+		go a.revokeOnceBlocked(call, w.block)
 	case change != nil:
 		go func() { a.answer(call, d.membership.ChangeMembers(a.ctx, call, change)) }()
 	case serve != nil:

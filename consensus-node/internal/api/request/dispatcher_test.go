@@ -31,6 +31,9 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 
 // newDispatcher returns a Dispatcher without a quota.
 func newDispatcher(b backend.Backend) *Dispatcher {
+	if b.Node == nil {
+		b.Node = &node.Node{} // a stopped one
+	}
 	return New(Config{
 		Backend: &b, Maintenance: maintenance.New(&b, -1, nil), Auth: &authorize.Service{Backend: &b},
 		Guard: &writeguard.Guard{Node: b.Node, Raft: b.Raft, Store: b.Store, QuotaBytes: -1},

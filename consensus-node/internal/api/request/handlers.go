@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 )
 
 // handler serves one method. A unary method has parse, and a method with a streamed response has stream.
@@ -43,6 +44,7 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) [
 
 		consensusv1.Method_METHOD_LEASE_GRANT:        {parse: decoded(p.grant), writeKind: backend.RequestLeaseGrant},
 		consensusv1.Method_METHOD_LEASE_REVOKE:       {parse: decoded(p.revoke), writeKind: backend.RequestLeaseRevoke},
+		consensusv1.Method_METHOD_BLOCK_AND_REVOKE:   {parse: decoded(blockAndRevoke)},
 		consensusv1.Method_METHOD_LEASE_TIME_TO_LIVE: {parse: decoded(p.timeToLive)},
 		consensusv1.Method_METHOD_LEASE_LEASES:       {parse: decoded(p.leases)},
 
@@ -53,7 +55,7 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) [
 		consensusv1.Method_METHOD_MEMBER_PROMOTE: {parse: memberChange(membership.Promote)},
 
 		consensusv1.Method_METHOD_ALARM:       {parse: decoded(p.alarm), writeKind: backend.RequestAlarm},
-		consensusv1.Method_METHOD_STATUS:      {parse: longRead(m.Status)},
+		consensusv1.Method_METHOD_STATUS:      {parse: decoded(p.status)},
 		consensusv1.Method_METHOD_MOVE_LEADER: {parse: longRead(m.MoveLeader)},
 		consensusv1.Method_METHOD_HASH:        {parse: task(m.Hash)},
 		consensusv1.Method_METHOD_HASH_KV:     {parse: task(m.HashKV)},
@@ -177,6 +179,8 @@ type work struct {
 
 	// change is a change of the member list.
 	change *membership.Change
+	// block is a request to a lease's owner, after which the lease is revoked.
+	block *leasev1.KeepAliveBatch
 	// serve runs on its own goroutine until the call's timeout, and returns the answer.
 	serve func(context.Context, authorize.Identity) *consensusv1.Answer
 }

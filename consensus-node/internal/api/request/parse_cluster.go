@@ -30,12 +30,18 @@ func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	}}, nil
 }
 
+func (p *parser) status(call *consensusv1.Call, _ *pb.StatusRequest) (work, error) {
+	return work{long: true, read: func(ctx context.Context, _ *node.View) (proto.Message, error) {
+		return p.maintenance.Status(ctx, call.GetMinIndex())
+	}}, nil
+}
+
 // memberList responds without a revision in the header, as etcd does for all Cluster methods.
 func (p *parser) memberList(_ *consensusv1.Call, request *pb.MemberListRequest) (work, error) {
 	linear := request.GetLinearizable()
 	return work{linear: linear, long: !linear, read: func(ctx context.Context, view *node.View) (_ proto.Message, err error) {
 		if !linear {
-			if view, err = p.backend.RecentView(ctx); err != nil {
+			if view, err = p.backend.RecentView(ctx, 0); err != nil {
 				return nil, err
 			}
 			defer view.Release()

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -72,6 +73,13 @@ func (p *parser) timeToLive(_ *consensusv1.Call, request *pb.LeaseTimeToLiveRequ
 		return response, nil
 	}
 	return w, nil
+}
+
+// grantedSequence returns the lease sequence at which the lease of a TimeToLive call was granted, or 0.
+func grantedSequence(view *node.View, call *consensusv1.Call) uint64 {
+	request, _ := backend.Decode[pb.LeaseTimeToLiveRequest](call) // the call has been parsed before
+	lease, _ := view.Leases.Get(request.GetID())
+	return lease.GrantedSequence
 }
 
 func (p *parser) leases(call *consensusv1.Call, _ *pb.LeaseLeasesRequest) (work, error) {

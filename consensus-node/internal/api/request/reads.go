@@ -21,6 +21,7 @@ type read struct {
 	keys    keyRead
 	run     readFunc               // set if keys is not
 	memory  func(*node.View) int64 // see work
+	index   uint64                 // the read index of its round, or 0
 	wait    readWait
 	long    bool           // it runs on its own goroutine, and can be cancelled
 	turn    *longread.Read // set once a long read of keys has been admitted
@@ -46,6 +47,10 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	response, err := r.run(r.ctx, view)
 	if err != nil {
 		return nil, 0, err
+	}
+	if barrier, ok := response.(*consensusv1.FenceResponse); ok && r.index != 0 {
+		// A watch starts after this revision, and should miss no write that was sent after its request.
+		barrier.Revision = r.dispatcher.backend.Node.RevisionAt(view, r.index)
 	}
 	data, err := r.dispatcher.backend.Marshal(response)
 	return data, revisionOf(response), err
@@ -173,6 +178,7 @@ func (d *Dispatcher) linearize(ctx context.Context, reads []read) (*node.View, e
 	}
 	indexed := stage.Now()
 	for i := range reads {
+		reads[i].index = index
 		reads[i].progress.indexed.Pass(indexed)
 	}
 	view, err := d.backend.Node.AtIndex(ctx, index)
@@ -246,5 +252,11 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		fail(err, r)
 		return
 	}
-	r.answerRead(r.call, &consensusv1.Answer{Id: r.call.GetId(), Response: response, Revision: revision, AuthVersion: uint64(view.Auth.Version())})
+	answer := &consensusv1.Answer{
+		Id: r.call.GetId(), Response: response, Revision: revision, AuthVersion: uint64(view.Auth.Version()),
+	}
+	if r.call.GetMethod() == consensusv1.Method_METHOD_LEASE_TIME_TO_LIVE {
+		answer.GrantedSequence = grantedSequence(view, r.call)
+	}
+	r.answerRead(r.call, answer)
 }

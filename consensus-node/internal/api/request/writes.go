@@ -75,6 +75,9 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 // applied returns the answer to an applied write.
 func (d *Dispatcher) applied(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
 	answer := d.backend.Applied(call, outcome)
+	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_GRANT {
+		d.backend.Raft.AnnounceCommit() // the first keepalive waits for it if a follower's process owns the lease
+	}
 	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_REVOKE {
 		// The node publishes a new state before it reports outcomes, so this state includes the revocation.
 		if view, err := d.backend.Node.Current(); err == nil {

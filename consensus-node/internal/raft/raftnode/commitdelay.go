@@ -122,3 +122,11 @@ func (h *delayedCommits) release() {
 		h.n.transport.Send(out)
 	}
 }
+
+// AnnounceCommit ends the delay of the commit notifications that this leader holds, unless more entries are
+// expected. It does not block, and may only be called once the node has applied an entry.
+func (n *Node) AnnounceCommit() {
+	if n.stepper == nil {
+		n.loop.delayedCommits.timer.Reset(0)
+	}
+}

@@ -95,6 +95,11 @@ const (
 	// The RPCs of holdfast.history.v1.History.
 	Method_METHOD_LIST_CHANGES Method = 49
 	Method_METHOD_RESOLVE_TIME Method = 50
+	// The request is a holdfast.lease.v1.KeepAliveBatch with one ASK_STOP. The node passes it to the lease's owner,
+	// and once that has blocked the renewals, continues as for METHOD_LEASE_REVOKE. If the owner neither agrees nor
+	// proves in time that the lease does not exist, nothing is proposed, and the answer has neither an error nor
+	// Answer.blocked_epoch.
+	Method_METHOD_BLOCK_AND_REVOKE Method = 51
 )
 
 // Enum value maps for Method.
@@ -151,6 +156,7 @@ var (
 		48: "METHOD_ROOT",
 		49: "METHOD_LIST_CHANGES",
 		50: "METHOD_RESOLVE_TIME",
+		51: "METHOD_BLOCK_AND_REVOKE",
 	}
 	Method_value = map[string]int32{
 		"METHOD_UNSPECIFIED":            0,
@@ -204,6 +210,7 @@ var (
 		"METHOD_ROOT":                   48,
 		"METHOD_LIST_CHANGES":           49,
 		"METHOD_RESOLVE_TIME":           50,
+		"METHOD_BLOCK_AND_REVOKE":       51,
 	}
 )
 
@@ -551,7 +558,10 @@ type Call struct {
 	StagesOf uint64 `protobuf:"varint,27,opt,name=stages_of,json=stagesOf,proto3" json:"stages_of,omitempty"`
 	// With METHOD_RANGE_STREAM in key order: if not 0, the node sends only one page, of at most this many keys.
 	// See StreamPart.rest. Older nodes ignore it.
-	PageKeys      int64 `protobuf:"varint,28,opt,name=page_keys,json=pageKeys,proto3" json:"page_keys,omitempty"`
+	PageKeys int64 `protobuf:"varint,28,opt,name=page_keys,json=pageKeys,proto3" json:"page_keys,omitempty"`
+	// With METHOD_STATUS: if not 0, the highest Answer.applied_index of the caller's writes. A member that has
+	// applied it answers without a read index. Older nodes ignore it.
+	MinIndex      uint64 `protobuf:"varint,29,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -729,6 +739,13 @@ func (x *Call) GetStagesOf() uint64 {
 func (x *Call) GetPageKeys() int64 {
 	if x != nil {
 		return x.PageKeys
+	}
+	return 0
+}
+
+func (x *Call) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
 	}
 	return 0
 }
@@ -1068,7 +1085,13 @@ type Answer struct {
 	// The call's time in the node, from its arrival; see Call.stages_after_us.
 	Stages *Stage `protobuf:"bytes,11,opt,name=stages,proto3" json:"stages,omitempty"`
 	// The node has logged the call as slow, with its trace ID, so the caller should keep the trace.
-	Logged        bool `protobuf:"varint,12,opt,name=logged,proto3" json:"logged,omitempty"`
+	Logged bool `protobuf:"varint,12,opt,name=logged,proto3" json:"logged,omitempty"`
+	// The last log entry that the member had applied when it answered. Older nodes omit it.
+	AppliedIndex uint64 `protobuf:"varint,13,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	// With METHOD_LEASE_TIME_TO_LIVE: the lease's LeaseEntry.granted_sequence. Older nodes omit it.
+	GrantedSequence uint64 `protobuf:"varint,14,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
+	// With METHOD_BLOCK_AND_REVOKE: the epoch of the lease-service membership in which the renewals were blocked.
+	BlockedEpoch  uint64 `protobuf:"varint,15,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1185,6 +1208,27 @@ func (x *Answer) GetLogged() bool {
 		return x.Logged
 	}
 	return false
+}
+
+func (x *Answer) GetAppliedIndex() uint64 {
+	if x != nil {
+		return x.AppliedIndex
+	}
+	return 0
+}
+
+func (x *Answer) GetGrantedSequence() uint64 {
+	if x != nil {
+		return x.GrantedSequence
+	}
+	return 0
+}
+
+func (x *Answer) GetBlockedEpoch() uint64 {
+	if x != nil {
+		return x.BlockedEpoch
+	}
+	return 0
 }
 
 // A part of the time that a call has spent in a node.
@@ -3695,7 +3739,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x80\x06\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x9d\x06\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3721,7 +3765,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tif_needed\x18\x19 \x01(\bR\bifNeeded\x12&\n" +
 	"\x0fstages_after_us\x18\x1a \x01(\rR\rstagesAfterUs\x12\x1b\n" +
 	"\tstages_of\x18\x1b \x01(\x04R\bstagesOf\x12\x1b\n" +
-	"\tpage_keys\x18\x1c \x01(\x03R\bpageKeys\"\xaf\x01\n" +
+	"\tpage_keys\x18\x1c \x01(\x03R\bpageKeys\x12\x1b\n" +
+	"\tmin_index\x18\x1d \x01(\x04R\bminIndex\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -3742,7 +3787,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\vAnswerBatch\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x127\n" +
-	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xf2\x02\n" +
+	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xe7\x03\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
@@ -3757,7 +3802,10 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0ewithheld_bytes\x18\n" +
 	" \x01(\x03R\rwithheldBytes\x124\n" +
 	"\x06stages\x18\v \x01(\v2\x1c.holdfast.consensus.v1.StageR\x06stages\x12\x16\n" +
-	"\x06logged\x18\f \x01(\bR\x06logged\"\xf9\x01\n" +
+	"\x06logged\x18\f \x01(\bR\x06logged\x12#\n" +
+	"\rapplied_index\x18\r \x01(\x04R\fappliedIndex\x12)\n" +
+	"\x10granted_sequence\x18\x0e \x01(\x04R\x0fgrantedSequence\x12#\n" +
+	"\rblocked_epoch\x18\x0f \x01(\x04R\fblockedEpoch\"\xf9\x01\n" +
 	"\x05Stage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\x04R\x06member\x12\x19\n" +
@@ -3980,7 +4028,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\"E\n" +
 	"\x12ReadLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
-	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xac\t\n" +
+	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xc9\t\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMETHOD_RANGE\x10\x01\x12\x0e\n" +
@@ -4035,7 +4083,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0eMETHOD_CHANGES\x10/\x12\x0f\n" +
 	"\vMETHOD_ROOT\x100\x12\x17\n" +
 	"\x13METHOD_LIST_CHANGES\x101\x12\x17\n" +
-	"\x13METHOD_RESOLVE_TIME\x102*\x7f\n" +
+	"\x13METHOD_RESOLVE_TIME\x102\x12\x1b\n" +
+	"\x17METHOD_BLOCK_AND_REVOKE\x103*\x7f\n" +
 	"\vServiceKind\x12\x1c\n" +
 	"\x18SERVICE_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12SERVICE_KIND_PROXY\x10\x01\x12\x1a\n" +

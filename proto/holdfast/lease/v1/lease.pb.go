@@ -846,8 +846,10 @@ type Remaining struct {
 	Outcome Outcome                `protobuf:"varint,2,opt,name=outcome,proto3,enum=holdfast.lease.v1.Outcome" json:"outcome,omitempty"`
 	// Remaining TTL in whole seconds, rounded down as in etcd.
 	RemainingTtlS int64 `protobuf:"varint,3,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// With OUTCOME_RENEWED: the lease sequence at which the lease was granted, or 0 if unknown.
+	GrantedSequence uint64 `protobuf:"varint,4,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Remaining) Reset() {
@@ -897,6 +899,13 @@ func (x *Remaining) GetOutcome() Outcome {
 func (x *Remaining) GetRemainingTtlS() int64 {
 	if x != nil {
 		return x.RemainingTtlS
+	}
+	return 0
+}
+
+func (x *Remaining) GetGrantedSequence() uint64 {
+	if x != nil {
+		return x.GrantedSequence
 	}
 	return 0
 }
@@ -1080,11 +1089,12 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"i\n" +
 	"\x11RemainingResponse\x12:\n" +
 	"\tremaining\x18\x01 \x03(\v2\x1c.holdfast.lease.v1.RemainingR\tremaining\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x7f\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xaa\x01\n" +
 	"\tRemaining\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x124\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1a.holdfast.lease.v1.OutcomeR\aoutcome\x12&\n" +
-	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\"\xce\x02\n" +
+	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\x12)\n" +
+	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\"\xce\x02\n" +
 	"\x05Event\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +

@@ -642,6 +642,11 @@ func (m *Remaining) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.GrantedSequence != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.GrantedSequence))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.RemainingTtlS != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RemainingTtlS))
 		i--
@@ -996,6 +1001,9 @@ func (m *Remaining) SizeVT() (n int) {
 	}
 	if m.RemainingTtlS != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.RemainingTtlS))
+	}
+	if m.GrantedSequence != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.GrantedSequence))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2532,6 +2540,25 @@ func (m *Remaining) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.RemainingTtlS |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field GrantedSequence", wireType)
+			}
+			m.GrantedSequence = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.GrantedSequence |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -4331,6 +4358,25 @@ func (m *Remaining) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.RemainingTtlS |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field GrantedSequence", wireType)
+			}
+			m.GrantedSequence = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.GrantedSequence |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -184,6 +184,8 @@ func (a *attempts) judge(f *flight) (*consensusv1.Answer, routing.Outcome) {
 		outcome = routing.Full
 	case routing.Refused(a.call.Class, answer.GetNotProposed(), code, answer.GetMessage(), a.noLeaderIsFinal(f.Candidate)):
 		a.query.Hint, outcome = answer.GetLeader(), routing.NotProposed
+	case a.call.Class == routing.Write:
+		a.client.written.record(answer)
 	case code == codes.OK && f.HedgeAfter > 0:
 		a.client.answers.record(f.Endpoint, a.call.Class, answer.GetRevision())
 	}

@@ -96,6 +96,7 @@ type Client struct {
 	// nodes maps endpoints to node values. There are few, and every call looks one up.
 	nodes   sync.Map
 	answers answers
+	written writtenIndex
 	// waiting is the total size in bytes of the writes in admission queues.
 	waiting    atomic.Int64
 	explaining *rate.Limiter
