@@ -60,6 +60,7 @@ type stage struct {
 
 	network *relay.Network
 	links   linkFigures
+	lone    loneFigures
 	light   lightFigures
 }
 

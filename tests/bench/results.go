@@ -63,6 +63,7 @@ type result struct {
 	faultFigures
 	lightFigures
 	linkFigures
+	loneFigures
 	// NodesUsPerOp is CPUUsPerOp for the consensus nodes alone. It is set only for the split
 	// system.
 	NodesUsPerOp float64 `json:"nodes_cpu_us_per_op,omitempty"`
@@ -99,7 +100,7 @@ func (r *result) maintenanceFigures(st *stage) {
 		r.WorkS = r.Seconds / float64(len(st.spans))
 	}
 	r.commandFigures = st.command
-	r.standbyFigures = st.standby
+	r.standbyFigures, r.loneFigures = st.standby, st.lone
 	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
 	r.faultFigures, r.linkFigures, r.lightFigures, r.storedFigures = st.fault, st.links, st.light, st.stored
 	if st.restarted.start > 0 {
@@ -142,7 +143,7 @@ func (r result) String() string {
 	}
 	line += r.commandFigures.describe()
 	line += r.backupFigures.describe() + r.largeFigures.describe() + r.trafficFigures.describe() + r.linkFigures.describe() + r.faultFigures.describe()
-	line += r.lightFigures.describe() + r.storedFigures.describe()
+	line += r.lightFigures.describe() + r.storedFigures.describe() + r.loneFigures.describe()
 	if r.loadLimited() {
 		line += "  THE LOAD WAS THE LIMIT"
 	}

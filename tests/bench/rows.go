@@ -110,6 +110,7 @@ func rows() []row {
 	three = append(three, standbyRows()...)
 	three = append(three, faultRows()...)
 	three = append(append(three, farRows()...), thinRows()...)
+	three = append(three, loneRows()...)
 	three = append(three, lightRows()...)
 	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)

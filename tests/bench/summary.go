@@ -113,6 +113,7 @@ func columns(results []result) []column {
 		{"restore_mb", "%.0f", func(r result) float64 { return r.RestoreMB }, true},
 		{"restore_short_mb", "%.0f", func(r result) float64 { return r.RestoreShortMB }, true},
 	}
+	all = append(all, loneColumns()...)
 	return slices.DeleteFunc(all, func(c column) bool { return !c.filled(results) })
 }
 

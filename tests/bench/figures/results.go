@@ -25,6 +25,10 @@ func (r results) read(path string) error {
 		if err := json.Unmarshal(text, &fields); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
+		calls, _ := fields["call_ms"].(map[string]any)
+		for name, value := range calls {
+			fields["call_ms."+name] = value
+		}
 		for field, value := range fields {
 			if number, ok := value.(float64); ok {
 				s := series{fmt.Sprint(fields["row"]), fmt.Sprint(fields["system"]), field}
