@@ -65,15 +65,15 @@ func (s *Service) timeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	if int64(wire.PeekVarint(encoded, responseTTL)) == -1 {
 		return answer, nil
 	}
-	ctx, cancelOwner := context.WithTimeout(ctx, s.topology.Timing().Of(2*timing.T))
+	bounded, cancelOwner := context.WithTimeout(ctx, s.topology.Timing().Of(2*timing.T))
 	defer cancelOwner()
 	var found *leasev1.Remaining
 	if noOwner == nil && answer.GetGrantedSequence() != 0 && time.Since(began) < s.topology.Timing().Of(earlyFor) {
-		found = awaitEarly(ctx, to, early)
+		found = awaitEarly(bounded, to, early)
 	}
 	ttl := found.GetRemainingTtlS()
 	if found.GetOutcome() != leasev1.Outcome_OUTCOME_RENEWED || found.GetGrantedSequence() != answer.GetGrantedSequence() {
-		if ttl, err = s.remaining(ctx, lease); err != nil || ttl == -1 {
+		if ttl, err = s.remaining(bounded, lease); err != nil || ttl == -1 {
 			return nil, err
 		}
 	}
