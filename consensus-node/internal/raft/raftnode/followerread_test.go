@@ -155,4 +155,9 @@ func TestTheLeaderDoesNotConfirmItsOwnRead(t *testing.T) {
 	read := c.read(1)
 	c.settle(among(1))
 	c.waits(read)
+
+	// Another member can forward a request that this one made as a follower.
+	own := []*raftpb.Entry{{Data: c.member(1).n.loop.reads.id(1)}}
+	c.deliver(&raftpb.Message{Type: raftpb.MsgReadIndex.Enum(), From: new(uint64(1)), To: new(uint64(1)), Entries: own})
+	require.Empty(t, c.settle(among()))
 }
