@@ -151,10 +151,15 @@ func watchFilters(t *testing.T, s *system) {
 }
 
 func watchFromTheFuture(t *testing.T, s *system) {
+	// The header has the writes of the same connection. grpc-proxy may use another connection for each call.
+	s = &system{Cluster: s.Cluster, client: s.ClientAt(t, s.Endpoints()[0]), oracle: s.oracle, front: s.front}
 	k := key(t, "k")
 	now := put(t, s, k, "0")
 	watch, r := created(t, s, k, clientv3.WithRev(now+3))
-	require.Equal(t, now, r.Header.Revision)
+	if s.front == "" || len(s.Cluster.Endpoints()) == 1 {
+		require.Equal(t, now, r.Header.Revision)
+	}
+	require.LessOrEqual(t, r.Header.Revision, now)
 	for i := range 4 {
 		put(t, s, k, fmt.Sprint(i+1))
 	}

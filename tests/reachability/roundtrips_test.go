@@ -214,6 +214,12 @@ func TestTheHeaderOfAResumedWatchHasTheProxysWrites(t *testing.T) {
 			require.Equal(t, put.Header.Revision, created.Header.Revision)
 			require.Equal(t, put.Header.ClusterId, created.Header.ClusterId)
 		}
+		if s.Name != "split" { // as in etcd, a member also reports the writes that it has applied for others
+			put, err := s.client(1).Put(ctx, "k", "")
+			require.NoError(t, err)
+			created := <-s.client(0).Watch(ctx, "other", clientv3.WithRev(1), clientv3.WithCreatedNotify())
+			require.Equal(t, put.Header.Revision, created.Header.Revision)
+		}
 	})
 }
 

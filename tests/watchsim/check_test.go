@@ -25,7 +25,7 @@ type watch struct {
 
 	// What follows is of the present stream.
 
-	asked      int64 // the head when it was asked for
+	asked      int64 // the least revision that its created response may have
 	start      int64
 	id         int64
 	header     int64

@@ -47,6 +47,8 @@ type session struct {
 	compacted map[int64]bool
 	// last is the response before: behind a fragment that is not the last comes the same watch, or clientv3 loses what comes.
 	last *pb.WatchResponse
+	// seen is the highest revision in the headers so far.
+	seen int64
 }
 
 func (c *client) run(ctx context.Context) {
@@ -143,6 +145,9 @@ func (c *client) once(ctx context.Context, proxy *proxyProcess) {
 func (s *session) create(w *watch) {
 	s.sends <- func() *pb.WatchRequest {
 		w.asked, w.header, w.parts, w.cancelling = s.client.sim.world.head(), 0, nil, false
+		if w.next > 0 { // such a watch is created before its read barrier
+			w.asked = s.seen
+		}
 		s.creating = append(s.creating, w)
 		request := &pb.WatchCreateRequest{
 			Key: []byte(w.key), RangeEnd: []byte(w.end), StartRevision: w.next, PrevKv: w.previous, Fragment: w.fragment, ProgressNotify: w.notify,
@@ -257,7 +262,7 @@ func (s *session) took(r *pb.WatchResponse) (*watch, error) {
 		s.client.sim.saw("fragments")
 	}
 	parted := s.last.GetFragment() && s.last.GetWatchId() != r.GetWatchId()
-	s.last = r
+	s.last, s.seen = r, max(s.seen, r.GetHeader().GetRevision())
 	switch {
 	case parted:
 		return w, fmt.Errorf("it came between the fragments of another watch: %v", r)

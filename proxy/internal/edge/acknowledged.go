@@ -36,8 +36,8 @@ func (e *Edge) acknowledge(revision int64) {
 }
 
 // KnownHeader returns the header for the created response of a watch that does not wait for a read barrier. It
-// includes every revision that this proxy has acknowledged. ok is false unless the proxy's barriers succeed, twice
-// a second, and its watches get events.
+// includes every revision that this proxy has acknowledged or its own node has applied. ok is false unless the
+// proxy's periodic barriers succeed and its watches get events.
 func (e *Edge) KnownHeader() (header wire.Header, ok bool) {
 	table, confirmed := e.config.Topology.Table(), e.config.Topology.Position().Revision
 	if condition, _ := e.config.Freshness.Condition(); condition != freshness.Current || confirmed == 0 {
@@ -45,7 +45,7 @@ func (e *Edge) KnownHeader() (header wire.Header, ok bool) {
 	}
 	return wire.Header{
 		ClusterID: table.ClusterID, MemberID: cmp.Or(table.Node(table.Own).ID, table.Leader), Term: table.Term,
-		Revision: max(confirmed, e.acknowledged.Load()),
+		Revision: max(confirmed, e.acknowledged.Load(), e.config.Calls.OwnRevision()),
 	}, table.HasLeader()
 }
 

@@ -5,6 +5,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
+	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // Taker is an optional interface of a connection to a node in the same process. It accepts calls
@@ -56,3 +57,18 @@ func (o *own) Cancel(id uint64) bool {
 
 // Withdraw returns true, because the call has already been sent.
 func (o *own) Withdraw(uint64) bool { return true }
+
+// OwnRevision returns the revision that the node in this process has applied. It does not wait, and returns 0
+// if there is no such node, or it does not follow the leader or cannot answer at once.
+func (c *Client) OwnRevision() int64 {
+	table := c.config.Topology.Table()
+	if table.Own == "" || !table.Node(table.Own).Follows {
+		return 0
+	}
+	var revision atomic.Int64
+	if o, ok := c.node(table.Own).(*own); ok {
+		call := &consensusv1.Call{Method: consensusv1.Method_METHOD_FENCE, Local: true, Credentials: access.Internal()}
+		o.taker.Take(call, func(_ *consensusv1.Call, answer *consensusv1.Answer) { revision.Store(answer.GetRevision()) })
+	}
+	return revision.Load()
+}

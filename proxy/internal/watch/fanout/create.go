@@ -19,7 +19,7 @@ func (cs *clientStream) createEarly(request *pb.WatchCreateRequest) bool {
 		return false
 	}
 	header, ok := cs.server.config.Known()
-	header.Revision = max(header.Revision, cs.raiseRevision(0))
+	header.Revision = max(header.Revision, cs.raiseRevision(0), cs.server.config.Hubs.known.Load())
 	return ok && cs.core.CreateEarly(request, header)
 }
 
