@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -17,6 +18,9 @@ import (
 func (cs *clientStream) createEarly(request *pb.WatchCreateRequest) bool {
 	if request.GetStartRevision() <= 0 || cs.server.config.Known == nil || !cs.guard.Current(cs.core.Rights()) {
 		return false
+	}
+	if cs.core.Rights() != nil && clients.IgnoresCancellations(cs.grpc.Context()) {
+		return false // if it has just lost the permission, only the end of the whole stream could show that later
 	}
 	header, ok := cs.server.config.Known()
 	header.Revision = max(header.Revision, cs.raiseRevision(0), cs.server.config.Hubs.known.Load())

@@ -169,3 +169,22 @@ func TestAPythonClientLosesItsStreamWithARevokedWatch(t *testing.T) {
 		})
 	}
 }
+
+// The barrier of the new watch shows that its permission was revoked. Cancelling it would end this client's stream.
+func TestAPythonClientKeepsItsWatchesIfANewOneIsRefused(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs("user-agent", "grpc-python")), t)
+		g.server.config.Known = func() (wire.Header, bool) { return wire.Header{Revision: 9}, true }
+		g.server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {
+			g.guard.rights.Store(&watch.Rights{Readable: access.Merge([]access.Range{{Key: "a"}, {Key: "b"}})})
+			return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
+		})
+		request := createRequest(t, "c")
+		request.GetCreateRequest().StartRevision = 5
+		g.requests <- request
+		refused := g.next()
+		require.True(t, refused.GetCreated() && refused.GetCanceled(), refused)
+		require.Nil(t, g.next())
+		require.Empty(t, g.ended)
+	})
+}
