@@ -42,7 +42,8 @@ func loneRows() (rows []row) {
 		}
 	}
 	resume := row{
-		name: "lone-resume", about: "1,000 watches with a start revision, one after another, at a follower 10 ms from the leader",
+		name:    "lone-resume",
+		about:   "1,000 watches with a start revision, one after another, at a follower 10 ms from the leader",
 		clients: 1, connections: 1, place: atSiteTwo, threeOnly: true,
 		relayed: true, roundTrip: 10 * time.Millisecond, load: idle, steps: resumeMany,
 	}

@@ -114,7 +114,7 @@ func TestRoundTrips(t *testing.T) {
 			for _, path := range []string{"/livez", "/health?serializable=true"} {
 				assert.InDelta(t, 0, s.trips(func(context.Context) (time.Duration, error) {
 					began := time.Now()
-					code, body := s.Get(t, s.ClientURL(name)+path)
+					code, body := s.Get(t, s.ClientURL(name)+path) //nolint:contextcheck // it has its own timeout
 					require.Equal(t, http.StatusOK, code, body)
 					return time.Since(began), nil
 				}), slack, "%s at %s", path, name)

@@ -38,7 +38,8 @@ func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv
 			return answer, err
 		}
 	}
-	return nil, status.Error(codes.Unavailable, "etcdserver: the lease was repeatedly revoked and granted during the request; retry")
+	return nil, status.Error(codes.Unavailable,
+		"etcdserver: the lease was repeatedly revoked and granted during the request; retry")
 }
 
 // timeToLive makes one attempt. It returns nil, nil if the lease ended between the two queries.

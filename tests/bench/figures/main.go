@@ -4,8 +4,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,14 +42,21 @@ func run(ctx context.Context, only string) error {
 			return fmt.Errorf("measure %s: %w", p.name, err)
 		}
 	}
-	measured := results{}
+	measured, all := results{}, tables()
 	for _, p := range parts() {
-		if err := measured.read(p.file(dir)); err != nil {
-			return fmt.Errorf("%w; run make figures ONLY=%s", err, p.name)
+		switch err := measured.read(p.file(dir)); {
+		case errors.Is(err, fs.ErrNotExist):
+			fmt.Printf("figures: the tables of %s are unchanged, because this version has not measured it\n", p.name)
+			for name, t := range all {
+				t.kept = t.kept || t.needs(p)
+				all[name] = t
+			}
+		case err != nil:
+			return err
 		}
 	}
 	for _, page := range []string{"README.md", "docs/performance.md"} {
-		if err := rewrite(page, tables(), measured); err != nil {
+		if err := rewrite(page, all, measured); err != nil {
 			return fmt.Errorf("%s: %w", page, err)
 		}
 	}

@@ -27,6 +27,8 @@ func parts() []part {
 	return []part{
 		{"calls", "put-1000-equal|range-1000", short},
 		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
+		{"one-client", "lone-(0|2)-.*|lone-resume.*", short},
+		{"one-client-far", "lone-50-.*", short + " -pin=false"},
 		{"replay", "replay-highest(-compressed)?", ""},
 		{"control-plane", "control-plane(-flood)?", ""}, // a shorter run would end before the first compaction
 		{"idle", "light-watch", "-warmup=6 -seconds=10"},
@@ -44,7 +46,14 @@ func parts() []part {
 func tables() map[string]table {
 	const systems = "Measure | etcd | Standalone | Split"
 	return map[string]table{
-		"readme": headlines(),
+		"readme":            headlines(),
+		"readme-one-client": oneClientHeadlines(),
+		"one-standalone":    oneClient(standalone),
+		"one-split":         oneClient(split),
+		"resume": {head: systems, lines: []line{
+			versus("Without auth", "lone-resume", "p50_ms", " ms"),
+			versus("With TLS and a token", "lone-resume-token", "p50_ms", " ms"),
+		}},
 		"calls": {head: systems + " | Compose", lines: []line{
 			versus("Puts per second", "put-1000-equal", rate, "", compose),
 			versus("p99 of a put", "put-1000-equal", p99, " ms", compose),

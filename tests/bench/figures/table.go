@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -14,6 +15,15 @@ type table struct {
 	head       string // the titles of the columns, separated by " | "
 	lines      []line
 	ratiosOnly bool
+	kept       bool // the page keeps the table that it has
+}
+
+// needs reports whether the table shows a result of the part.
+func (t table) needs(p part) bool {
+	rows := regexp.MustCompile("^(?:" + p.rows + ")$")
+	return slices.ContainsFunc(t.lines, func(l line) bool {
+		return slices.ContainsFunc(l.cells, func(c cell) bool { return rows.MatchString(c.value.row) })
+	})
 }
 
 // line is one line of a table. Columns beyond its cells stay empty.
@@ -41,6 +51,9 @@ func rewrite(path string, all map[string]table, measured results) error {
 		t, ok := all[name]
 		if !ok {
 			return fmt.Errorf("unknown table %q", name)
+		}
+		if t.kept {
+			continue
 		}
 		text, err := t.render(measured)
 		if err != nil {

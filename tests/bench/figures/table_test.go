@@ -22,8 +22,9 @@ func TestRewrite(t *testing.T) {
 {"row":"put","system":"standalone","ops_per_s":90000,"p99_ms":5}
 {"row":"put","system":"standalone","ops_per_s":17049,"p99_ms":5}
 {"row":"put","system":"standalone","ops_per_s":1,"p99_ms":5}
-{"row":"put","system":"split","ops_per_s":900,"p99_ms":2}
+{"row":"put","system":"split","ops_per_s":900,"p99_ms":2,"call_ms":{"get":3}}
 `)))
+	require.Equal(t, []float64{3}, measured[series{"put", split, "call_ms.get"}])
 	page := write(t, "Before\n<!-- make figures: t -->\nold\n<!-- end -->\nAfter\n")
 	with := func(lines ...line) map[string]table {
 		return map[string]table{"t": {head: "Measure | A | B | C | D", lines: lines}}
@@ -34,6 +35,11 @@ func TestRewrite(t *testing.T) {
 	err := rewrite(page, with(versus("Rate", "put", rate, "", compose)), measured)
 	require.EqualError(t, err, "row put has no ops_per_s for compose")
 	require.EqualError(t, rewrite(page, nil, measured), `unknown table "t"`)
+
+	unmeasured := table{lines: []line{versus("Rate", "get", rate, "")}, kept: true}
+	require.True(t, unmeasured.needs(part{rows: "put|get"}))
+	require.False(t, unmeasured.needs(part{rows: "put|ge"}))
+	require.NoError(t, rewrite(page, map[string]table{"t": unmeasured}, measured))
 
 	got, err := os.ReadFile(page)
 	require.NoError(t, err)

@@ -131,7 +131,8 @@ func TestARemovedLeaderConfirmsNothing(t *testing.T) {
 	leader := c.member(1)
 	require.NoError(t, leader.input(func() {
 		l := &leader.n.loop
-		l.setMembers(l.raw.ApplyConfChange(&raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(1))}))
+		removal := &raftpb.ConfChange{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(1))}
+		l.setMembers(l.raw.ApplyConfChange(removal))
 		l.stepPeer(requests[0])
 	}))
 	c.settle(among(1, 2))

@@ -1,0 +1,53 @@
+package main
+
+import "fmt"
+
+// oneClient returns the latency of each call of one client as a ratio to etcd's, by distance and by site.
+func oneClient(system string) table {
+	t := table{head: "Call | 0 ms, L | 0 ms, F | 2 ms, L | 2 ms, F | 50 ms, L | 50 ms, F", ratiosOnly: true}
+	for _, call := range [][2]string{
+		{"put", "Put"},
+		{"event", "Put, until its event"},
+		{"get", "Get"},
+		{"list", "List"},
+		{"members", "Member list"},
+		{"update", "Get, then a conditional update"},
+		{"lock", "Handing over a lock"},
+		{"resume", "Watch from a revision"},
+		{"watch", "Watch from now"},
+		{"progress", "Progress request"},
+		{"status", "Status"},
+		{"grant", "Grant"},
+		{"session", "Grant and first keepalive"},
+		{"ttl", "Time to live"},
+		{"revoke", "Revoke"},
+	} {
+		l := line{label: call[1]}
+		for _, ms := range []int{0, 2, 50} {
+			for _, site := range []string{"leader", "follower"} {
+				row, field := fmt.Sprintf("lone-%d-%s", ms, site), "call_ms."+call[0]
+				l.cells = append(l.cells, cell{series{row, system, field}, series{row, etcd, field}})
+			}
+		}
+		t.lines = append(t.lines, l)
+	}
+	return t
+}
+
+// oneClientHeadlines returns the README's table for one client. Its last line is the worst call.
+func oneClientHeadlines() table {
+	const row = "lone-2-follower"
+	lines := []line{
+		versus("Put", row, "call_ms.put", ""),
+		versus("Get", row, "call_ms.get", ""),
+		versus("Get, then a conditional update", row, "call_ms.update", ""),
+		versus("Handing over a lock", row, "call_ms.lock", ""),
+		versus("Resuming 1,000 watches, with members 10 ms apart", "lone-resume", "p50_ms", ""),
+		versus("Creating a watch from now, which asks a quorum", row, "call_ms.watch", ""),
+	}
+	for i := range lines {
+		lines[i].cells = lines[i].cells[1:]
+	}
+	const head = "Latency of one client at a follower, 2 ms from the leader | Standalone | Split"
+	return table{head: head, lines: lines, ratiosOnly: true}
+}
