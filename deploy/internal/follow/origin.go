@@ -19,8 +19,9 @@ type Origin struct {
 	// Generations holds the source's own generation, the one from which it was restored, and the one that it has
 	// copied as a standby or the target of a migration. An unknown one is 0.
 	Generations []uint64
-	// BeganEmpty is set if every revision is known to have been written in the source's own generation.
-	BeganEmpty bool
+	// Inherited is an upper bound on the revisions that the source's own generation did not write. It is 1 if
+	// the source is known to have begun empty.
+	Inherited int64
 }
 
 // predecessorKey is the row of schema.OwnMeta in which a restore records the generation of its snapshot.
@@ -32,7 +33,7 @@ func (s *Source) Origin(ctx context.Context, snapshot *Snapshot) (Origin, error)
 	if generation == nil {
 		return Origin{}, nil
 	}
-	origin := Origin{Generations: []uint64{*generation}}
+	origin := Origin{Generations: []uint64{*generation}, Inherited: snapshot.Revision}
 	err := ViewDatabase(snapshot.File, func(tx *bbolt.Tx) error {
 		for _, row := range readRows(tx, schema.OwnMeta) {
 			if string(row.Key) == predecessorKey && len(row.Value) == 8 {
@@ -56,6 +57,9 @@ func (s *Source) Origin(ctx context.Context, snapshot *Snapshot) (Origin, error)
 	if status.Code(err) == codes.Unimplemented {
 		return origin, nil
 	}
-	origin.BeganEmpty = then.GetMaxRevision() == 1
+	// A compaction drops the times of older revisions, so any other bound below it only shows where the times begin.
+	if bound := then.GetMaxRevision(); bound == 1 || bound >= snapshot.CompactRevision {
+		origin.Inherited = min(origin.Inherited, bound)
+	}
 	return origin, err
 }

@@ -96,6 +96,7 @@ func (e *Exporter) compare(ctx context.Context, c replay.Comparison) (result err
 // checkOwner returns an error if a snapshot must not begin a timeline, because the bucket belongs to an
 // unrelated cluster. Retention would delete that cluster's backup. The active instance takes over
 // nothing: the cluster at its endpoints was replaced. After a compaction, confirm has already compared the two.
+// For etcd that shows only that nothing contradicts the backup, but its own cluster may have replaced every key.
 func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error {
 	if at := s.log.at; at.own || at.broken == segment.First || at.broken == segment.Compacted {
 		return nil
@@ -106,12 +107,18 @@ func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error 
 	}
 	replayer := &replay.Replayer{Archive: s.Archive, Logger: s.Logger, Reporter: s.Reporter}
 	var owner uint64
+	var superseded error
 	err = s.retry(ctx, "compare the backup with a snapshot", false, func(ctx context.Context) (err error) {
 		owner, err = replayer.UnrelatedOwner(ctx, first, origin, s.Source.TempDir)
+		if errors.Is(err, replay.ErrSuperseded) {
+			superseded, err = err, nil
+		}
 		return err
 	})
 	const advice = "check --endpoints, or pass another bucket or prefix as --to"
 	switch {
+	case superseded != nil:
+		return fmt.Errorf("%w: %s", superseded, advice)
 	case err != nil || owner == 0:
 		return err
 	case owner == first.ClusterID:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -13,9 +14,12 @@ import (
 	"github.com/holdfastdb/holdfast/internal/scratch"
 )
 
+// ErrSuperseded means that a cluster has written to the archive, but that another has replaced it since.
+var ErrSuperseded = errors.New("this cluster was replaced by a promotion or a restore")
+
 // UnrelatedOwner returns the ID of the cluster whose backup the archive holds. It returns 0 instead if the archive has
 // no writes, or if the snapshot's cluster continues a timeline: its origin has that generation, or its keys
-// descend from the timeline's. An equal cluster ID proves nothing, because one configuration always gives the same.
+// come from the timeline's. An equal cluster ID proves nothing, because one configuration always gives the same.
 func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origin follow.Origin, tempDir string,
 ) (owner uint64, _ error) {
 	timelines, err := r.Archive.Timelines(ctx)
@@ -29,10 +33,24 @@ func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origi
 	}
 	generations := make([]uint64, len(ends))
 	for i, e := range ends {
-		generations[i], err = r.generationOf(ctx, e.timeline)
-		if err != nil || generations[i] != 0 && slices.Contains(origin.Generations, generations[i]) {
+		if generations[i], err = r.generationOf(ctx, e.timeline); err != nil {
 			return 0, err
 		}
+	}
+	var own uint64
+	if s.Generation != nil {
+		own = *s.Generation
+	}
+	related := func(g uint64) bool { return g != 0 && slices.Contains(origin.Generations, g) }
+	// A forced promotion raises the revision. A standby, or the target of an aborted migration, is never ahead
+	// of its source, which may therefore take the bucket back.
+	if last := len(ends) - 1; own != 0 && slices.Contains(generations, own) && !related(generations[last]) &&
+		ends[last].LastRevision > s.Revision {
+		return 0, fmt.Errorf("%w: the bucket continues with cluster %x, at revision %d of timeline %d",
+			ErrSuperseded, ends[last].ClusterID, ends[last].LastRevision, ends[last].timeline.ID)
+	}
+	if slices.ContainsFunc(generations, related) {
+		return 0, nil
 	}
 	oldest, err := oldestPut(s)
 	if err != nil {
@@ -40,11 +58,13 @@ func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origi
 	}
 	for i, e := range slices.Backward(ends) {
 		owner = cmp.Or(owner, e.ClusterID)
-		// A cluster that began empty has only its own writes, even if a script has made the same ones on both.
-		if generations[i] != 0 && origin.BeganEmpty {
-			continue
+		var descends bool
+		if generations[i] != 0 && own != 0 {
+			descends, err = r.inherits(ctx, s, min(origin.Inherited, e.LastRevision), e, tempDir)
+		} else {
+			descends, err = r.descendsFromTimeline(ctx, s, oldest, e, tempDir)
 		}
-		switch descends, err := r.descendsFromTimeline(ctx, s, oldest, e, tempDir); {
+		switch {
 		case descends, err != nil && !archive.IsFault(err):
 			return 0, err
 		case err != nil && generations[i] == 0 && e.ClusterID == s.ClusterID:
@@ -64,6 +84,18 @@ func (r *Replayer) generationOf(ctx context.Context, t archive.Timeline) (uint64
 		return 0, err
 	}
 	return *segment.Generation, nil
+}
+
+// inherits reports whether a snapshot has exactly the keys that a timeline had at a revision since its newest
+// snapshot. That recognizes a cluster whose origin lacks the timeline's generation, after --force-new-cluster or a
+// second restore. Some equal keys are not enough, because a script may have written them to both clusters.
+func (r *Replayer) inherits(ctx context.Context, s *follow.Snapshot, revision int64, e end, tempDir string,
+) (bool, error) {
+	if revision < e.FirstRevision {
+		return false, nil
+	}
+	then, now, err := r.keyspaces(ctx, s, Target{Timeline: e.timeline.ID, Revision: revision}, tempDir)
+	return err == nil && len(then.keys) > 0 && then.hash == now.hash, err
 }
 
 // descendsFromTimeline reports whether a snapshot, whose oldest value has the given revision, descends from a
@@ -109,19 +141,7 @@ func oldestPut(s *follow.Snapshot) (revision int64, _ error) {
 
 // descends reports whether a snapshot's keys can follow from those of a target, and include one of them.
 func (r *Replayer) descends(ctx context.Context, s *follow.Snapshot, from Target, tempDir string) (bool, error) {
-	file, err := scratch.Create(tempDir)
-	if err != nil {
-		return false, err
-	}
-	defer file.Close()
-	if _, err := r.build(ctx, from, file); err != nil {
-		return false, err
-	}
-	then, err := readKeyspace(file, from.Revision)
-	if err != nil {
-		return false, err
-	}
-	now, err := readKeyspace(s.File, max(from.Revision, s.CompactRevision))
+	then, now, err := r.keyspaces(ctx, s, from, tempDir)
 	if err != nil {
 		return false, err
 	}
@@ -131,4 +151,23 @@ func (r *Replayer) descends(ctx context.Context, s *follow.Snapshot, from Target
 		}
 	}
 	return false, nil
+}
+
+// keyspaces returns the keys of a target, and those of a snapshot at the same revision or, if that is compacted, at
+// the first one that it has.
+func (r *Replayer) keyspaces(ctx context.Context, s *follow.Snapshot, at Target, tempDir string,
+) (then, now *keyspace, _ error) {
+	file, err := scratch.Create(tempDir)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer file.Close()
+	if _, err := r.build(ctx, at, file); err != nil {
+		return nil, nil, err
+	}
+	if then, err = readKeyspace(file, at.Revision); err != nil {
+		return nil, nil, err
+	}
+	now, err = readKeyspace(s.File, max(at.Revision, s.CompactRevision))
+	return then, now, err
 }
