@@ -70,7 +70,7 @@ type Instance struct {
 	config    *Config
 	nodes     *nodeclient.Client
 	service   *server.Service
-	rollbacks rollback.Detector
+	rollbacks *rollback.Detector
 }
 
 // New returns an instance that is not running or listening yet. Errors are of kind failure.Config.
@@ -108,7 +108,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics), Memory: deps.Memory,
 	})
-	i.rollbacks = rollback.Detector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
+	i.rollbacks = &rollback.Detector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
 	return i, nil
 }
 
