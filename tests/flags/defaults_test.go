@@ -75,8 +75,57 @@ func TestEarlierDataDirectoryStillOpens(t *testing.T) {
 	require.NotContains(t, s.process.Output(), "ignoring another directory")
 
 	require.EqualValues(t, 1, s.visit("etcd"))
-	require.EqualValues(t, 3, s.visit(asEtcd))
+	s.refusesToChoose()
+	require.EqualValues(t, 3, s.visit("holdfast"))
+	require.EqualValues(t, 4, s.visit(asEtcd))
 	require.Regexp(t, `ignoring another directory that has data.*"path":"m1.etcd"`, s.process.Output())
+}
+
+// refusesToChoose checks that a start without --data-dir fails, because two directories have data.
+func (s *server) refusesToChoose() {
+	s.t.Helper()
+	p := s.launch(asEtcd, append(asFlags(s.urls()), "--name=m1")...)
+	require.Equal(s.t, 1, p.ExitCode(s.t))
+	require.Regexp(s.t, `both m1.holdfast and m1.etcd have data.*set --data-dir`, p.Output())
+}
+
+// restore runs a program's snapshot restore on the database of a data directory.
+func (s *server) restore(program, from string, flags ...string) *launch.Process {
+	s.t.Helper()
+	return s.launch(program, append([]string{
+		"snapshot", "restore", filepath.Join(from, "member", "snap", "db"), "--skip-hash-check", "--name=m1",
+		"--initial-cluster=m1=" + s.peerURL(), "--initial-advertise-peer-urls=" + s.peerURL(),
+	}, flags...)...)
+}
+
+func TestRestoreDoesNotHideTheDefaultDirectory(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	require.EqualValues(t, 1, s.visit(asEtcd))
+	refused := s.restore("holdfast", "m1.etcd")
+	require.Equal(t, 1, refused.ExitCode(t))
+	require.Contains(t, refused.Output(), "m1.etcd holds a member")
+	require.EqualValues(t, 2, s.visit(asEtcd))
+
+	require.Zero(t, s.restore("holdfast", "m1.etcd", "--data-dir=m1.holdfast").ExitCode(t))
+	s.refusesToChoose()
+}
+
+func TestRestoreOfEtcdutlIsNotPassedOver(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	require.EqualValues(t, 1, s.visit("holdfast"))
+	require.Zero(t, s.restore("etcdutl", "m1.holdfast").ExitCode(t))
+	s.refusesToChoose()
+}
+
+func TestConvertedCopyOpensBesideTheDataOfEtcd(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	require.EqualValues(t, 1, s.visit("etcd"))
+	s.output("holdfast", "migrate", "data-dir", "--from=m1.etcd", "--data-dir=m1.holdfast")
+	require.EqualValues(t, 2, s.visit(asEtcd))
+	require.EqualValues(t, 3, s.visit(asEtcd))
 }
 
 func TestDataOfEtcdIsRefusedUnderItsName(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd")...))
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdutl")...))
 }
 
 const timeout = 30 * time.Second

@@ -2,12 +2,14 @@ package standalone
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -33,6 +35,22 @@ var inImage = sync.OnceValue(func() bool {
 	return err == nil && dir == imageWorkDir && exists(imageMarker)
 })
 
+// workDirMounted reports whether the image's working directory is on a volume.
+var workDirMounted = sync.OnceValue(func() bool {
+	mounts, _ := os.ReadFile("/proc/self/mounts") // without the list, no volume is known
+	return isMounted(imageWorkDir, string(mounts))
+})
+
+// isMounted reports whether a list in the format of fstab has a mount at dir or above it, other than the root.
+func isMounted(dir, mounts string) bool {
+	for line := range strings.Lines(mounts) {
+		if fields := strings.Fields(line); len(fields) > 1 && strings.HasPrefix(dir+"/", fields[1]+"/") {
+			return true
+		}
+	}
+	return false
+}
+
 // exists reports whether there may be a file at path. A path that cannot be checked counts, so that the error is
 // reported when the file is opened.
 func exists(path string) bool {
@@ -41,12 +59,16 @@ func exists(path string) bool {
 }
 
 // onlyInRoot reports whether a relative path begins with a name that exists in the root directory, and not in the
-// image's working directory. The user has then mounted something for it.
+// image's working directory. The user has then mounted something for it. If the working directory is on a volume,
+// only the whole path counts.
 func onlyInRoot(path string) bool {
 	if path == "" || filepath.IsAbs(path) {
 		return false
 	}
 	top, _, _ := strings.Cut(filepath.Join("/", path)[1:], "/")
+	if workDirMounted() {
+		top = path
+	}
 	return exists("/"+top) && !exists(filepath.Join(imageWorkDir, top))
 }
 
@@ -87,11 +109,7 @@ func (s *settings) chooseInImage(paths []string) error {
 	if s.node.DataDir == "" {
 		candidates = append(candidates, bitnamiData)
 	}
-	onVolume := func(path string) bool { // the image itself has neither the path nor its parent
-		parent := filepath.Dir(path)
-		return exists(path) || parent != "/" && parent != imageWorkDir && exists(parent)
-	}
-	s.node.DataDir, s.ignoredDataDirs = chooseAmong(candidates, onVolume)
+	s.node.DataDir, s.ignoredDataDirs = chooseAmong(candidates, onVolume(imageWorkDir, workDirMounted()))
 
 	forRoot := !filepath.IsAbs(paths[0]) && slices.Contains(below("/", paths), s.node.DataDir)
 	s.flags.Flags().VisitAll(func(f *pflag.Flag) {
@@ -106,6 +124,18 @@ func (s *settings) chooseInImage(paths []string) error {
 		return failure.Wrap(failure.Config, "cannot change to the root directory", err)
 	}
 	return nil
+}
+
+// onVolume returns a function that reports whether the user has mounted a volume for a path. mounted means that
+// workDir is on one.
+func onVolume(workDir string, mounted bool) func(string) bool {
+	return func(path string) bool {
+		if mounted {
+			return strings.HasPrefix(path+"/", workDir+"/")
+		}
+		parent := filepath.Dir(path)
+		return exists(path) || parent != "/" && parent != workDir && exists(parent)
+	}
 }
 
 func below(dir string, paths []string) (joined []string) {
@@ -128,7 +158,37 @@ func chooseAmong(candidates []string, prepared func(string) bool) (chosen string
 		return candidates[max(0, slices.IndexFunc(candidates, prepared))], nil
 	}
 	// NAME.holdfast is the one that 0.7 opened, and the usual target when NAME.etcd is converted into a copy.
-	i := max(0, slices.IndexFunc(filled, func(path string) bool { return filepath.Ext(path) == ".holdfast" }))
-	chosen = filled[i]
-	return chosen, slices.Delete(filled, i, i+1)
+	preferred := slices.DeleteFunc(slices.Clone(filled), func(path string) bool { return !hasOwnName(path) })
+	if len(preferred) == 0 {
+		preferred = filled
+	}
+	chosen = slices.MaxFunc(preferred, func(a, b string) int { return lastWritten(a).Compare(lastWritten(b)) })
+	return chosen, slices.DeleteFunc(filled, func(path string) bool { return path == chosen })
+}
+
+// checkIgnored returns an error unless the chosen data directory has evidently succeeded the ignored one: it was
+// written later, and either a member has run in it, or it is NAME.holdfast and the other has only etcd's data.
+// That is so wherever 0.7 has served beside another directory.
+func checkIgnored(chosen, ignored string) error {
+	succeeds := hasRun(chosen) || hasOwnName(chosen) && !hasRun(ignored)
+	if succeeds && !lastWritten(ignored).After(lastWritten(chosen)) {
+		return nil
+	}
+	return failure.New(failure.Config, fmt.Sprintf(
+		"both %s and %s have data: set --data-dir to the full path of the one to use, or move the other away",
+		chosen, ignored))
+}
+
+func hasOwnName(dir string) bool { return filepath.Ext(dir) == ".holdfast" }
+
+// hasRun reports whether a Holdfast member has started in a data directory.
+func hasRun(dir string) bool { return exists(filepath.Join(dir, "member", "token")) }
+
+// lastWritten returns when the database of a data directory last changed, or the zero time if that is unknown.
+func lastWritten(dir string) time.Time {
+	info, err := os.Stat(filepath.Join(dir, "member", "snap", "db"))
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
 }

@@ -33,6 +33,9 @@ import (
 // run runs all four services as one group, starting the node first and the proxy last.
 func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc) error {
 	for _, path := range s.ignoredDataDirs {
+		if err := checkIgnored(s.node.DataDir, path); err != nil {
+			return err
+		}
 		p.Logger.Warn("ignoring another directory that has data: set --data-dir to its full path to use it",
 			"path", path, "data_dir", s.node.DataDir)
 	}
