@@ -48,6 +48,12 @@ func (d discovery) checkPlace(ctx context.Context, s stored) (moved bool, _ erro
 	if !slices.ContainsFunc(s.members, member.Member.HasRun) { // without a generation, equal IDs prove nothing
 		return false, nil
 	}
+	// A lone member whose flags name no peer URL has recorded the address of its first start. As in etcd, its copy is
+	// a separate cluster: it has no peer to mislead. peers.Prober repeats the check once it has one.
+	standard := []string{DefaultPeerURL}
+	if len(p.others) == 0 && sameURLs(d.PeerURLs.Strings(), standard) && !sameURLs(self.PeerURLs, standard) {
+		return false, nil
+	}
 	const share = 5 // of an election timeout, which a silent peer adds to the start; peers.Locator repeats the check
 	brief, cancel := context.WithTimeout(ctx, d.Election/share)
 	defer cancel()
