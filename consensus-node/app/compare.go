@@ -18,7 +18,9 @@ func (n *Node) buildComparisons() {
 	recheck := func() { offer(n.damaged, struct{}{}) }
 	n.hashChecker = peers.NewHashChecker(&peers.HashChecker{MemberID: n.memberID, Dir: n.dir, Settle: n.cfg.election(), Log: n.log, Changed: recheck})
 	n.verifier = consistency.NewVerifier(&consistency.Verifier{Dir: n.dir, Replace: n.cfg.auto.Enabled, Log: n.log, Changed: recheck})
-	n.prober = peers.NewProber(&peers.Prober{Copied: n.cfg.flags().Copied, Changed: n.registry.Changed}, n.cfg.initialPeerURLs())
+	n.prober = peers.NewProber(&peers.Prober{
+		Copied: n.cfg.flags().Copied, Changed: n.registry.Changed, Token: n.cfg.InitialToken,
+	}, n.cfg.initialPeerURLs())
 }
 
 func (n *Node) comparisonParts() []lifecycle.Part {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-const formedAnother = "has started without its data and formed another cluster"
+const formedAnother = "formed another cluster"
 
 // grownFromFirst returns a running cluster that grew as under kubeadm, so that its first member lists only itself.
 func grownFromFirst(t *testing.T, split bool) (c *cluster, first *process) {
@@ -220,5 +220,75 @@ func TestALoneMemberIsNotStoppedByAMistypedMemberAdd(t *testing.T) {
 			return err
 		})
 		staysHealthy(t, other.members[0])
+	})
+}
+
+// A lone member has the address of a stopped cluster's first member, and then the rest of that cluster returns.
+func TestAnotherMemberAtTheSameURLIsNotStopped(t *testing.T) {
+	t.Parallel()
+	for _, differs := range []string{"name", "token", "token of a restored cluster", "release"} {
+		sim.Run(t, differs, func(t *testing.T) {
+			c, lone := grownFromFirst(t, false)
+			stopAll(c.members...)
+			if database := lone.database(); differs == "token of a restored cluster" {
+				for _, m := range c.members[1:] {
+					m.restoreInto(c, database)
+				}
+			}
+			lone.data = filepath.Join(t.TempDir(), "lone")
+			if differs == "name" {
+				lone.flags = []string{"--name=other", "--initial-cluster=other=" + lone.peerURL()}
+			} else if differs != "release" {
+				lone.flags = append(lone.flags, "--initial-cluster-token=other")
+			}
+			c.start(lone)
+			if lone.stop(); differs == "release" { // 0.7 did not write this file
+				require.NoError(t, os.RemoveAll(filepath.Join(lone.data, "member", "founded")))
+			}
+			c.start(lone)
+			c.launch(c.members[1:]...)
+			c.members[1].await(ready)
+			lone.keepsRunning()
+		})
+	}
+}
+
+func TestAWipedFirstMemberStopsAfterARestart(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		stopAll(c.members[1:]...)
+		first.wipe()
+		c.start(first)
+		c.start(first.stop())
+		c.launch(c.members[1:]...)
+		first.yields()
+	})
+}
+
+// The steps are taken in the printed order, and a supervisor that was not stopped starts the member after each.
+func TestTheAdviceForAWipedFirstMemberWorks(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		id, client := first.id(), c.members[1].client()
+		first.wipe()
+		c.launch(first)
+		first.yields()
+		require.Regexp(t, `only copy of.*stop any supervisor.*member remove.*member add.*`+
+			`--initial-cluster-state=existing.*only then move`, first.run.Output())
+		for _, step := range []func(context.Context) error{
+			func(ctx context.Context) error { _, err := client.MemberRemove(ctx, id); return err },
+			func(ctx context.Context) error {
+				_, err := client.MemberAdd(ctx, []string{first.peerURL()})
+				return err
+			},
+			func(context.Context) error { first.flags = []string{"--initial-cluster-state=existing"}; return nil },
+		} {
+			harness.Await(t, step)
+			c.launch(first)
+			first.yields()
+		}
+		require.NoError(t, os.RemoveAll(filepath.Join(first.data, "member")))
+		c.start(first)
+		c.works()
 	})
 }

@@ -79,6 +79,9 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	if err == nil {
 		err = d.identify(opts.Member)
 	}
+	if err == nil && len(d.Bootstrap) > 0 {
+		err = dir.recordFounded()
+	}
 	if err == nil && opts.Force { // do not change the log of a member that then cannot start
 		if _, err = d.Store.VerifySkipped(context.Background()); err != nil {
 			err = dir.openError("database", err)

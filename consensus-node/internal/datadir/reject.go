@@ -20,6 +20,18 @@ var errRejected = errors.New("keep the data directory until you no longer need i
 
 func (d Dir) rejectedPath() string { return filepath.Join(d.Path, "member", "rejected") }
 func (d Dir) disownedPath() string { return filepath.Join(d.Path, "member", "disowned") }
+func (d Dir) foundedPath() string  { return filepath.Join(d.Path, "member", "founded") }
+
+// Founded reports whether the member began a new cluster in this directory under a release that has Disown.
+func (d Dir) Founded() bool { return exists(d.foundedPath()) }
+
+// recordFounded makes Founded true. Call it before the first entries are written.
+func (d Dir) recordFounded() error {
+	if err := d.record(d.foundedPath(), "this member began a new cluster here", nil); err != nil {
+		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
+	}
+	return nil
+}
 
 // Reject records that the member must not run on this data, and returns the error with which it exits. The record
 // is needed because only some states of the cluster reveal the cause, and a restart could miss them.
@@ -48,10 +60,14 @@ func (d Dir) disowned(cause string) error {
 	if d.WALDir != "" {
 		paths += " and the files in " + d.WALDir
 	}
-	return refuse("%s: move away %s, with any writes that it has accepted since. Then put its data back; or run "+
-		`"etcdctl member remove" and "etcdctl member add" on that cluster, and start it with the settings that the `+
-		"latter prints. To keep this as a separate cluster instead, remove it there and use --force-new-cluster",
-		cause, paths)
+	// The data is moved last: an empty member with the old flags would form a cluster again.
+	return refuse("%s. The only copy of every write that this member has accepted since then is in %s: "+
+		"if it returns to that cluster, clients lose those writes. First stop any supervisor that restarts it. "+
+		`To keep its data as a separate cluster, run "etcdctl member remove" on the running cluster, and start `+
+		"this member once with --force-new-cluster. To return with its earlier data, put that in place of these "+
+		`files. To return without, run "etcdctl member remove" and "etcdctl member add" on the running cluster, `+
+		"give this member the printed settings, including --initial-cluster-state=existing, and only then move "+
+		"these files away and start it", cause, paths)
 }
 
 func (d Dir) rejection(cause string) error {

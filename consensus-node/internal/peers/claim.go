@@ -16,10 +16,12 @@ import (
 type side struct {
 	*peerv1.InspectResponse
 	members []member.Member
+	// token is the --initial-cluster-token with which the member runs, or "" if it is unknown.
+	token string
 }
 
 func sideOf(described *peerv1.InspectResponse, topology *consensusv1.Topology) side {
-	return side{described, MembersOf(topology)}
+	return side{InspectResponse: described, members: MembersOf(topology)}
 }
 
 // MembersOf returns the member list of a topology.
@@ -45,13 +47,16 @@ func claimed(cluster, stray side) uint64 {
 	case len(stray.members) >= len(cluster.members): // it may be a deliberate successor; two never stop each other
 		return 0
 	}
-	self := stray.members[own]
+	self, sameCluster := stray.members[own], cluster.GetClusterId() == stray.GetClusterId()
+	// The stray's IDs derive from its token. A restore can give the cluster other IDs than its members' flags do.
+	sameToken := sameCluster || cluster.token != "" && member.InitialID(self.PeerURLs, cluster.token) == self.ID
 	for _, m := range cluster.members {
 		// URLs are compared as text, because a stale name can resolve to any address.
 		atAddress := slices.ContainsFunc(m.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
-		// A restore can change the cluster ID. A cluster that was started empty around the stray has no claim to it.
-		byName := m.Name == self.Name && (m.HasRun() || cluster.GetOrigin() == peerv1.Origin_ORIGIN_RESTORED)
-		if atAddress && (byName || cluster.GetClusterId() == stray.GetClusterId()) {
+		// A cluster that was started empty around the stray has no claim to it. An added member has no name yet.
+		sameName := m.Name == self.Name && (m.HasRun() || cluster.GetOrigin() == peerv1.Origin_ORIGIN_RESTORED) ||
+			sameCluster && (m.Name == self.Name || m.Name == "")
+		if atAddress && sameName && (sameToken || m.ID == self.ID) {
 			return m.ID
 		}
 	}
@@ -87,11 +92,12 @@ func (c Client) claim(ctx context.Context, url string, claim *peerv1.Claim) {
 	})
 }
 
-// Claimed makes Run stop this member, if the claim is about its generation and that has started empty.
+// Claimed makes Run stop this member, if the claim is about its generation and that has started empty. Data that
+// an earlier release began is exempt, because it may have been in use beside the other cluster for any time.
 func (p *Prober) Claimed(claim *peerv1.Claim) {
 	own := p.Reconciler.Describe()
 	if own.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY || own.GetGeneration() == 0 ||
-		own.GetGeneration() != claim.GetGeneration() {
+		own.GetGeneration() != claim.GetGeneration() || !p.Reconciler.Tracker.Dir.Founded() {
 		return
 	}
 	select {
@@ -104,6 +110,7 @@ func (p *Prober) Claimed(claim *peerv1.Claim) {
 func (p *Prober) yield(claim *peerv1.Claim) error {
 	t, leader := p.Reconciler.Tracker, claim.GetLeader()
 	return t.Dir.Disown(fmt.Sprintf(
-		"member %x (%s) of the running cluster %x (leader at %q) has started without its data and formed another cluster",
-		claim.GetMemberId(), t.Self.GetName(), leader.GetClusterId(), leader.GetLeaderUrls()))
+		"this member (%s) once started empty and formed another cluster than the running cluster %x (leader at %q), "+
+			"which lists its peer URL for member %x",
+		t.Self.GetName(), leader.GetClusterId(), leader.GetLeaderUrls(), claim.GetMemberId()))
 }

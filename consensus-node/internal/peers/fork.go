@@ -72,7 +72,7 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	if err != nil {
 		return answer{incomplete: true}
 	}
-	p.settleClaim(ctx, to.url, side{own, list.Members()}, sideOf(theirs, topology))
+	p.settleClaim(ctx, to.url, side{own, list.Members(), p.Token}, sideOf(theirs, topology))
 	if got.theirs, got.relation = theirs, unrelated; !isFork(ctx, to, self, own, theirs, topology) {
 		return got
 	}

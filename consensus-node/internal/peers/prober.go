@@ -37,6 +37,8 @@ type Prober struct {
 	Copied func(memberID uint64, peerURLs []string) error
 	// Changed is called when the Findings have changed.
 	Changed func()
+	// Token is --initial-cluster-token.
+	Token string
 
 	findings atomic.Pointer[Findings]
 	// locating is set while checkOwn runs, and only that call uses ownURLs, which have been found to lead to this process.
