@@ -21,6 +21,7 @@ type Client struct {
 
 	mu        sync.Mutex
 	endpoints []cluster.Endpoint
+	reports   map[string]*consensusv1.Topology
 	preferred string
 	// leader is the last one that was reported, with its term and address.
 	leader leader
@@ -56,7 +57,7 @@ func New(config cluster.Config) *Client {
 func (t *Client) follow(state *cluster.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.endpoints = state.Endpoints
+	t.endpoints, t.reports = state.Endpoints, state.Reports
 	if now := (leader{state.Leader, state.Term, state.Member(state.Leader).Address}); now != t.leader && now.address != "" {
 		t.leader, t.preferred = now, now.address
 		for asking := range t.asked {
@@ -157,10 +158,19 @@ func (t *Client) Blame(node Node) {
 	}
 }
 
-// next prefers the address after the preferred one; the caller holds the lock.
+// next prefers the next address at which a node of this cluster reports, or else simply the next. Another cluster can
+// answer at a listed address, and accepts the calls while this one has no generation yet, as after a restore.
+// The caller holds the lock.
 func (t *Client) next() {
+	after := t.position() + 1
+	for i := range t.endpoints {
+		if address := t.endpoints[(after+i)%len(t.endpoints)].Address; t.reports[address] != nil {
+			t.preferred = address
+			return
+		}
+	}
 	if len(t.endpoints) > 0 {
-		t.preferred = t.endpoints[(t.position()+1)%len(t.endpoints)].Address
+		t.preferred = t.endpoints[after%len(t.endpoints)].Address
 	}
 }
 
