@@ -184,7 +184,9 @@ func watchCompacted(t *testing.T, s *system) {
 	// The compact revision can be watched, but its events have no previous values. Values written
 	// at that revision are still returned as the previous values of later events.
 	after := put(t, s, k, "3")
-	events := collect(t, s.client.Watch(bounded(t), k, clientv3.WithRev(last), clientv3.WithPrevKV()), 2)
+	// This range has only k. grpc-proxy can merge a watch of the same range into the compacted one, which gets no events.
+	watch = s.client.Watch(bounded(t), k, clientv3.WithRange(k+"\x00"), clientv3.WithRev(last), clientv3.WithPrevKV())
+	events := collect(t, watch, 2)
 	require.Equal(t, last, events[0].Kv.ModRevision)
 	require.Nil(t, events[0].PrevKv)
 	require.Equal(t, after, events[1].Kv.ModRevision)

@@ -247,7 +247,12 @@ func TestAnotherMemberAtTheSameURLIsNotStopped(t *testing.T) {
 			}
 			c.start(lone)
 			c.launch(c.members[1:]...)
-			c.members[1].await(ready)
+			if differs == "token of a restored cluster" {
+				// It is not ready while an initial member runs in another cluster, but its leader looks for that one.
+				c.members[1].await(`"msg":"leader changed"`)
+			} else {
+				c.members[1].await(ready)
+			}
 			lone.keepsRunning()
 		})
 	}

@@ -137,7 +137,8 @@ func (c *Client) handOver(ctx context.Context, timed timer) (err error) {
 	}
 	locked := make(chan error, 1)
 	go func() { locked <- mutexes[1].Lock(ctx) }()
-	const catchUp = 100 * time.Millisecond                       // etcd serves a new watch from a past revision only this often
+	// etcd serves a new watch from a past revision only this often.
+	const catchUp = 100 * time.Millisecond
 	if err := clock.Pause(ctx, 3*c.settle+catchUp); err != nil { // for its write, its read and its watch
 		return err
 	}
