@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
@@ -170,6 +171,8 @@ type Watch struct {
 	start int64
 	// sentRevision is the highest header revision sent for this watch.
 	sentRevision int64
+	// order checks the revisions of the events and progress notifications that are sent.
+	order invariants.Rising
 
 	reg     uint64 // ID of the current registration, or 0
 	covered int64

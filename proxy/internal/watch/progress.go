@@ -7,6 +7,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
+const progressWentBack = "a watch got a progress notification below a revision that it had reached"
+
 // Asked returns the number of progress requests waiting for Progress.
 func (c *Core) Asked() int { return c.asked }
 
@@ -47,6 +49,7 @@ func (c *Core) dueNow() bool {
 func (c *Core) Wanted() bool { return c.wanted || c.due > 0 }
 
 func (c *Core) notice(w *Watch, revision int64) wire.WatchHead {
+	w.order.AtLeast(revision, progressWentBack)
 	w.sentRevision = max(w.sentRevision, revision)
 	w.atEvent = false
 	return c.head(w)
@@ -86,6 +89,9 @@ func (c *Core) progress() {
 		for _, w := range c.watches.all {
 			if w.announced {
 				w.sentRevision = max(w.sentRevision, least)
+			}
+			if w.announced && !w.ended {
+				w.order.AtLeast(least, progressWentBack)
 			}
 		}
 		head := c.notice(any, least)

@@ -1,6 +1,9 @@
 package watch
 
-import "github.com/holdfastdb/holdfast/proxy/internal/wire"
+import (
+	"github.com/holdfastdb/holdfast/internal/invariants"
+	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+)
 
 // Response is one response to the client: Head followed by Parts. The parts are shared and
 // read-only, and the Parts slice is valid until the next call to Next.
@@ -145,6 +148,7 @@ func (c *Core) events(w *Watch) Response {
 				return c.split(w, r)
 			}
 		}
+		w.checkOrder(r, to)
 		response.Parts = r.events.AppendParts(response.Parts, r.from, to)
 		r.events.Spans(r.from, to, func(span []byte) { response.Spans = append(response.Spans, span) })
 		if response.All = nil; len(response.Held) == 0 && r.from == 0 && to == r.events.Len() {
@@ -170,6 +174,15 @@ func (c *Core) events(w *Watch) Response {
 	return response
 }
 
+// checkOrder checks that the revisions of r before the index to, which are about to be sent, keep rising.
+func (w *Watch) checkOrder(r *run, to int) {
+	if invariants.Enabled {
+		for i := r.from; i < to; i++ {
+			w.order.Above(r.events.Revision(i), "a watch got an event at or below a revision that it had reached")
+		}
+	}
+}
+
 // fit returns the end index and size of the longest prefix of r that fits into bytesMax.
 func fit(r *run, bytesMax int) (to, size int) {
 	if size = r.events.Size(r.from, r.to); size <= bytesMax {
@@ -189,6 +202,7 @@ func fit(r *run, bytesMax int) (to, size int) {
 
 // split divides the first revision of r into fragments and returns the first one.
 func (c *Core) split(w *Watch, r *run) Response {
+	w.checkOrder(r, r.from+1)
 	revision := r.events.Revision(r.from)
 	c.fragments = r.events.Split(r.from, c.limits.FragmentBytes-wire.HeadBytesMax)
 	var spans [][]byte

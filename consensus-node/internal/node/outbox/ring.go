@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -61,6 +62,9 @@ func NewRing(state State, bytesMax int) *Ring {
 func (r *Ring) Append(next State, runs []packed.Run, leases []*feedv1.LeaseChange) {
 	r.Applied.Pass(next.Head)
 	r.mu.Lock()
+	if invariants.Enabled {
+		checkContiguous(r.state, next, runs, leases)
+	}
 	for _, run := range runs {
 		r.bytes += run.Memory()
 	}
@@ -70,6 +74,20 @@ func (r *Ring) Append(next State, runs []packed.Run, leases []*feedv1.LeaseChang
 	r.trim()
 	r.wake(len(leases) > 0)
 	r.mu.Unlock()
+}
+
+// checkContiguous checks that the changes lead from one state to the next without a gap or an overlap.
+func checkContiguous(from, to State, runs []packed.Run, leases []*feedv1.LeaseChange) {
+	for _, run := range runs {
+		invariants.Check(run.First() == from.Head+1, "the revisions in the outbox are not contiguous")
+		from.Head = run.Last()
+	}
+	invariants.Check(from.Head == to.Head, "the revisions in the outbox do not end at its head")
+	for _, change := range leases {
+		from.LeaseSequence++
+		invariants.Check(change.GetSequence() == from.LeaseSequence, "the outbox's lease changes are not contiguous")
+	}
+	invariants.Check(from.LeaseSequence == to.LeaseSequence, "the outbox's lease changes do not end at its sequence")
 }
 
 // wake notifies waiting cursors. The caller must hold r.mu.

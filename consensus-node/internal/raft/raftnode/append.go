@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
+	"github.com/holdfastdb/holdfast/internal/invariants"
 )
 
 // groupBytesMax limits one log write, which is encoded in memory. Further entries go into another
@@ -151,6 +152,7 @@ func (a *appender) installed(m *raftpb.Message) error {
 		return err
 	}
 	base := snapshotRecord(m.GetSnapshot().GetMetadata())
+	a.checkCovered(base.Index)
 	a.n.storage.reset(base)
 	if err := a.n.cfg.Log.Release(base.Index); err != nil {
 		return err
@@ -228,11 +230,19 @@ func (a *appender) votesDiffer() bool {
 
 func (a *appender) cut(m wal.SnapshotRecord) error {
 	n := a.n
+	a.checkCovered(m.Index)
 	if err := n.cfg.Log.RecordSnapshot(m); err != nil {
 		return err
 	}
 	a.unsynced = false // the snapshot record synced everything before it
 	return n.cfg.Log.Release(m.Index)
+}
+
+// checkCovered checks that the database has durably applied the entries up to index, which the log is about to drop.
+func (a *appender) checkCovered(index uint64) {
+	if invariants.Enabled {
+		invariants.Check(index <= a.n.applier.Durable(), "the log was truncated beyond the database")
+	}
 }
 
 // addResponse appends r to all, dropping an earlier acknowledgement that r supersedes. Raft needs
