@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -146,7 +147,7 @@ func (d Detector) check(ctx context.Context, state *cluster.State, address strin
 
 // readBarrier returns the revision and the auth version.
 func readBarrier(ctx context.Context, node consensusv1.ConsensusClient, clusterID uint64) (Position, error) {
-	call := &consensusv1.Call{Method: consensusv1.Method_METHOD_FENCE, Credentials: access.Internal()}
+	call := &consensusv1.Call{Method: readbarrier.Method, Credentials: access.Internal()}
 	answer, err := node.Single(ctx, call)
 	if err != nil {
 		return Position{}, err
@@ -154,7 +155,7 @@ func readBarrier(ctx context.Context, node consensusv1.ConsensusClient, clusterI
 	if answer.GetCode() != 0 {
 		return Position{}, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
 	}
-	var response consensusv1.FenceResponse
+	var response readbarrier.Response
 	if err := response.UnmarshalVT(answer.GetResponse()); err != nil {
 		return Position{}, err
 	}

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/cause"
+	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	"github.com/holdfastdb/holdfast/internal/rollback"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -322,7 +323,7 @@ func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
 	if err != nil {
 		return watch.Barrier{}, err
 	}
-	var barrier consensusv1.FenceResponse
+	var barrier readbarrier.Response
 	if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
 		return watch.Barrier{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
 	}

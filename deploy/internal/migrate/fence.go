@@ -19,7 +19,7 @@ import (
 // keepalives, and linearizable reads of the latest keys.
 //
 // The ID of an alarm that a cutover raised is fenceid.Mark, followed by fenceBits of the import's ID and
-// fenceBits of the claim's generation (a counter that grows each time a command takes over the target).
+// fenceBits of the claim's number.
 type fence uint64
 
 const (
@@ -29,8 +29,8 @@ const (
 
 // fenceOf returns the fence with which the holder of an import's current claim stops writes to the source.
 func fenceOf(state *migrationv1.State) fence {
-	generation := state.GetClaim().GetGeneration()
-	return fence(fenceid.Mark<<fenceid.Bits | state.GetId()&fenceMask<<fenceBits | generation&fenceMask)
+	number := claimNumber(state.GetClaim())
+	return fence(fenceid.Mark<<fenceid.Bits | state.GetId()&fenceMask<<fenceBits | number&fenceMask)
 }
 
 // ofMigration reports whether a cutover raised the alarm, and not etcd or an operator.

@@ -155,13 +155,17 @@ type claim struct {
 	continuing bool
 }
 
+// claimNumber returns a counter that grows each time a command takes over the target. The released field is named
+// generation, which elsewhere means the life of a cluster.
+func claimNumber(c *migrationv1.Claim) uint64 { return c.GetGeneration() }
+
 // take claims the target as the successor of the claim in seen, whose description of the source it keeps.
 // It returns errDisplaced if another command has claimed the target since seen was read.
 func (t *target) take(ctx context.Context, seen *migrationv1.State, purpose migrationv1.Purpose, take *migrationv1.Take) (*claim, error) {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // it never fails
 	own := proto.CloneOf(seen.GetClaim())
-	own.Generation++
+	own.Generation = claimNumber(seen.GetClaim()) + 1
 	own.Token = max(binary.BigEndian.Uint64(random[:]), 1)
 	own.Purpose = purpose
 	take.SourceClusterId = seen.GetSourceClusterId()

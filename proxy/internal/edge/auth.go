@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -121,13 +122,13 @@ func (e *Edge) orAuthOff(response func(*pb.ResponseHeader) proto.Message) answer
 			return answer, err
 		}
 		answer, err = e.config.Calls.Do(ctx, &calls.Call{
-			Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable,
+			Method: readbarrier.Method, Class: routing.Linearizable,
 			SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
 		})
 		if err != nil {
 			return nil, err
 		}
-		var barrier consensusv1.FenceResponse
+		var barrier readbarrier.Response
 		if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
 			return nil, err
 		}

@@ -14,9 +14,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/access"
 )
 
 // inFlightMax limits the leases with pending keepalives on one client stream. At the limit the
@@ -187,10 +185,7 @@ func (ks *keepStreamState) permit(r *renewal) {
 
 // checkPrimary returns the client's error if another cluster decides when leases end.
 func (ks *keepStreamState) checkPrimary() error {
-	_, err := ks.service.caller.Do(ks.grpc.Context(), &calls.Call{
-		Method: consensusv1.Method_METHOD_FENCE, Checked: consensusv1.Method_METHOD_LEASE_REVOKE,
-		Class: routing.Linearizable, Work: routing.Barrier, Credentials: access.Internal(),
-	})
+	_, err := ks.service.caller.Do(ks.grpc.Context(), calls.PrimaryCheck())
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
@@ -18,12 +19,12 @@ import (
 // revision and the compact revision, with this member's IDs and term.
 func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	return work{linear: !call.GetLocal(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
-		if call.GetChecked() == consensusv1.Method_METHOD_LEASE_REVOKE {
+		if call.GetChecked() == readbarrier.PrimaryCheck {
 			if err := checkRenewals(view.View); err != nil {
 				return nil, err
 			}
 		}
-		return &consensusv1.FenceResponse{
+		return &readbarrier.Response{
 			ClusterId: p.backend.ClusterID, MemberId: p.backend.MemberID, Term: p.backend.Raft.Status().Term,
 			Revision: view.KV.Revision(), CompactRevision: max(0, view.KV.CompactRevision()),
 		}, nil

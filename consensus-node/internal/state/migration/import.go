@@ -75,7 +75,7 @@ func (im *Import) Active() bool { return Active(im.state) }
 // repeat nor the valid next step.
 func (im *Import) Check(r *migrationv1.ImportRequest) (repeated bool, err error) {
 	claim, valid := r.GetClaim(), im.state.GetClaim()
-	holds := claim.GetGeneration() == valid.GetGeneration() && claim.GetToken() == valid.GetToken()
+	holds := claimNumber(claim) == claimNumber(valid) && claim.GetToken() == valid.GetToken()
 	switch {
 	case claim.GetToken() == 0 || r.GetStep() == nil || (r.GetTake() != nil) != (r.GetSequence() == 0):
 		return false, Invalid("it needs a claim and an action, and only a new claim has sequence 0")
@@ -95,9 +95,13 @@ func (im *Import) Check(r *migrationv1.ImportRequest) (repeated bool, err error)
 	return false, nil
 }
 
+// claimNumber returns a claim's position among the claims of its import. The released field is named generation,
+// which elsewhere means the life of a cluster.
+func claimNumber(claim *migrationv1.Claim) uint64 { return claim.GetGeneration() }
+
 func (im *Import) checkTake(claim *migrationv1.Claim, take *migrationv1.Take) error {
 	switch {
-	case claim.GetGeneration() != im.state.GetClaim().GetGeneration()+1, im.state.GetFinished() != nil && !take.GetReopen():
+	case claimNumber(claim) != claimNumber(im.state.GetClaim())+1, im.state.GetFinished() != nil && !take.GetReopen():
 		return ErrClaim
 	case im.state.GetFinished().GetForcedAtRevision() != 0:
 		return errForced

@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -59,7 +60,7 @@ type Call struct {
 	Periodic bool
 	// IfNeeded lets a member skip a defragmentation that repeats its last one.
 	IfNeeded bool
-	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about.
+	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about. PrimaryCheck also sets it.
 	Checked consensusv1.Method
 	// Client, ResponseBytesMax and PageKeys are the fields of consensusv1.Call.
 	Client           fair.Client
@@ -71,9 +72,17 @@ type Call struct {
 	local bool
 }
 
-// Barrier returns a linearizable read without a request, whose response is a consensusv1.FenceResponse.
+// Barrier returns a linearizable read without a request, whose response is a readbarrier.Response.
 func Barrier(work routing.Work) *Call {
-	return &Call{Method: consensusv1.Method_METHOD_FENCE, Class: routing.Linearizable, Work: work, Credentials: access.Internal()}
+	return &Call{Method: readbarrier.Method, Class: routing.Linearizable, Work: work, Credentials: access.Internal()}
+}
+
+// PrimaryCheck returns a call that fails if another cluster decides when leases end: this one is a standby, the target
+// of a migration, or fenced. It is sent as a read barrier with a mark that older nodes ignore.
+func PrimaryCheck() *Call {
+	call := Barrier(routing.Barrier)
+	call.Checked = readbarrier.PrimaryCheck
+	return call
 }
 
 // size returns the bytes that the call counts for in queues.

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -144,7 +145,7 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 	defer cancel()
 	barrier := make(chan error, 1)
 	go func() {
-		_, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_FENCE, Credentials: access.Internal()})
+		_, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: readbarrier.Method, Credentials: access.Internal()})
 		barrier <- err
 	}()
 	askStatus := sync.OnceValues(func() (*consensusv1.Answer, error) {
