@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/ctl"
+	"github.com/holdfastdb/holdfast/deploy/internal/dev"
 	"github.com/holdfastdb/holdfast/deploy/internal/program"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -17,6 +18,6 @@ const heapHeadroom = 128 << 20
 // Main runs the holdfast command and exits.
 func Main() {
 	process.Exec("holdfast", heapHeadroom, func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-		return program.Run(ctx, src, stdout, stderr, ctl.Command())
+		return program.Run(ctx, src, stdout, stderr, ctl.Command(), dev.Command())
 	})
 }
