@@ -26,7 +26,9 @@ func TestCommands(t *testing.T) {
 			for _, b := range parse(read(t, root(t), name)).blocks {
 				if b.section != section {
 					section = b.section
-					r.stopServer(t)
+					if !r.dev {
+						r.stopServer(t)
+					}
 				}
 				switch b.language {
 				case "sh":
@@ -68,6 +70,8 @@ type reader struct {
 	shell   *terminal
 	server  *terminal // runs `make run` or `make cluster` until the section ends
 	servers int       // started so far
+	dev     bool      // the server is `holdfast dev`, which runs until the next one starts
+	leader  string    // of the dev cluster, once `holdfast status` has named it
 }
 
 func newReader(t *testing.T) *reader {
@@ -129,8 +133,22 @@ func (r *reader) stopServer(t *testing.T) {
 	t.Helper()
 	if r.server != nil {
 		r.server.interrupt(t)
-		r.server = nil
+		r.server, r.dev = nil, false
 	}
+}
+
+// startDev runs `holdfast dev` in a terminal of its own.
+func (r *reader) startDev(t *testing.T, command string) {
+	t.Helper()
+	r.stopServer(t)
+	// Holding this port, as another dev cluster would, makes it take free ports instead of the defaults.
+	if claim, err := new(net.ListenConfig).ListenPacket(t.Context(), "udp", "127.0.0.1:2379"); err == nil {
+		defer claim.Close()
+	}
+	r.server, r.dev = openTerminal(t, r.dir, r.env), true
+	r.servers++
+	r.server.start(t, "PATH=$PWD/bin:$PATH; exec "+command)
+	r.shell.run(t, r.server.await(t, `(export ETCDCTL_ENDPOINTS=\S+)\n`)[1])
 }
 
 // script runs an sh block. A block that starts a process in the background runs as a whole, and any
@@ -169,15 +187,24 @@ func (r *reader) command(t *testing.T, command string) string {
 		r.shell.run(t, "export ETCDCTL_ENDPOINTS="+r.server.await(t, readyLine)[1])
 		_, page := framework.Get(t, r.server.await(t, `the console will be at (\S+)\n`)[1])
 		require.Contains(t, page, "<title>Holdfast</title>")
-	case strings.HasPrefix(command, "make cluster-start P="):
-		name := strings.TrimPrefix(command, "make cluster-start P=")
-		r.shell.run(t, "kill -9 "+r.server.await(t, `(?m)^`+name+` pid (\d+) metrics`)[1])
-		r.server.await(t, name+` pid \d+ exited`)
-		return r.shell.run(t, command)
-	case command == "holdfast status": // the tour runs it while a member is down
+	case command == "holdfast dev" || strings.HasPrefix(command, "bin/holdfast dev --members"):
+		r.startDev(t, command)
+	case strings.HasPrefix(command, "export ETCDCTL_ENDPOINTS="): // it is set to the ports of the ready line
+		require.Equal(t, strings.Count(r.server.await(t, readyLine)[1], ","), strings.Count(command, ","))
+	case command == "holdfast dev -- go test ./...":
+		r.shell.run(t, "holdfast dev -- holdfast ctl put key value")
+	case strings.HasPrefix(command, "holdfast dev "):
+		return r.shell.run(t, strings.Replace(command, " m1", " "+r.leader, 1))
+	case command == "holdfast status" && r.leader == "":
+		r.leader = regexp.MustCompile(`(?m)^(m\d) +leader`).FindStringSubmatch(r.shell.run(t, command))[1]
+	case command == "holdfast status": // the tour runs it again while that member is down
 		output := r.shell.run(t, "if "+command+"; then false; fi")
-		require.Contains(t, output, "down: m")
-		return output
+		require.Contains(t, output, "down: "+r.leader)
+		require.Contains(t, output, "one more failure stops writes")
+	case command == "holdfast ctl put greeting again": // the tour runs it after a kill
+		r.shell.run(t, "kill -9 "+r.server.await(t, `(?m)^proxy1 pid (\d+) metrics`)[1])
+		r.server.await(t, `proxy1 pid \d+ exited`)
+		return r.shell.run(t, command)
 	case regexp.MustCompile(`^(make (test|bench|images|lint|ci)|docker)`).MatchString(command):
 		// These are too slow or need Docker. TestNamedTargetsExist checks that they exist.
 	default:
