@@ -2,6 +2,7 @@ package reachability
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -119,6 +120,23 @@ func TestRoundTrips(t *testing.T) {
 					return time.Since(began), nil
 				}), slack, "%s at %s", path, name)
 			}
+		}
+	})
+}
+
+// The barrier that checks a resumed watch is still on its way when the next request arrives.
+func TestAWatchFromNowDoesNotWaitForAResumedOne(t *testing.T) {
+	eachShape(t, func(t *testing.T, start startFunc) {
+		s := startSites(t, start, 50*time.Millisecond)
+		for site, name := range s.serving {
+			client := s.client(site)
+			assert.InDelta(t, 1, s.trips(func(ctx context.Context) (time.Duration, error) {
+				resumed := <-client.Watch(ctx, "resumed", clientv3.WithRev(1), clientv3.WithCreatedNotify())
+				time.Sleep(time.Millisecond) // simulated; the barrier has left
+				began := time.Now()
+				created := <-client.Watch(ctx, "new", clientv3.WithCreatedNotify())
+				return time.Since(began), errors.Join(resumed.Err(), created.Err())
+			}), 0.2, name)
 		}
 	})
 }

@@ -94,7 +94,9 @@ type Core struct {
 	// live is the number of watches that have not ended.
 	live    int
 	pending []waiting
-	ready   []entry
+	// dequeued is the number of entries that have left pending.
+	dequeued int64
+	ready    []entry
 	// answers is the number of entries in ready that respond to a client request. The others are
 	// events and periodic notifications.
 	answers int

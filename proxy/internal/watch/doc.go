@@ -23,7 +23,7 @@
 // The events of a watch with a start revision do not depend on R, and clients resume such watches one after
 // another. So an early watch (CreateEarly) gets its created response at once, with a revision that the caller
 // knows. Its compact revision, its permission and its registration still wait for a barrier. Further early
-// watches and cancellations do not wait with it.
+// watches and cancellations do not wait with it, and other requests may take a barrier that overlaps with that one.
 //
 // A watch with prev_kv also waits for a barrier at a revision that lacks a previous value, and then ends with
 // the barrier's compact revision. Only the first revision of a watch that starts at the compact revision is

@@ -10,7 +10,7 @@ import (
 // watch gets no events until that barrier is done. The result is false if the caller must pass the request to Request
 // instead. That includes one that the rights refuse, because the permission may be new.
 func (c *Core) CreateEarly(request *pb.WatchCreateRequest, header wire.Header) bool {
-	if request.GetStartRevision() <= 0 || !c.answeredAll() || !c.permits(rangeOf(request)) {
+	if request.GetStartRevision() <= 0 || !c.AnsweredAll() || !c.permits(rangeOf(request)) {
 		return false
 	}
 	c.pinned = c.pinned || request.GetWatchId() != 0
@@ -23,8 +23,8 @@ func (c *Core) CreateEarly(request *pb.WatchCreateRequest, header wire.Header) b
 	return true
 }
 
-// answeredAll reports whether only early watches wait for a barrier. They never queue behind anything else.
-func (c *Core) answeredAll() bool {
+// AnsweredAll reports whether only early watches wait for a barrier. They never queue behind anything else.
+func (c *Core) AnsweredAll() bool {
 	return len(c.pending) == 0 || c.pending[len(c.pending)-1].early != nil
 }
 

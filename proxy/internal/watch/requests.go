@@ -29,7 +29,7 @@ func (c *Core) Request(request *pb.WatchRequest) {
 	w := waiting{request: request}
 	waits := len(c.pending) > 0 || w.needsBarrier()
 	if request.GetCancelRequest() != nil {
-		waits = !c.answeredAll()
+		waits = !c.AnsweredAll()
 	}
 	if waits {
 		c.pending = append(c.pending, w)
@@ -42,8 +42,12 @@ func (c *Core) Request(request *pb.WatchRequest) {
 // after this call is valid for all of them.
 func (c *Core) AwaitingBarrier() int { return len(c.pending) }
 
-// BarrierDone processes the first n of them with the result of a read barrier.
+// Dequeued returns the number of requests and watches that have stopped waiting so far.
+func (c *Core) Dequeued() int64 { return c.dequeued }
+
+// BarrierDone processes the first n that wait with the result of a read barrier.
 func (c *Core) BarrierDone(n int, barrier Barrier) {
+	barrier.Header.Revision = max(barrier.Header.Revision, c.header.Revision) // barriers may overlap
 	c.header = barrier.Header
 	served := c.pending[:min(n, len(c.pending))]
 	for _, w := range served {
@@ -58,11 +62,13 @@ func (c *Core) BarrierDone(n int, barrier Barrier) {
 	}
 	clear(served)
 	c.pending = dropFirst(c.pending, len(served))
+	c.dequeued += int64(len(served))
 	// Process the requests that only waited for their turn.
 	for len(c.pending) > 0 && !c.pending[0].needsBarrier() {
 		c.handle(c.pending[0].request, nil)
 		c.pending[0] = waiting{}
 		c.pending = dropFirst(c.pending, 1)
+		c.dequeued++
 	}
 }
 

@@ -41,7 +41,10 @@ func (c *Client) resume(ctx context.Context, timed timer) error {
 	if err != nil {
 		return err
 	}
-	return timed(func() error { return errorOf(c.watch(ctx, key, got.Header.GetRevision()+1)) })
+	if err := timed(func() error { return errorOf(c.watch(ctx, key, got.Header.GetRevision()+1)) }); err != nil {
+		return err
+	}
+	return clock.Pause(ctx, c.settle) // so that the next call does not overlap with the check of this watch
 }
 
 // ownEvent lasts from the start of a put until its event.

@@ -156,7 +156,7 @@ func (l *loop) run() (err error) {
 		case id := <-l.n.gone:
 			l.succession.noteGone(l, id)
 		case <-l.n.reads.wake:
-			l.reads.startRound()
+			l.reads.woken()
 		case <-delay.C:
 			l.delayedCommits.delayEnded()
 		case <-l.outliers.timer.C:

@@ -69,13 +69,17 @@ func (q *readQueue) join(urgent bool) *readRound {
 	}
 	if urgent && !q.next.urgent {
 		q.next.urgent = true
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		q.signal()
 	}
 	q.next.readers.Add(1)
 	return q.next
+}
+
+func (q *readQueue) signal() {
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
 }
 
 // take removes and returns the joinable round if it is urgent or a heartbeat is due. Later readers start a new one.
@@ -128,6 +132,8 @@ type readRounds struct {
 	took, ended time.Duration
 	// held has the periodic requests of other members, at most one each, until this leader's next tick.
 	held []*raftpb.Message
+	// timer is nil until woken needs it.
+	timer *time.Timer
 }
 
 // latency returns the duration of the last round, or the age of the oldest in flight if that is longer.
@@ -141,11 +147,36 @@ func (r *readRounds) latency(now time.Duration) outlier.Latency {
 // startRound starts the next round if it is urgent.
 func (r *readRounds) startRound() { r.start(false) }
 
+// woken is startRound for a round that has just become urgent. If the last round is too recent, a timer wakes the
+// loop again. Near members need none, because the response for that round comes first.
+func (r *readRounds) woken() {
+	switch wait := r.gapLeft(); {
+	case wait <= 0 || r.took <= r.gap():
+		r.startRound()
+	case r.timer == nil:
+		r.timer = time.AfterFunc(wait, r.n.reads.signal)
+	default:
+		r.timer.Reset(wait)
+	}
+}
+
+// gap returns the least time between the starts of two urgent rounds that are both in flight.
+func (r *readRounds) gap() time.Duration { return r.n.cfg.Tick / roundsPerTick }
+
+// gapLeft returns how long the next round must still wait for that gap.
+func (r *readRounds) gapLeft() time.Duration {
+	n := len(r.flights)
+	if n == 0 || !r.flights[n-1].urgent {
+		return 0
+	}
+	return r.flights[n-1].began + r.gap() - r.n.cfg.Now()
+}
+
 // start starts the next round if canAsk and the rounds in flight allow it. A periodic round also needs heartbeat, which
 // means that this member is about to send or answer one.
 func (r *readRounds) start(heartbeat bool) {
 	n := len(r.flights)
-	if !r.canAsk() || n == roundsMax || n > 0 && r.flights[n-1].urgent && r.n.cfg.Now()-r.flights[n-1].began < r.n.cfg.Tick/roundsPerTick {
+	if !r.canAsk() || n == roundsMax || r.gapLeft() > 0 {
 		return
 	}
 	round := r.n.reads.take(heartbeat)

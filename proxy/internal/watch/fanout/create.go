@@ -27,17 +27,23 @@ func (cs *clientStream) createEarly(request *pb.WatchCreateRequest) bool {
 	return ok && cs.core.CreateEarly(request, header)
 }
 
-// requestBarrier starts a read barrier if the Core waits for one. The caller holds cs.mu.
+// requestBarrier starts a read barrier if the Core waits for one. Watches that are already answered share one
+// barrier at a time, and a client that waits for a response gets a second one. The caller holds cs.mu.
 func (cs *clientStream) requestBarrier() {
 	n := cs.core.AwaitingBarrier()
-	if n == 0 || cs.awaitingBarrier {
+	if n == 0 {
+		return
+	}
+	end := cs.core.Dequeued() + int64(n)
+	if cs.barriers > 1 || cs.barriers == 1 && (end == cs.barrierEnd || cs.core.AnsweredAll()) {
 		return
 	}
 	ctx := cs.grpc.Context()
 	if ctx.Err() != nil {
 		return
 	}
-	cs.awaitingBarrier = true
+	cs.barriers++
+	cs.barrierEnd = end
 	seen := cs.raiseRevision(0)
 	cs.server.config.Barriers.Then(ctx, func(barrier watch.Barrier, err error) {
 		// Without a quorum the barrier is one member's revision, which may be behind what this connection has seen.
@@ -46,9 +52,9 @@ func (cs *clientStream) requestBarrier() {
 		current := cs.guard.Current(cs.core.Rights()) // the barrier has brought the proxy's auth version up to date
 		cs.mu.Unlock()
 		if err == nil && current && n <= createdInlineMax {
-			cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
+			cs.create(end, barrier) //nolint:contextcheck // streams to hubs are shared
 		} else {
-			go cs.createSlowly(ctx, n, barrier, err)
+			go cs.createSlowly(ctx, end, barrier, err)
 		}
 	})
 }
@@ -56,25 +62,27 @@ func (cs *clientStream) requestBarrier() {
 // createdInlineMax is the most requests of one stream that are handled on the goroutine that all streams share.
 const createdInlineMax = 64
 
-// create handles the first n waiting requests.
-func (cs *clientStream) create(n int, barrier watch.Barrier) {
+// create handles the waiting requests up to the position end, unless a later barrier has done that.
+func (cs *clientStream) create(end int64, barrier watch.Barrier) {
 	cs.server.config.Hubs.know(barrier.Header.Revision)
 	cs.with(false, func(c *watch.Core) {
-		c.BarrierDone(n, barrier)
-		cs.awaitingBarrier = false
+		cs.barriers--
+		if n := end - c.Dequeued(); n > 0 {
+			c.BarrierDone(int(n), barrier)
+		}
 	})
 }
 
 // createSlowly is create for a barrier that may have failed, or a client whose rights must be fetched first.
 // If no barrier succeeds within the request timeout, for example because no member responds, it ends the
 // stream; see the package comment.
-func (cs *clientStream) createSlowly(ctx context.Context, n int, barrier watch.Barrier, err error) {
+func (cs *clientStream) createSlowly(ctx context.Context, end int64, barrier watch.Barrier, err error) {
 	if err == nil {
 		err = cs.updateRights(ctx)
 	}
 	switch {
 	case err == nil:
-		cs.create(n, barrier) //nolint:contextcheck // streams to hubs are shared
+		cs.create(end, barrier) //nolint:contextcheck // streams to hubs are shared
 	case status.Code(err) == codes.Unavailable:
 		cs.finish(err)
 	default:
@@ -82,7 +90,7 @@ func (cs *clientStream) createSlowly(ctx context.Context, n int, barrier watch.B
 		_ = pauseBeforeRetry(ctx) // requestBarrier checks ctx
 		cs.mu.Lock()
 		defer cs.mu.Unlock()
-		cs.awaitingBarrier = false
+		cs.barriers--
 		cs.requestBarrier() //nolint:contextcheck // ctx is the stream's context
 	}
 }

@@ -114,7 +114,8 @@ type clientStream struct {
 	turns              turns
 	watches, suspended int
 	over               error // the error that ends the stream; nil while it is open
-	awaitingBarrier    bool  // a barrier has been requested and not yet handled
+	barriers           int32 // requested and not yet handled
+	barrierEnd         int64 // what the Core's Dequeued will be after the last of those barriers
 	progressing        bool  // the progress goroutine is running
 	fetchingRights     bool  // the refreshRights goroutine is running
 	revoked            bool  // the stream ends once its cancellations are sent
