@@ -45,8 +45,15 @@ func (*sampleLimit) Type() string { return "limit" }
 
 // resolve returns the limit, or 0 for none. fixedRatio is set if a flag has chosen the ratio.
 func (l *sampleLimit) resolve(fixedRatio bool) uint32 {
-	if l.auto && !fixedRatio && strings.TrimSpace(os.Getenv("OTEL_TRACES_SAMPLER")) == "" {
+	if l.auto && !fixedRatio && !samplerChosen() {
 		return autoSampleLimit
 	}
 	return l.perSecond
+}
+
+// samplerChosen reports whether OTEL_TRACES_SAMPLER has a value that package telemetry obeys. It ignores any other.
+func samplerChosen() bool {
+	value := strings.ToLower(strings.TrimSpace(os.Getenv("OTEL_TRACES_SAMPLER")))
+	kind := strings.TrimPrefix(value, "parentbased_")
+	return kind == "always_on" || kind == "always_off" || kind == "traceidratio"
 }
