@@ -461,12 +461,12 @@ tidy:
 
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
-bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASES)
+bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASES) $(if $(findstring shipped,$(ROW)),bin/jaeger)
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
 ## figures: Measure the figures of docs/performance.md and the README, and write their tables; ONLY=calls,idle repeats parts
 .PHONY: figures
-figures: build bin/cluster bin/nats-server bin/etcd bin/haproxy bin/recording.jsonl
+figures: build bin/cluster bin/nats-server bin/etcd bin/haproxy bin/jaeger bin/recording.jsonl
 	go build -o bin/bench ./tests/bench
 	go run ./tests/bench/figures -only='$(ONLY)'
 

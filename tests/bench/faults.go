@@ -49,8 +49,9 @@ func (f *faultSettings) check() error {
 type rig struct {
 	disks     map[string]*impair.Disk
 	network   *relay.Network
-	collector *grpc.Server // of traces; may be nil
-	dns       io.Closer    // of the load balancer; may be nil
+	collector *grpc.Server   // of traces; may be nil
+	jaeger    *runner.Runner // may be nil
+	dns       io.Closer      // of the load balancer; may be nil
 }
 
 // layOut returns the system's layout with the relays and disks that the row needs. The caller closes the rig,
@@ -76,9 +77,11 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 	}
 	layout := sys.layout(s, r, data, ports)
 	if r.traced && !slices.Contains(s.against, s.bin) {
-		if err := g.collect(ctx, layout, s.collector); err != nil {
+		address, err := g.startCollector(ctx, r, s.bin, data)
+		if err != nil {
 			return layout, err
 		}
+		exportTraces(layout, address)
 	}
 	if !sys.balanced {
 		return layout, nil
@@ -129,6 +132,9 @@ func (g *rig) close() (err error) {
 	}
 	if g.collector != nil {
 		g.collector.Stop()
+	}
+	if g.jaeger != nil {
+		err = errors.Join(err, g.jaeger.Stop(context.Background()))
 	}
 	if g.network != nil {
 		g.network.Close()

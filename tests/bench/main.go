@@ -46,34 +46,34 @@ func main() {
 
 // settings holds the parsed flags.
 type settings struct {
-	row         *regexp.Regexp
-	systems     []string
-	without     []string
-	against     []string // directories with other builds of Holdfast
-	runs        int
-	measured    time.Duration
-	warmup      time.Duration
-	connections int // 0: use the row's value
-	largeGB     float64
-	replaceGB   float64
-	heldGB      float64
-	recording   string
-	bin         string
-	data        string
-	tmpfs       string
-	limits      []int  // in MiB, rising
-	cgroup      string // empty: see cgroupParent
-	profileTo   string // empty: no profiles
-	traced      bool   // save execution traces instead of profiles
-	collector   string // empty: the load generator discards the spans
-	out         string
-	chartTo     string // empty: no chart
-	pin         bool
-	serverCPU   int
-	loadCPU     int
-	list        bool
-	verbose     bool
-	faults      faultSettings
+	row          *regexp.Regexp
+	systems      []string
+	without      []string
+	against      []string // directories with other builds of Holdfast
+	runs         int
+	measured     time.Duration
+	warmup       time.Duration
+	connections  int // 0: use the row's value
+	eventSeconds float64
+	largeGB      float64
+	replaceGB    float64
+	heldGB       float64
+	recording    string
+	bin          string
+	data         string
+	tmpfs        string
+	limits       []int  // in MiB, rising
+	cgroup       string // empty: see cgroupParent
+	profileTo    string // empty: no profiles
+	traced       bool   // save execution traces instead of profiles
+	out          string
+	chartTo      string // empty: no chart
+	pin          bool
+	serverCPU    int
+	loadCPU      int
+	list         bool
+	verbose      bool
+	faults       faultSettings
 	// via is not a flag: it maps nodes to the ports of the relays that lead to their peer ports.
 	via map[string]int
 	// limitMiB is not a flag: leastLimit sets it to the memory limit of each process.
@@ -97,6 +97,7 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	against := set.String("against", "", "directories with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
 	limits := set.String("limits", defaultLimits, "comma-separated memory limits in MiB, among which the limit rows search")
 	seconds := set.Float64("seconds", 5, "measured seconds per run")
+	set.Float64Var(&s.eventSeconds, "event-seconds", 0, "least measured seconds of the scale-events rows")
 	warmup := set.Float64("warmup", 1, "seconds of load before measurement starts")
 	set.IntVar(&s.runs, "runs", 5, "runs of each row on each system")
 	set.IntVar(&s.connections, "connections", 0, "number of client connections (default set by the row)")
@@ -112,8 +113,6 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	set.StringVar(&s.out, "out", filepath.Join(root, "bench-results.jsonl"), "file to which results are appended")
 	set.StringVar(&s.profileTo, "profile", "", "directory for the servers' CPU and allocation profiles; profiling affects the results")
 	set.BoolVar(&s.traced, "trace", false, "with -profile, save execution traces instead")
-	set.StringVar(&s.collector, "collector", "",
-		"host:port of an OTLP receiver for the rows with tracing (default one in the load generator that keeps nothing)")
 	set.StringVar(&s.chartTo, "chart", "", "SVG file for a chart of the scale rows, or else of CPU time per operation")
 	set.BoolVar(&s.pin, "pin", true, "pin the servers to one CPU and the load generator to another")
 	set.IntVar(&s.serverCPU, "server-cpu", 0, "CPU for the servers")

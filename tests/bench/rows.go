@@ -39,6 +39,7 @@ type row struct {
 	recorded    bool                      // needs -recording
 	replica     bool                      // the split system has a read replica
 	traced      bool                      // the current build exports traces
+	shipped     bool                      // only compose runs the row, and a real Jaeger collects its traces
 	limited     bool                      // the result is the least memory limit under which the row succeeds
 	oursOnly    bool                      // exceeds etcd's capacity
 	sameOnEtcd  bool                      // differs from its base only by ownArgs
@@ -156,7 +157,7 @@ func trials(chosen []row, systems []string, runs int) []trial {
 		for run := 1; run <= runs; run++ {
 			for _, system := range family[0].systems(systems) {
 				for _, r := range family {
-					if system == compose && !r.compose || system == etcd && r.traced {
+					if system == compose && !r.compose || system == etcd && r.traced || system != compose && r.shipped {
 						continue
 					}
 					if system != etcd || !r.sameOnEtcd || family[0].name != r.base {

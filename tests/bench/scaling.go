@@ -34,6 +34,9 @@ func scalingRows() (all []row) {
 		} {
 			r.about += fmt.Sprintf(", each proxy with %d%% of a CPU", proxyCPUPercent)
 			r.steps = saturated(r.clients)
+			if r.name == "events" {
+				r.steps = lengthened(r.steps)
+			}
 			all = append(all, r.withProxies(n))
 		}
 		// A quota would hold back the puts of a single proxy, and larger batches are cheaper for the nodes.
@@ -95,6 +98,15 @@ func saturated(clients int) steps {
 			}
 		}
 		return once(ctx, st)
+	}
+}
+
+// lengthened returns steps that measure for at least -event-seconds. A put reaches hundreds of streams, so a short
+// run has few puts.
+func lengthened(measure steps) steps {
+	return func(ctx context.Context, st *stage) error {
+		st.measured = max(st.measured, inSeconds(st.eventSeconds))
+		return measure(ctx, st)
 	}
 }
 

@@ -34,17 +34,18 @@ func tracingRows() []row {
 		r.proxyArgs = func(string) []string { return []string{"--otlp-sample-ratio=1"} }
 		rows = append(rows, r)
 	}
-	const shipped = ", with tracing as in Compose"
+	const shipped = ", with Compose's tracing and Jaeger"
 	limit := func(string) []string { return []string{"--otlp-sample-limit=auto"} }
 	return append(rows,
 		row{
 			name: "put-shipped", base: "put-1000-equal", about: "put-1000-equal" + shipped, clients: 1000, connections: 100,
-			load: putting(100), steps: wholeLoad, proxyArgs: limit, traced: true, oursOnly: true, threeOnly: true, compose: true,
+			load: putting(100), steps: wholeLoad, proxyArgs: limit,
+			traced: true, shipped: true, oursOnly: true, threeOnly: true, compose: true, onRequest: true,
 		},
 		row{
 			name: "range-shipped", base: "range-1000", about: "range-1000" + shipped, clients: 1000, connections: 20,
 			prepare: fill, load: closedLoop(rangeAnyKey(false)), proxyArgs: limit,
-			traced: true, oursOnly: true, threeOnly: true, compose: true,
+			traced: true, shipped: true, oursOnly: true, threeOnly: true, compose: true, onRequest: true,
 		})
 }
 
@@ -60,19 +61,23 @@ func (discardSpans) Export(
 	return &collectorv1.ExportTraceServiceResponse{}, nil
 }
 
-// collect makes the processes of the layout export their traces to the collector at address. If that is empty, it
-// starts one in this process.
-func (g *rig) collect(ctx context.Context, layout runner.Layout, address string) error {
-	if address == "" {
-		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
-		if err != nil {
-			return err
-		}
-		g.collector = grpc.NewServer()
-		collectorv1.RegisterTraceServiceServer(g.collector, discardSpans{})
-		go func() { _ = g.collector.Serve(listener) }() // it returns when the rig is closed
-		address = listener.Addr().String()
+// startCollector starts the row's collector and returns its address.
+func (g *rig) startCollector(ctx context.Context, r row, bin, data string) (string, error) {
+	if r.shipped {
+		return g.startJaeger(ctx, bin, data)
 	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return "", err
+	}
+	g.collector = grpc.NewServer()
+	collectorv1.RegisterTraceServiceServer(g.collector, discardSpans{})
+	go func() { _ = g.collector.Serve(listener) }() // it returns when the rig is closed
+	return listener.Addr().String(), nil
+}
+
+// exportTraces makes the processes of the layout export their traces to the collector at address.
+func exportTraces(layout runner.Layout, address string) {
 	for _, tier := range layout.Tiers {
 		for i, p := range tier {
 			if p.Name != "nats" {
@@ -80,5 +85,4 @@ func (g *rig) collect(ctx context.Context, layout runner.Layout, address string)
 			}
 		}
 	}
-	return nil
 }

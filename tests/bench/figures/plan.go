@@ -25,7 +25,7 @@ const (
 func parts() []part {
 	const short = "-seconds=2 -warmup=0.6"
 	return []part{
-		{"calls", "put-1000-equal|range-1000", short},
+		{"calls", "put-1000-equal|range-1000|(put|range)-shipped", short},
 		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
 		{"one-client", "lone-(0|2)-.*|lone-resume.*", short},
 		{"one-client-far", "lone-50-.*", short + " -pin=false"},
@@ -37,7 +37,10 @@ func parts() []part {
 		{"backup", "backup", "-seconds=10 -systems=standalone"},
 		{"recovery", "standby|undo|cutover", short + " -systems=standalone"},
 		{"tracing", "put-(1000|traced|traced-all)", short + " -systems=compose"},
-		{"scaling", "scale-(events|keepalives|lists)-.*", short + " -data=/dev/shm -chart=docs/images/scaling.svg"},
+		{
+			"scaling", "scale-(events|keepalives|lists)-.*",
+			short + " -event-seconds=20 -data=/dev/shm -chart=docs/images/scaling.svg",
+		},
 		{"sizing", "list-(fleet|distinct)|idle-(streams|watches)", short + " -systems=split -runs=1"},
 	}
 }
@@ -100,9 +103,14 @@ func tables() map[string]table {
 			alone("Undo of 100,000 deleted keys of 1 kB", series{"undo", standalone, "command_s"}, " s"),
 			alone("Peak memory of that undo", series{"undo", standalone, "command_mb"}, " MB"),
 		}},
-		"tracing": {head: "Measure | Tracing off | Sample ratio 0.01 | Sample ratio 1", lines: []line{
-			across("Puts per second", compose, "put-1000", "put-traced", "put-traced-all"),
-		}},
+		"tracing": {head: "Measure | As shipped | Sample ratio 0.01 | Sample ratio 1", ratiosOnly: true, lines: []line{{
+			label: "Puts per second",
+			cells: []cell{
+				{series{"put-shipped", compose, rate}, series{"put-1000-equal", compose, rate}},
+				{series{"put-traced", compose, rate}, series{"put-1000", compose, rate}},
+				{series{"put-traced-all", compose, rate}, series{"put-1000", compose, rate}},
+			},
+		}}},
 		"scaling": {head: "Per second | 1 proxy | 2 | 4 | 8", lines: []line{
 			scaled("Events delivered", "events"),
 			scaled("Keepalives", "keepalives"),
@@ -126,6 +134,8 @@ func headlines() table {
 	lines := []line{
 		versus("Writes per second, from 1,000 clients", "put-1000-equal", rate, "", compose),
 		versus("Reads per second, from 1,000 clients", "range-1000", rate, "", compose),
+		versus("Median latency of a write, under control plane traffic", "control-plane", "p50_ms", ""),
+		versus("CPU time per call, under control plane traffic", "control-plane", cpu, ""),
 		versus("Memory after 100,000 writes, without cached files", "put-1000-equal", memory, "", compose),
 		versus("Database size for Kubernetes objects, with compression on", "replay-highest-compressed", "file_mb", ""),
 		versus("Time to restart after a crash, with 1 GB of data", "large", "start_ms", ""),
@@ -134,7 +144,7 @@ func headlines() table {
 	for i := range lines {
 		lines[i].cells = lines[i].cells[1:]
 	}
-	return table{head: "Measure | Standalone | Split | Split behind Compose's balancer", lines: lines, ratiosOnly: true}
+	return table{head: "Measure | Standalone | Split | Compose, as shipped", lines: lines, ratiosOnly: true}
 }
 
 // versus compares both shapes, and any further systems, with etcd.
@@ -142,9 +152,18 @@ func versus(label, row, field, unit string, further ...string) line {
 	base := series{strings.TrimSuffix(row, "-compressed"), etcd, field} // etcd has no compression
 	cells := []cell{{value: base}}
 	for _, system := range append([]string{standalone, split}, further...) {
-		cells = append(cells, cell{series{row, system, field}, base})
+		cells = append(cells, cell{series{asShipped(row, system), system, field}, base})
 	}
 	return line{label, unit, cells}
+}
+
+// asShipped returns the row that has a system's default settings. Only Compose traces by default.
+func asShipped(row, system string) string {
+	if system != compose {
+		return row
+	}
+	call, _, _ := strings.Cut(row, "-")
+	return call + "-shipped"
 }
 
 // alone shows a figure that etcd has no equivalent of.

@@ -33,7 +33,7 @@ func TestRewrite(t *testing.T) {
 
 	// Neither failure may change the page.
 	err := rewrite(page, with(versus("Rate", "put", rate, "", compose)), measured)
-	require.EqualError(t, err, "row put has no ops_per_s for compose")
+	require.EqualError(t, err, "row put-shipped has no ops_per_s for compose")
 	require.EqualError(t, rewrite(page, nil, measured), `unknown table "t"`)
 
 	unmeasured := table{lines: []line{versus("Rate", "get", rate, "")}, kept: true}
