@@ -12,7 +12,7 @@ func (c cluster) experience() []*statusv1.Finding {
 	if f := c.otherCluster(); f != nil {
 		leaderless := c.noLeader()
 		if leaderless != nil { // the voters that seem down may run in the other generation
-			leaderless.NextStep = "Choose a generation first; see docs/generations.md."
+			leaderless.NextStep = `Choose a generation first; see "Two generations" in docs/recovery.md.`
 		}
 		return present(f, leaderless)
 	}
