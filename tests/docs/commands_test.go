@@ -179,6 +179,8 @@ func (r *reader) command(t *testing.T, command string) string {
 	t.Helper()
 	t.Log("$", command)
 	switch {
+	case strings.HasPrefix(command, "git clone "): // the reader's directory stands for the clone
+		require.Equal(t, cloneCommand(t), command)
 	case command == "make run" || command == "make cluster":
 		r.stopServer(t)
 		r.server = openTerminal(t, r.dir, r.env)
