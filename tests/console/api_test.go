@@ -103,6 +103,10 @@ func TestConsoleWithTLSAndAuth(t *testing.T) {
 			root.get(t, http.StatusOK, "/api/"+path)
 			alice.get(t, http.StatusForbidden, "/api/"+path)
 		}
+		for _, path := range []string{"times?key=", "value?revision=3&key="} {
+			root.get(t, http.StatusOK, "/api/"+path+id("/team/b/00"))
+			alice.get(t, http.StatusForbidden, "/api/"+path+id("/team/b/00"))
+		}
 		anonymous.get(t, http.StatusForbidden, "/api/history?key="+id("/team/b/00")) // etcd's error for a read
 		for _, path := range []string{"overview", "load", "storage", "session", "keys", "tree", "tail", "leases"} {
 			anonymous.get(t, http.StatusUnauthorized, "/api/"+path)

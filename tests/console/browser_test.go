@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/runtime"
@@ -37,10 +39,10 @@ type tab struct {
 func newTab(t *testing.T) tab {
 	t.Helper()
 	// The browser resolves no names, so it reaches only loopback addresses.
-	browser, stop := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:],
+	chromium, stop := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.NoSandbox, chromedp.WSURLReadTimeout(timeout), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	t.Cleanup(stop)
-	ctx, cancel := chromedp.NewContext(browser, chromedp.WithListener(func(event any) {
+	ctx, cancel := chromedp.NewContext(chromium, chromedp.WithListener(func(event any) {
 		switch e := event.(type) {
 		case *runtime.EventExceptionThrown:
 			t.Errorf("exception in the page: %v", e.ExceptionDetails)
@@ -200,6 +202,7 @@ func TestSplitSystemInBrowser(t *testing.T) {
 	browseKeys(b)
 	followTail(b, client)
 	readKubernetes(b, client)
+	readLargeValues(b, client)
 	enableAuth(t, client)
 	logIn(b)
 }
@@ -240,6 +243,9 @@ func browseKeys(b tab) {
 	b.await(`document.querySelectorAll("#keys tbody tr").length == 100`)
 	b.awaitText("#storage", "25,000")
 	b.look("keys")
+	b.run(chromedp.EmulateViewport(375, 600))
+	b.await(`document.querySelector("#keys").offsetTop < document.querySelector("#storage").offsetTop`)
+	b.run(chromedp.EmulateViewport(1200, 600))
 	b.click("#next")
 	b.awaitText("#keys tbody tr:first-child", "/registry/events/0/000100")
 
@@ -306,6 +312,34 @@ func readKubernetes(b tab, client *clientv3.Client) {
 	b.awaitText(".removed", "entry: old")
 	b.awaitText(".added", "entry: "+hostile)
 	b.look("kubernetes")
+}
+
+func readLargeValues(b tab, client *clientv3.Client) {
+	old, large := strings.Repeat("old ", 20_000), strings.Repeat("0123456789", 10_000)
+	put(b.t, client, "/large/value", old)
+	_, err := client.Delete(bounded(b.t), "/large/value")
+	require.NoError(b.t, err)
+	put(b.t, client, "/large/value", strings.Repeat("https://example.com/path", 10))
+	put(b.t, client, "/large/value", large)
+	b.await(`location.hash = "#key?name=/large/value"`)
+	b.await(`[...document.querySelectorAll(".when")].filter(e => /\d\d:\d\d:\d\d/.test(e.textContent)).length == 4`)
+	b.await(`[...document.querySelectorAll("pre")].every(e => e.scrollWidth <= e.clientWidth)`)
+	b.look("large")
+
+	dir := b.t.TempDir()
+	_, err = chromedp.Call(b.ctx, browser.SetDownloadBehavior,
+		browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: dir})
+	require.NoError(b.t, err)
+	for section, want := range map[string]string{"#value": large, "#history": old} {
+		b.click(section + " .download")
+		require.Eventually(b.t, func() bool {
+			paths, _ := filepath.Glob(filepath.Join(dir, "large_value.*[0-9]"))
+			return slices.ContainsFunc(paths, func(path string) bool {
+				saved, _ := os.ReadFile(path)
+				return string(saved) == want
+			})
+		}, timeout, 50*time.Millisecond, section)
+	}
 }
 
 func TestFullStandaloneMemberInBrowser(t *testing.T) {

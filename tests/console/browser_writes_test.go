@@ -82,7 +82,7 @@ func deleteAndRestore(b tab, w served) {
 	b.click("#restore")
 	b.click("#save")
 	b.awaitText("#value", "Revision 8")
-	b.awaitText("#history", "Revision 7 deletedRevision 6")
+	b.await(`/Revision 7 deleted · [\d: -]+Revision 6/.test(document.querySelector("#history").textContent)`)
 	require.Equal(b.t, []string{"/app/binary=\x00\xff", `/app/config={"name":"web","replicas":1}`}, w.values(b.t, "/app/"))
 }
 

@@ -118,6 +118,31 @@ func TestKeysAndStatistics(t *testing.T) {
 		require.Contains(t, v.get(t, http.StatusOK, "/api/history?key="+id("never")), `"revisions":[],"compacted":false,"more":false}`)
 	})
 
+	t.Run("a download has the bytes of one revision", func(t *testing.T) {
+		values := []string{strings.Repeat("<b>\xff", 50_000), "second", kubernetesObject("Secret", password)}
+		var revisions []int64
+		for _, value := range values {
+			response, err := client.Put(bounded(t), "large", value)
+			require.NoError(t, err)
+			revisions = append(revisions, response.Header.Revision)
+			put(t, client, "other", "")
+		}
+		path := func(i int) string { return fmt.Sprint("/api/value?key=", id("large"), "&revision=", revisions[i]) }
+		response := v.open(t, http.MethodGet, path(0), "")
+		require.NoError(t, response.Body.Close())
+		require.Equal(t, "application/octet-stream", response.Header.Get("Content-Type"))
+		require.Equal(t, values[1], v.get(t, http.StatusOK, path(1)))
+		require.Contains(t, v.get(t, http.StatusBadRequest, path(2)), "Secret")
+		require.Equal(t, values[2], v.get(t, http.StatusOK, path(2)+"&reveal=1"))
+
+		_, err := client.Compact(bounded(t), revisions[0]+1)
+		require.NoError(t, err)
+		require.Contains(t, v.get(t, http.StatusOK, "/api/history?key="+id("large")),
+			fmt.Sprintf(`"readAt":"%d"`, revisions[0]+1))
+		require.Equal(t, values[0], v.get(t, http.StatusOK, fmt.Sprint(path(0), "&readAt=", revisions[0]+1)))
+		v.get(t, http.StatusBadRequest, path(0)+"&reveal=1") // never another version in its place
+	})
+
 	t.Run("a Secret is sent only on request", func(t *testing.T) {
 		tail := v.open(t, http.MethodGet, "/api/tail?prefix="+id("secret"), "")
 		defer tail.Body.Close()

@@ -82,6 +82,7 @@ func New(config Config) http.Handler {
 	files, _ := fs.Sub(static, "static") // fails only for an invalid directory name
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /api/tail", c.tail)
+	mux.HandleFunc("GET /api/value", c.download)
 	mux.HandleFunc("GET /api/undo", c.undo)
 	mux.HandleFunc("POST /api/undo", c.undo)
 	for pattern, serve := range map[string]endpoint{
@@ -89,6 +90,7 @@ func New(config Config) http.Handler {
 		"GET /api/overview": c.overview, "GET /api/load": c.load, "GET /api/storage": c.storage, "GET /api/member": c.member,
 		"GET /api/keys": c.keys, "GET /api/tree": c.tree, "GET /api/history": c.history, "GET /api/leases": c.leases,
 		"GET /api/timeline": c.timeline, "GET /api/revision": c.revision, "GET /api/draft": c.draft, "POST /api/edit": c.edit,
+		"GET /api/times": c.times,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(c.AsClient(r.Context(), r), requestTimeout)

@@ -59,6 +59,9 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 			e := entryOf(kv)
 			e.Value = new(showValue(kv.GetValue(), r.URL.Query().Has("reveal")))
 			e.Editable = c.Writes && whyNotEditable(kv.GetValue()) == ""
+			if e.Value.Cut {
+				e.ReadAt = max(revision, 0)
+			}
 			if revision <= 0 && kv.GetLease() != 0 {
 				page.Lease = new(c.lease(ctx, kv.GetLease(), false))
 			}
@@ -81,6 +84,32 @@ func (c console) history(ctx context.Context, r *http.Request) (any, error) {
 		}
 	}
 	return page, nil
+}
+
+// times lists the changes of a key between the parameters oldest and newest, for one page of its history.
+// It is a request of its own because it needs a quorum.
+func (c console) times(ctx context.Context, r *http.Request) (any, error) {
+	key, err := keyParameter(r, "key")
+	if err != nil {
+		return nil, err
+	}
+	oldest, err := numberParameter(r, "oldest")
+	if err != nil {
+		return nil, err
+	}
+	newest, err := numberParameter(r, "newest")
+	if err != nil {
+		return nil, err
+	}
+	const limit = 2*revisionsPerPage + 1 // a deletion may precede and follow each revision
+	listed, err := c.listChanges(ctx, &historyv1.ListChangesRequest{
+		Key: key, MinRevision: oldest, MaxRevision: newest, Limit: limit,
+	})
+	changes := []summary{}
+	for _, change := range listed.GetChanges() {
+		changes = append(changes, summaryOf(change))
+	}
+	return changes, err
 }
 
 // previousChange returns the last revision up to until that changed the key, or 0 if the history has

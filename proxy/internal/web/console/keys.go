@@ -24,6 +24,8 @@ type entry struct {
 	Lease    string `json:"lease,omitempty"`
 	Deleted  bool   `json:"deleted,omitempty"`
 	Editable bool   `json:"editable,omitempty"`
+	// ReadAt is the revision at which a value that is cut was read, or 0 for the present; see wholeValue.
+	ReadAt int64 `json:"readAt,string,omitempty"`
 }
 
 func entryOf(kv *mvccpb.KeyValue) entry {

@@ -27,7 +27,8 @@ export function difference(before, after) {
   if (before && after && before.text === after.text) {
     return h('p', {class: 'dim'}, after.cut || after.kubernetes || before.size !== after.size ? 'The part that is shown did not change.' : 'The content did not change.');
   }
-  return h('pre', {}, diff(before?.text, after?.text).map(([mark, line]) => h('span', {class: kinds[mark]}, `${mark} ${line}`)));
+  return h('pre', {class: (after ?? before)?.binary ? 'dump' : ''},
+    diff(before?.text, after?.text).map(([mark, line]) => h('span', {class: kinds[mark]}, `${mark} ${line}`)));
 }
 
 /** @type {(comparison: Comparison) => Element} */

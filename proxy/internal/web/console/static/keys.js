@@ -12,7 +12,7 @@ import {breadcrumbs, prefixForm} from './paths.js';
  * @typedef {import('./api.js').Page} Page
  * @typedef {import('./dom.js').Shown} Shown
  * @typedef {{key: Shown, value: import('./changes.js').Value, revision: string, created: string, version: number, lease?: string, deleted?: boolean,
- *   editable?: boolean}} Entry
+ *   editable?: boolean, readAt?: string}} Entry
  * @typedef {{id: string, granted: number, remaining: number, keys: Shown[], count: number, error?: string}} Lease
  * @typedef {import('./dom.js').Child} Child
  * @typedef {(page: Page, query: Record<string, string>) =>

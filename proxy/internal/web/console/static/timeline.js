@@ -32,7 +32,7 @@ export async function timeline(page) {
 const date = unixMs => new Date(unixMs).toLocaleString('sv'); // this locale writes 2026-01-31 14:05:09
 
 /** @type {(change: Summary) => string} */
-function when({time, uncertain, earliest, latest}) {
+export function when({time, uncertain, earliest, latest}) {
   if (!uncertain) return date(time);
   if (earliest && latest) return `between ${date(earliest)} and ${date(latest)}`;
   return earliest ? `after ${date(earliest)}` : latest ? `before ${date(latest)}` : 'time unknown';
