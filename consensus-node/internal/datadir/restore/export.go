@@ -66,6 +66,11 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 	if err != nil {
 		return nil, err
 	}
+	ancestors, err := ancestorRows(source)
+	if err != nil {
+		return nil, err
+	}
+	kept = append(kept, ancestors...)
 	if view != nil {
 		kept = append(kept, store.Row{Bucket: lease.ClusterBucket, Key: []byte(lease.ViewKey), Value: view})
 	}

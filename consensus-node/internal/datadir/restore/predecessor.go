@@ -5,13 +5,15 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/internal/ancestry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
 // predecessorKey is the row of feature.Bucket that holds the generation of the snapshot from which the database
 // was restored. Until the new generation has its number, that is all that identifies a member of the old one.
-const predecessorKey = "predecessor"
+const predecessorKey = ancestry.PredecessorKey
 
 // predecessorRows returns that row, or none for a snapshot of etcd.
 func predecessorRows(source *store.Foreign) ([]store.Row, error) {
@@ -24,6 +26,28 @@ func predecessorRows(source *store.Foreign) ([]store.Row, error) {
 		return nil, err
 	}
 	return []store.Row{{Bucket: feature.Bucket, Key: []byte(predecessorKey), Value: binary.BigEndian.AppendUint64(nil, view.GetLineage())}}, nil
+}
+
+// ancestorRows returns the rows that record the snapshot's generation, its ancestors, and the generation that it
+// has copied as a standby or the target of a migration.
+func ancestorRows(source *store.Foreign) ([]store.Row, error) {
+	generations, err := ancestry.Read(source.Rows)
+	if err != nil {
+		return nil, err
+	}
+	imported, err := migration.Restore(source.Rows)
+	if err != nil {
+		return nil, err
+	}
+	if copied := imported.State().GetClaim().GetSourceGeneration(); copied != 0 {
+		generations = append(generations, copied)
+	}
+	rows := make([]store.Row, len(generations))
+	for i, generation := range generations {
+		key, value := ancestry.Row(generation)
+		rows[i] = store.Row{Bucket: feature.Bucket, Key: key, Value: value}
+	}
+	return rows, nil
 }
 
 // Predecessor returns the generation from which a database was restored, or nil.

@@ -210,11 +210,15 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 	if err != nil {
 		return nil, damaged(p, err)
 	}
+	ancestors, err := ancestorRows(source)
+	if err != nil {
+		return nil, damaged(p, err)
+	}
 	learners, err := learnerRows(source, p.Members)
 	if err != nil {
 		return nil, damaged(p, err)
 	}
-	c := &conversion{plan: p, inherited: slices.Concat(predecessor, learners)}
+	c := &conversion{plan: p, inherited: slices.Concat(predecessor, ancestors, learners)}
 	im, err := c.importOf(p.MapBytes)
 	if err != nil {
 		return nil, err

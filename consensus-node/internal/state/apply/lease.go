@@ -6,7 +6,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
+	"github.com/holdfastdb/holdfast/internal/ancestry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -150,7 +152,11 @@ func (s *step) changeView(cmd *journalv1.ViewChange) (answer, error) {
 	if err != nil {
 		return refused(err), nil
 	}
-	s.res.Forced = s.res.Forced || change.GetView().GetLineage() != before.Generation() && !before.GenerationPending()
+	if change.GetView().GetLineage() != before.Generation() && !before.GenerationPending() {
+		s.res.Forced = true
+		key, value := ancestry.Row(before.Generation())
+		s.res.Batch.Put(feature.Bucket, key, value)
+	}
 	return s.done(change.GetView()), s.putView(change)
 }
 

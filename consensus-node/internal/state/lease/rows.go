@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
+	"github.com/holdfastdb/holdfast/internal/ancestry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
@@ -22,7 +23,7 @@ const (
 	ClusterBucket = schema.OwnLease
 	// SequenceKey and ViewKey are the rows of ClusterBucket.
 	SequenceKey = "sequence"
-	ViewKey     = "view"
+	ViewKey     = ancestry.ViewKey
 )
 
 // ErrRow is returned, wrapped, for a row that cannot be parsed. The database is corrupt.
