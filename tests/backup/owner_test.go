@@ -1,13 +1,16 @@
 package backup
 
 import (
-	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 // refusedRun returns the error of a backup that must not take over the bucket.
@@ -117,37 +120,141 @@ func TestOneEqualKeyDoesNotTakeOverTheBucket(t *testing.T) {
 	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
 }
 
-// A cluster records only the generation of its last restore, so after two the keys must show its origin.
-func TestClusterThatWasRestoredTwice(t *testing.T) {
-	t.Parallel()
-	m, bucket := backUpProduction(t)
-	m.replace(t, restore(t, bucket), "--bump-revision=1000", "--mark-compacted")
-	m.replace(t, savedSnapshot(t, m))
-	put(t, m.client, "env", "restored")
-	copied := t.TempDir()
-	require.NoError(t, os.CopyFS(copied, os.DirFS(bucket)))
-	startBackup(t, m.Cluster, copied, quickTakeover).stop(t)
-	require.Len(t, list(t, copied), 2)
-
-	rewriteAndCompact(t, m)
-	require.Contains(t, refusedRun(t, m, bucket), "pass another bucket or prefix as --to")
-	prefix := filepath.Join(bucket, "new")
-	startBackup(t, m.Cluster, prefix).stop(t)
-	require.Equal(t, liveState(t, m.client), fileState(t, restore(t, prefix)))
-	require.Equal(t, "production", fileState(t, restore(t, bucket)).Keys["env"].Value)
+// force restarts the member with --force-new-cluster.
+func (m *member) force(t *testing.T) {
+	t.Helper()
+	// A flag that is left set begins no generation, so a start without it comes first.
+	for _, flag := range []string{"--force-new-cluster=false", "--force-new-cluster=true"} {
+		m.Kill(t, "s1", syscall.SIGTERM)
+		m.Wait(t, "s1")
+		m.Restart(t, "s1", flag)
+	}
+	m.client = m.Client(t)
 }
 
-// --force-new-cluster begins a generation, and does not record the previous one in the database.
-func TestForcedClusterContinuesItsBackup(t *testing.T) {
+// The backup never sees the generations in between, and no key is left that it knows.
+func TestRecoveredClusterContinuesItsBackup(t *testing.T) {
+	t.Parallel()
+	for name, recoverCluster := range map[string]func(*testing.T, *member){
+		"forced": func(t *testing.T, m *member) {
+			t.Helper()
+			m.force(t)
+		},
+		"restored twice": func(t *testing.T, m *member) {
+			t.Helper()
+			m.replace(t, savedSnapshot(t, m), "--bump-revision=1000", "--mark-compacted")
+			m.replace(t, savedSnapshot(t, m))
+		},
+		"forced twice, exported and restored": func(t *testing.T, m *member) {
+			t.Helper()
+			m.force(t)
+			m.force(t)
+			exported := filepath.Join(t.TempDir(), "exported.db")
+			export := exec.Command(framework.Program(t, "holdfast"), "snapshot", "export", savedSnapshot(t, m),
+				"--output", exported)
+			ok(export.Output())(t)
+			m.replace(t, exported)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m, bucket := backUpProduction(t)
+			ok(m.client.Delete(bounded(t), "schema"))(t)
+			recoverCluster(t, m)
+			rewriteAndCompact(t, m)
+			startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)
+			require.Equal(t, liveState(t, m.client), fileState(t, restore(t, bucket, "--timeline=2")))
+			require.Equal(t, "production", fileState(t, restore(t, bucket, "--timeline=1")).Keys["env"].Value)
+		})
+	}
+}
+
+func TestForcedStagingDoesNotTakeOverTheBucket(t *testing.T) {
 	t.Parallel()
 	m, bucket := backUpProduction(t)
-	m.Kill(t, "s1", syscall.SIGTERM)
-	m.Wait(t, "s1")
-	m.Restart(t, "s1", "--force-new-cluster=true")
-	m.client = m.Client(t)
-	put(t, m.client, "env", "forced")
+	m.replace(t, "")
+	put(t, m.client, "schema", "1")
+	m.force(t)
+	rewriteAndCompact(t, m)
+	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+}
+
+// switchServer replaces etcd with Holdfast, or Holdfast with etcd, which keeps the cluster ID.
+func (m *member) switchServer(t *testing.T, snapshot string) {
+	t.Helper()
+	server := "holdfast"
+	if m.tool == "holdfast" {
+		server, m.tool = "etcd", "etcdutl"
+	} else {
+		m.tool = "holdfast"
+	}
+	m.UseBuild(t, "s1", func(tb testing.TB, _ string) string {
+		tb.Helper()
+		return framework.Program(tb, server)
+	})
+	m.replace(t, snapshot)
+}
+
+// One of the two clusters is etcd. Staging has the ID and the first write of production, and the compaction leaves
+// nothing that contradicts the backup.
+func TestStagingOnTheOtherServerDoesNotTakeOverTheBucket(t *testing.T) {
+	t.Parallel()
+	for _, server := range []string{"etcd", "holdfast"} {
+		t.Run("production on "+server, func(t *testing.T) {
+			t.Parallel()
+			m, bucket := startMember(t, true), t.TempDir()
+			if server == "holdfast" {
+				m.switchServer(t, "")
+			}
+			put(t, m.client, "schema", "1")
+			put(t, m.client, "env", "production")
+			startBackup(t, m.Cluster, bucket).stop(t)
+
+			m.switchServer(t, "")
+			put(t, m.client, "schema", "1")
+			require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+			rewriteAndCompact(t, m)
+			require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+
+			m.replace(t, restore(t, bucket))
+			ok(m.client.Delete(bounded(t), "schema"))(t)
+			rewriteAndCompact(t, m)
+			startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)
+			require.Equal(t, liveState(t, m.client), fileState(t, restore(t, bucket, "--timeline=2")))
+		})
+	}
+}
+
+// A backup that cannot write applies its retention, in case the bucket is full.
+func TestStagingDoesNotPruneAFullBucket(t *testing.T) {
+	t.Parallel()
+	m, store := startMember(t, true), newS3(t)
+	production := startBackup(t, m.Cluster, store.url, "--snapshot-interval=50ms")
+	production.snapshot(t)
+	put(t, m.client, "env", "production")
+	production.snapshot(t)
+	production.stop(t)
+
+	m.switchServer(t, "")
+	rewriteAndCompact(t, m)
+	store.full.Store(new("/"))
+	staging := startBackup(t, m.Cluster, store.url, "--retention=1ms")
+	staging.await(t, "it gave up an attempt", func() bool {
+		require.NotContains(t, staging.Output(), "deleted expired objects")
+		return strings.Contains(staging.Output(), "cannot write to the bucket")
+	})
+}
+
+// A queue has no key left from before the compaction, so a backup of etcd cannot demand one.
+func TestEtcdThatReplacedEveryKeyContinuesItsBackup(t *testing.T) {
+	t.Parallel()
+	m, bucket := startMember(t, true), t.TempDir()
+	put(t, m.client, "job", "1")
+	startBackup(t, m.Cluster, bucket).stop(t)
+	ok(m.client.Delete(bounded(t), "job"))(t)
+	rewriteAndCompact(t, m)
 	startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)
-	require.Equal(t, liveState(t, m.client), fileState(t, restore(t, bucket, "--timeline=2")))
+	require.Equal(t, "compacted", list(t, bucket)[1].Reason)
 }
 
 // As after a forced promotion, the original still runs, and its successor has a raised revision.

@@ -105,8 +105,9 @@ func (e *Exporter) holdsSource(ctx context.Context) bool {
 	if err == nil {
 		_, err = e.check(ctx, end)
 	}
-	if err == nil || errors.Is(err, follow.ErrCompacted) {
-		_, err = e.Source.Continues(ctx, end.Generation, time.Time{})
+	if err != nil && !errors.Is(err, follow.ErrCompacted) {
+		return false
 	}
-	return err == nil
+	generation, err := e.Source.Generation(ctx)
+	return err == nil && follow.State{Generation: generation}.GenerationNumber() == end.GenerationNumber()
 }

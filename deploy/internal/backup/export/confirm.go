@@ -95,15 +95,21 @@ func (e *Exporter) compare(ctx context.Context, c replay.Comparison) (result err
 
 // checkOwner returns an error if a snapshot must not begin a timeline, because the bucket belongs to an
 // unrelated cluster. Retention would delete that cluster's backup. The active instance takes over
-// nothing: the cluster at its endpoints was replaced. After a compaction, confirm has already compared the two.
-// For etcd that shows only that nothing contradicts the backup, but its own cluster may have replaced every key.
+// nothing: the cluster at its endpoints was replaced.
 func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error {
-	if at := s.log.at; at.own || at.broken == segment.First || at.broken == segment.Compacted {
+	at := s.log.at
+	if at.own || at.broken == segment.First {
 		return nil
 	}
 	origin, err := s.Source.Origin(ctx, first)
-	if err != nil {
+	stored := at.state.GenerationNumber()
+	if err != nil || origin.Includes(stored) {
 		return err
+	}
+	// After a compaction, confirm has found nothing that contradicts the backup. Without a generation that must
+	// suffice, because the cluster in the bucket may have replaced every key.
+	if at.broken == segment.Compacted && stored == 0 && !origin.BeganEmpty {
+		return nil
 	}
 	replayer := &replay.Replayer{Archive: s.Archive, Logger: s.Logger, Reporter: s.Reporter}
 	var owner uint64

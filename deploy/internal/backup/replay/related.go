@@ -31,64 +31,84 @@ func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origi
 	if err != nil {
 		return 0, err
 	}
-	generations := make([]uint64, len(ends))
+	generations, unreadable := make([]uint64, len(ends)), make([]bool, len(ends))
 	for i, e := range ends {
-		if generations[i], err = r.generationOf(ctx, e.timeline); err != nil {
+		generations[i], err = r.generationOf(ctx, e.timeline.Snapshots[len(e.timeline.Snapshots)-1])
+		if unreadable[i] = archive.IsFault(err); err != nil && !unreadable[i] {
 			return 0, err
 		}
 	}
-	var own uint64
-	if s.Generation != nil {
-		own = *s.Generation
-	}
-	related := func(g uint64) bool { return g != 0 && slices.Contains(origin.Generations, g) }
 	// A forced promotion raises the revision. A standby, or the target of an aborted migration, is never ahead
 	// of its source, which may therefore take the bucket back.
-	if last := len(ends) - 1; own != 0 && slices.Contains(generations, own) && !related(generations[last]) &&
+	own, last := s.GenerationNumber(), len(ends)-1
+	if own != 0 && slices.Contains(generations, own) && !origin.Includes(generations[last]) &&
 		ends[last].LastRevision > s.Revision {
 		return 0, fmt.Errorf("%w: the bucket continues with cluster %x, at revision %d of timeline %d",
 			ErrSuperseded, ends[last].ClusterID, ends[last].LastRevision, ends[last].timeline.ID)
 	}
-	if slices.ContainsFunc(generations, related) {
+	if slices.ContainsFunc(generations, origin.Includes) {
 		return 0, nil
-	}
-	oldest, err := oldestPut(s)
-	if err != nil {
-		return 0, err
 	}
 	for i, e := range slices.Backward(ends) {
 		owner = cmp.Or(owner, e.ClusterID)
-		var descends bool
-		if generations[i] != 0 && own != 0 {
-			descends, err = r.inherits(ctx, s, min(origin.Inherited, e.LastRevision), e, tempDir)
-		} else {
-			descends, err = r.descendsFromTimeline(ctx, s, oldest, e, tempDir)
+		if origin.BeganEmpty && !unreadable[i] {
+			continue
+		}
+		descends, err := r.keysDescend(ctx, s, origin, e, generations[i], tempDir)
+		unnumbered := generations[i] == 0 && e.ClusterID == s.ClusterID
+		if !descends && err == nil && unnumbered && i == last && own != 0 && slices.Contains(origin.Generations, 0) {
+			// An ancestor without a number may have written the timeline, and would have needed no more than this.
+			descends, err = r.followsAfterCompaction(ctx, s, e, tempDir)
 		}
 		switch {
 		case descends, err != nil && !archive.IsFault(err):
 			return 0, err
-		case err != nil && generations[i] == 0 && e.ClusterID == s.ClusterID:
+		case err != nil && unnumbered:
 			return 0, nil // the damage that prevents a comparison must not also prevent a new snapshot
 		}
 	}
 	return owner, nil
 }
 
-// generationOf returns the generation of a timeline's source, or 0 if it is unknown.
-func (r *Replayer) generationOf(ctx context.Context, t archive.Timeline) (uint64, error) {
-	segment, err := r.Archive.Segment(ctx, t.Snapshots[len(t.Snapshots)-1].Sequence)
-	switch {
-	case archive.IsFault(err):
-		return 0, nil
-	case err != nil || segment.Generation == nil:
+// generationOf returns the generation of a stored snapshot's source, or 0 if it has no number.
+func (r *Replayer) generationOf(ctx context.Context, s archive.Snapshot) (uint64, error) {
+	segment, err := r.Archive.Segment(ctx, s.Sequence)
+	if err != nil || segment.Generation == nil {
 		return 0, err
 	}
 	return *segment.Generation, nil
 }
 
+// keysDescend reports whether a snapshot's keys show that it comes from a timeline. That takes more evidence if the
+// timeline has a generation, because a descendant would normally have that in its origin.
+func (r *Replayer) keysDescend(
+	ctx context.Context, s *follow.Snapshot, origin follow.Origin, e end, generation uint64, tempDir string,
+) (bool, error) {
+	// Holdfast can continue the timeline of an etcd with equal contents, whose snapshots pass on no generation.
+	first, err := r.generationOf(ctx, e.timeline.Snapshots[0])
+	switch {
+	case err != nil && !archive.IsFault(err):
+		return false, err
+	case generation == 0, err == nil && first == 0:
+		return r.descendsFromTimeline(ctx, s, e, tempDir)
+	}
+	return r.inherits(ctx, s, min(origin.Inherited, e.LastRevision), e, tempDir)
+}
+
+// followsAfterCompaction reports whether a snapshot is compacted beyond the end of a timeline, and has no key that
+// contradicts it.
+func (r *Replayer) followsAfterCompaction(ctx context.Context, s *follow.Snapshot, e end, tempDir string,
+) (bool, error) {
+	if s.CompactRevision <= e.LastRevision {
+		return false, nil
+	}
+	then, now, err := r.keyspaces(ctx, s, Target{Timeline: e.timeline.ID, Revision: e.LastRevision}, tempDir)
+	return err == nil && now.descendsFrom(then, e.LastRevision), err
+}
+
 // inherits reports whether a snapshot has exactly the keys that a timeline had at a revision since its newest
-// snapshot. That recognizes a cluster whose origin lacks the timeline's generation, after --force-new-cluster or a
-// second restore. Some equal keys are not enough, because a script may have written them to both clusters.
+// snapshot. That recognizes a cluster that a release up to 0.7 has forced or restored twice, which records no
+// ancestors. Some equal keys are not enough, because a script may have written them to both clusters.
 func (r *Replayer) inherits(ctx context.Context, s *follow.Snapshot, revision int64, e end, tempDir string,
 ) (bool, error) {
 	if revision < e.FirstRevision {
@@ -98,14 +118,14 @@ func (r *Replayer) inherits(ctx context.Context, s *follow.Snapshot, revision in
 	return err == nil && len(then.keys) > 0 && then.hash == now.hash, err
 }
 
-// descendsFromTimeline reports whether a snapshot, whose oldest value has the given revision, descends from a
-// revision of a timeline. Its error is a fault only if no revision could be compared.
-func (r *Replayer) descendsFromTimeline(ctx context.Context, s *follow.Snapshot, oldest int64, e end, tempDir string,
-) (bool, error) {
-	var fault error
-	if oldest == 0 || oldest > e.LastRevision {
-		return false, nil
+// descendsFromTimeline reports whether a snapshot descends from a revision of a timeline. Its error is a fault only
+// if no revision could be compared.
+func (r *Replayer) descendsFromTimeline(ctx context.Context, s *follow.Snapshot, e end, tempDir string) (bool, error) {
+	oldest, err := oldestPut(s)
+	if err != nil || oldest == 0 || oldest > e.LastRevision {
+		return false, err
 	}
+	var fault error
 	// A restore may have gone back to any revision, so the earliest one is the most likely to be shared.
 	// The others help if that one is damaged or has no keys.
 	revisions := []int64{max(oldest, e.timeline.Snapshots[0].Revision), e.FirstRevision, e.LastRevision}

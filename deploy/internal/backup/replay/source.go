@@ -49,7 +49,10 @@ func (s Source) Open(ctx context.Context, at history.When) (history.Timeline, er
 		Source: s, ID: timeline.ID, ClusterID: end.ClusterID, Last: end.LastRevision,
 		LastTime: end.LastTime,
 	}
-	t.Generation, err = s.Replayer.generationOf(ctx, timeline)
+	t.Generation, err = s.Replayer.generationOf(ctx, timeline.Snapshots[len(timeline.Snapshots)-1])
+	if archive.IsFault(err) { // the generation is unknown
+		return t, nil
+	}
 	return t, err
 }
 
