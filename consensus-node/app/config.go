@@ -240,7 +240,10 @@ func (c *Config) flags() *bootstrap.Flags {
 func (c *Config) dir() datadir.Dir {
 	dir := datadir.Dir{Path: c.DataDir, WALDir: c.storage.walDir, EtcdDefault: c.etcdDataDir, LogFS: c.logFS, SegmentBytes: c.logSegmentBytes}
 	if c.storage.noSync {
-		dir.LogFS = vfs.NoSync{}
+		// A start reads the whole last segment. Small ones cost little without syncs, and a throwaway
+		// cluster then starts sooner and takes less space.
+		const unsyncedSegmentBytes = 8 << 20
+		dir.LogFS, dir.SegmentBytes = vfs.NoSync{}, cmp.Or(c.logSegmentBytes, unsyncedSegmentBytes)
 	}
 	return dir
 }

@@ -100,6 +100,8 @@ func TestStorageFlags(t *testing.T) {
 	dir := t.TempDir()
 	cfg := testConfig(t, dir, "--unsafe-no-fsync", "--memory-mlock", "--backend-batch-interval=1h", "--backend-batch-limit=20")
 	require.IsType(t, vfs.NoSync{}, cfg.dir().LogFS)
+	cfg.logSegmentBytes = 0 // the default, which testConfig replaces
+	require.EqualValues(t, 8<<20, cfg.dir().SegmentBytes)
 	var commits atomic.Int64
 	cfg.tuneStore = func(o *store.Options) {
 		require.True(t, o.NoSync)
