@@ -22,7 +22,7 @@ import (
 // neither data nor a process is left.
 func devCommand(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
-	tmp, err := os.MkdirTemp("", "dev") //nolint:usetesting // the path of t.TempDir is too long for a socket
+	tmp, err := os.MkdirTemp("", "dev") // the path of t.TempDir is too long for a socket
 	require.NoError(t, err)
 	program := framework.Program(t, "holdfast")
 	cmd := exec.Command(program, append([]string{"dev"}, args...)...)
