@@ -157,6 +157,9 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 	if s.verbose {
 		output = stderr
 	}
+	if r.firstStart {
+		return measureFirstStart(ctx, s, r, name, n, output)
+	}
 	sys, err := start(ctx, s, r, name, output)
 	if err != nil {
 		return got, err

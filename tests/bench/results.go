@@ -77,6 +77,9 @@ type result struct {
 	sameOnEtcd bool // etcd's results for Base also hold for Row
 }
 
+// onlyStart reports whether the result is that of a first start, which has no load.
+func (r result) onlyStart() bool { return r.OpsPerS == 0 && r.StartMs > 0 }
+
 // loadLimit is the CPU share at which the load generator counts as the bottleneck.
 const loadLimit = 0.9
 
@@ -121,6 +124,9 @@ func (r result) writeLine(w io.Writer) error {
 }
 
 func (r result) String() string {
+	if r.onlyStart() {
+		return fmt.Sprintf("%-24s %-10s run %d: started in %.0f ms", r.Row, r.System, r.Run, r.StartMs)
+	}
 	line := fmt.Sprintf("%-24s %-10s run %d: %9.0f ops/s  p50 %7.2f ms  p99 %7.2f ms  cpu %6.1f us/op  rss %6.0f MB  server cpu %3.0f%%  load cpu %3.0f%%  others %3.0f%%",
 		r.Row, r.System, r.Run, r.OpsPerS, r.P50Ms, r.P99Ms, r.CPUUsPerOp, r.RSSMB, 100*r.ServerCPU, 100*r.LoadCPU, 100*r.OthersCPU)
 	if r.GapMs > 0 {

@@ -42,6 +42,7 @@ type row struct {
 	shipped     bool                      // only compose runs the row, and a real Jaeger collects its traces
 	limited     bool                      // the result is the least memory limit under which the row succeeds
 	oursOnly    bool                      // exceeds etcd's capacity
+	firstStart  bool                      // measures the start of a new cluster instead of a load
 	sameOnEtcd  bool                      // differs from its base only by ownArgs
 }
 
@@ -107,7 +108,7 @@ func rows() []row {
 			about: "one client that writes and retries continuously while the leader is killed repeatedly; " +
 				"gap_ms is the longest time between two acknowledged writes",
 		})
-	three = append(three, cutoverRow(), largeRow(), heldRow())
+	three = append(three, cutoverRow(), largeRow(), heldRow(), devStartRow())
 	three = append(three, standbyRows()...)
 	three = append(three, faultRows()...)
 	three = append(append(three, farRows()...), thinRows()...)
@@ -196,6 +197,7 @@ func (r row) systems(named []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool {
 		sys, err := systemNamed(name)
 		return err != nil || r.oursOnly && name == etcd || !slices.Contains(named, name) || !slices.Contains(sys.nodes, r.nodes) ||
-			strings.HasSuffix(r.name, oneNode) != (r.nodes == 1) || r.proxies > 0 && name != split
+			strings.HasSuffix(r.name, oneNode) != (r.nodes == 1) || r.proxies > 0 && name != split ||
+			r.firstStart && name == split
 	})
 }

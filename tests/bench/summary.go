@@ -119,7 +119,7 @@ func columns(results []result) []column {
 
 // filled reports whether any result has a value in the column.
 func (c column) filled(results []result) bool {
-	return !c.some || slices.ContainsFunc(results, func(r result) bool { return c.of(r) != 0 })
+	return slices.ContainsFunc(results, func(r result) bool { return c.of(r) != 0 || !c.some && !r.onlyStart() })
 }
 
 // writeTable prints the medians and their spread for each row and system, each followed by the
