@@ -28,21 +28,13 @@ func Row(generation uint64) (key, value []byte) {
 	return binary.BigEndian.AppendUint64([]byte(rowPrefix), generation), binary.BigEndian.AppendUint64(nil, generation)
 }
 
-// Read returns the generation of a database and its known ancestors, in ascending order. 0 stands for a generation
-// without a number. A database of etcd has none, unless it was restored from one of Holdfast. rows calls fn for
-// each row of a bucket, and its errors are returned.
-func Read(rows func(bucket string, fn func(key, value []byte) error) error) ([]uint64, error) {
-	var generations []uint64
-	err := rows(schema.OwnMeta, func(key, value []byte) error {
-		if len(value) == 8 && (string(key) == PredecessorKey || bytes.HasPrefix(key, []byte(rowPrefix))) {
-			generations = append(generations, binary.BigEndian.Uint64(value))
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	err = rows(schema.OwnLease, func(key, value []byte) error {
+// Rows calls fn for each row of a bucket of a database.
+type Rows func(bucket string, fn func(key, value []byte) error) error
+
+// Generation returns the generation that a database stores, and whether it stores any. A database of etcd has none,
+// unless it was restored from one of Holdfast. It returns the errors of rows, and one for a malformed row.
+func Generation(rows Rows) (generation uint64, stored bool, _ error) {
+	err := rows(schema.OwnLease, func(key, value []byte) error {
 		if string(key) != ViewKey {
 			return nil
 		}
@@ -50,7 +42,27 @@ func Read(rows func(bucket string, fn func(key, value []byte) error) error) ([]u
 		if err := view.UnmarshalVT(value); err != nil {
 			return fmt.Errorf("row %s of %s: %w", ViewKey, schema.OwnLease, err)
 		}
-		generations = append(generations, view.GetLineage())
+		generation, stored = view.GetLineage(), true
+		return nil
+	})
+	return generation, stored, err
+}
+
+// Read returns the generation of a database and its known ancestors, in ascending order. 0 stands for a generation
+// without a number. Errors are as for Generation.
+func Read(rows Rows) ([]uint64, error) {
+	own, stored, err := Generation(rows)
+	if err != nil {
+		return nil, err
+	}
+	var generations []uint64
+	if stored {
+		generations = append(generations, own)
+	}
+	err = rows(schema.OwnMeta, func(key, value []byte) error {
+		if len(value) == 8 && (string(key) == PredecessorKey || bytes.HasPrefix(key, []byte(rowPrefix))) {
+			generations = append(generations, binary.BigEndian.Uint64(value))
+		}
 		return nil
 	})
 	slices.Sort(generations)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -177,6 +178,29 @@ func TestForcedStagingDoesNotTakeOverTheBucket(t *testing.T) {
 	m.force(t)
 	rewriteAndCompact(t, m)
 	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+}
+
+// The damaged segment is the one that names the snapshot's generation.
+func TestDamageDoesNotChangeTheOwnerOfTheBucket(t *testing.T) {
+	t.Parallel()
+	eachSource(t, func(t *testing.T, m *member) {
+		bucket, copied := t.TempDir(), t.TempDir()
+		backup := startBackup(t, m.Cluster, bucket)
+		backup.catchUp(t)
+		put(t, m.client, "env", "production")
+		backup.stop(t)
+		require.NoError(t, os.WriteFile(segments(t, bucket)[0], []byte("damaged"), 0o600))
+		require.NoError(t, os.CopyFS(copied, os.DirFS(bucket)))
+
+		rewriteAndCompact(t, m)
+		startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)
+		require.Equal(t, liveState(t, m.client), fileState(t, restore(t, bucket, "--timeline=2")))
+		if m.tool == "holdfast" {
+			m.replace(t, "")
+			put(t, m.client, "env", "staging")
+			require.Contains(t, refusedRun(t, m, copied), "another cluster with the same ID")
+		}
+	})
 }
 
 // switchServer replaces etcd with Holdfast, or Holdfast with etcd, which keeps the cluster ID.

@@ -3,6 +3,7 @@ package follow
 import (
 	"context"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -42,6 +43,24 @@ func (s State) GenerationNumber() uint64 {
 	return *s.Generation
 }
 
+// ReadGeneration returns the generation that a snapshot file stores, or 0.
+func ReadGeneration(file *os.File) (generation uint64, _ error) {
+	err := ViewDatabase(file, func(tx *bbolt.Tx) (err error) {
+		generation, _, err = ancestry.Generation(rowsOf(tx))
+		return err
+	})
+	return generation, err
+}
+
+func rowsOf(tx *bbolt.Tx) ancestry.Rows {
+	return func(name string, fn func(key, value []byte) error) error {
+		if bucket := tx.Bucket([]byte(name)); bucket != nil {
+			return bucket.ForEach(fn)
+		}
+		return nil
+	}
+}
+
 // runningHashKey is the row of schema.OwnMeta whose peerv1.History says how the generation began.
 const runningHashKey = "history_marks"
 
@@ -55,12 +74,7 @@ func (s *Snapshot) storedOrigin() (Origin, error) {
 			readable := record.UnmarshalVT(meta.Get([]byte(runningHashKey))) == nil
 			origin.BeganEmpty = readable && record.GetOrigin() == peerv1.Origin_ORIGIN_EMPTY
 		}
-		origin.Generations, err = ancestry.Read(func(name string, fn func(key, value []byte) error) error {
-			if bucket := tx.Bucket([]byte(name)); bucket != nil {
-				return bucket.ForEach(fn)
-			}
-			return nil
-		})
+		origin.Generations, err = ancestry.Read(rowsOf(tx))
 		return err
 	})
 	return origin, err

@@ -33,8 +33,13 @@ func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origi
 	}
 	generations, unreadable := make([]uint64, len(ends)), make([]bool, len(ends))
 	for i, e := range ends {
-		generations[i], err = r.generationOf(ctx, e.timeline.Snapshots[len(e.timeline.Snapshots)-1])
-		if unreadable[i] = archive.IsFault(err); err != nil && !unreadable[i] {
+		newest := e.timeline.Snapshots[len(e.timeline.Snapshots)-1]
+		generations[i], err = r.generationOf(ctx, newest)
+		if archive.IsFault(err) {
+			generations[i], err = r.generationInFile(ctx, newest, tempDir)
+			unreadable[i] = generations[i] == 0
+		}
+		if err != nil && !archive.IsFault(err) {
 			return 0, err
 		}
 	}
@@ -63,7 +68,7 @@ func (r *Replayer) UnrelatedOwner(ctx context.Context, s *follow.Snapshot, origi
 		switch {
 		case descends, err != nil && !archive.IsFault(err):
 			return 0, err
-		case err != nil && unnumbered:
+		case unnumbered && (err != nil || unreadable[i] && i == last && s.CompactRevision > e.LastRevision):
 			return 0, nil // the damage that prevents a comparison must not also prevent a new snapshot
 		}
 	}
@@ -77,6 +82,19 @@ func (r *Replayer) generationOf(ctx context.Context, s archive.Snapshot) (uint64
 		return 0, err
 	}
 	return *segment.Generation, nil
+}
+
+// generationInFile is generationOf for a snapshot whose segment cannot be read. It downloads the snapshot.
+func (r *Replayer) generationInFile(ctx context.Context, s archive.Snapshot, tempDir string) (uint64, error) {
+	file, err := scratch.Create(tempDir)
+	if err != nil {
+		return 0, err
+	}
+	defer file.Close()
+	if _, err := r.fetch(ctx, s, file); err != nil {
+		return 0, err
+	}
+	return follow.ReadGeneration(file)
 }
 
 // keysDescend reports whether a snapshot's keys show that it comes from a timeline. That takes more evidence if the
