@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"sync"
 	"testing"
 	"time"
 
@@ -113,16 +112,22 @@ func TestConnectionsAge(t *testing.T) {
 	})
 }
 
-// slowConn is a connection whose reads wait for a lock.
+// slowConn is a connection that stops reading for a while, once a large response has begun to arrive. It has then
+// read all earlier frames, such as a ping that follows a GOAWAY.
 type slowConn struct {
 	net.Conn
-	paused *sync.Mutex
+	readBytes int
+	paused    bool
 }
 
-func (c slowConn) Read(data []byte) (int, error) {
-	c.paused.Lock()
-	c.paused.Unlock() //nolint:staticcheck // the lock only delays the read
-	return c.Conn.Read(data)
+func (c *slowConn) Read(data []byte) (int, error) {
+	if c.readBytes > 8<<10 && !c.paused {
+		c.paused = true
+		time.Sleep(1500 * time.Millisecond) // gRPC would close the connection after 1 s
+	}
+	n, err := c.Conn.Read(data)
+	c.readBytes += n
+	return n, err
 }
 
 // The response is in the kernel's buffers long before the client has read it.
@@ -137,7 +142,6 @@ func TestASlowClientGetsItsResponseFromAnOldConnection(t *testing.T) {
 			return ok(response, 1), call.GetMethod() == consensusv1.Method_METHOD_RANGE
 		})
 		r.ready()
-		var paused sync.Mutex
 		client, err := grpc.NewClient(r.client.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithStaticStreamWindowSize(valueBytes*2), grpc.WithStaticConnWindowSize(valueBytes*5/4),
 			grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
@@ -145,7 +149,7 @@ func TestASlowClientGetsItsResponseFromAnOldConnection(t *testing.T) {
 				if err == nil {
 					err = conn.(*net.TCPConn).SetReadBuffer(64 << 10)
 				}
-				return slowConn{conn, &paused}, err
+				return &slowConn{Conn: conn}, err
 			}))
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Close()) }()
@@ -153,9 +157,6 @@ func TestASlowClientGetsItsResponseFromAnOldConnection(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, client.WaitForStateChange(t.Context(), connectivity.Ready), "the client has left the connection")
 
-		time.Sleep(100 * time.Millisecond) // for the ping that may follow a GOAWAY
-		paused.Lock()
-		time.AfterFunc(1500*time.Millisecond, paused.Unlock) // gRPC would close the connection after 1 s
 		require.NoError(t, call.SendMsg(&pb.RangeRequest{Key: []byte("k")}))
 		var response pb.RangeResponse
 		require.NoError(t, call.RecvMsg(&response))

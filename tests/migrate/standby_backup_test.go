@@ -37,7 +37,7 @@ func handOverBucket(t *testing.T, m *migration, force bool) {
 	old.Await(t, "standing by")
 
 	promoted.stop(t)
-	time.Sleep(3 * takeover)
+	time.Sleep(3 * takeover) // the time in which the old backup must not take over
 	require.NotContains(t, old.Output(), "taking over")
 	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket, "--timeline=2",
 		"--output", filepath.Join(t.TempDir(), "db"))
