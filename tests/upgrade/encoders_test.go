@@ -33,6 +33,7 @@ func editedValues(rng *rand.Rand) [][]byte {
 	values := [][]byte{base}
 	for range 20 {
 		var value []byte
+		newBytesLeft := valueBytes / 20 // with many more, the store would soon replace the base
 		for len(value) < valueBytes {
 			source := base
 			if len(value) > 1000 && rng.IntN(4) == 0 {
@@ -41,7 +42,9 @@ func editedValues(rng *rand.Rand) [][]byte {
 			piece := source[rng.IntN(len(source)):]
 			length := min(len(piece), 4+rng.IntN(1<<rng.IntN(13)))
 			value = append(value, piece[:length]...)
-			value = append(value, random(rng.IntN(1<<rng.IntN(10)))...)
+			added := random(min(newBytesLeft, rng.IntN(1<<rng.IntN(10))))
+			value = append(value, added...)
+			newBytesLeft -= len(added)
 		}
 		values = append(values, value)
 	}
