@@ -523,7 +523,7 @@ node-installed:
 
 ## test-chart: Install and operate the Helm chart on a real Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
-test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f
+test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f bin/source-99730ecd
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 2 -timeout 60m ./chart -run 'TestChart/$(STEPS)'

@@ -62,6 +62,15 @@ var shapes = []shape{
 		},
 	},
 	{
+		name: "latest", chart: latestChartDir, members: "consensus",
+		flags: []string{
+			"--set=nats.enabled=false,proxy.autoscaling.enabled=false",
+			"--set=balancer.enabled=true,balancer.resources.requests.cpu=40m",
+			"--set=balancer.image=holdfast/haproxy:" + imageTag,
+		},
+		steps: []step{{name: "upgrade-and-roll-back", run: upgradeAndRollBack}},
+	},
+	{
 		name: "balanced", chart: releasedChartDir, members: "consensus",
 		flags: []string{"--set=nats.enabled=false,proxy.autoscaling.enabled=false"},
 		steps: []step{

@@ -3,6 +3,7 @@ package chart
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 )
@@ -21,6 +22,22 @@ func afterChartUpgrade(run func(*testing.T, *release)) func(*testing.T, *release
 		}
 		run(t, r)
 	}
+}
+
+// upgradeAndRollBack moves a release of the latest released chart to the current one, and back. A changed variable
+// restarts the members, as a new image would. The balancers must restart to read their new configuration.
+func upgradeAndRollBack(t *testing.T, r *release) {
+	replaceAll := func(helmArgs ...string) {
+		before := slices.Concat(r.pods(t, r.members), r.pods(t, "balancer"))
+		r.helm(t, helmArgs...)
+		r.awaitRollout(t)
+		if old := survivors(before, slices.Concat(r.pods(t, r.members), r.pods(t, "balancer"))); len(old) > 0 {
+			t.Errorf("helm %s has not restarted %v", helmArgs[0], old)
+		}
+		r.load.verify(t, r.cluster)
+	}
+	replaceAll(upgrade("env.ETCD_LOG_LEVEL=info", "--wait")...)
+	replaceAll("rollback", "db", "--wait")
 }
 
 // rollBackShrink needs the hook of the rollback, without which the names of the removed members stay retired.
