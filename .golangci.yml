@@ -4,7 +4,8 @@ run:
   allow-parallel-runners: true
   # Lint test files too.
   tests: true
-  build-tags: [browser, dockerfile, simulation]
+  # With the tags of the tests, the linters reuse their compiled packages.
+  build-tags: [browser, dockerfile, simulation, invariants]
 
 linters:
   default: none

@@ -194,11 +194,14 @@ release:
 	@test '$(origin VERSION)' != file || { echo 'VERSION is required, for example: make release VERSION=v0.2.0' >&2; exit 1; }
 	@tools/release.sh "$$VERSION" $(MODULES)
 
+# The programs never run, so the compiler need not optimize them. Only holdfast is linked; it contains the others.
 ## cross-check: Compile the programs for every platform in PLATFORMS
 .PHONY: cross-check
 cross-check:
-	@for p in $(PLATFORMS); do echo "compiling for $$p"; GOOS=$${p%/*} GOARCH=$${p#*/} go build -ldflags '$(LDFLAGS)' \
-	./deploy/holdfast ./deploy/embed/... ./consensus-node/cmd/... ./proxy/cmd/... ./watch-hub/cmd/... ./lease-service/cmd/...; done
+	@host=$$(go env GOOS)/$$(go env GOARCH); for p in $(PLATFORMS); do echo "compiling for $$p"; \
+	export GOOS=$${p%/*} GOARCH=$${p#*/}; set --; [ $$p = $$host ] || set -- -gcflags='all=-N -l -dwarf=false'; \
+	go list "$$@" -export -f '{{""}}' ./deploy/embed/... $(foreach m,$(filter-out holdfast,$(OURS)),./$(m)/cmd/...); \
+	go build "$$@" -ldflags '$(LDFLAGS)' -o /dev/null ./deploy/holdfast; done
 
 # ---- Containers ---------------------------------------------------------------------------------
 
@@ -361,12 +364,13 @@ test-power-loss: test-programs
 
 # ---- Checks and generated code --------------------------------------------------------------------
 
+# golangci-lint includes go vet, but skips generated code and the files that its build tag invariants excludes.
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
 lint: bin/golangci-lint bin/buf modules line-length
 	cd proto && ../bin/buf lint
 	@unformatted=$$(gofmt -l $(PACKAGED)); test -z "$$unformatted" || { echo "not gofmt-ed: $$unformatted" >&2; exit 1; }
-	go vet $(PATTERNS)
+	go vet ./proto/... ./internal/invariants ./services/internal/invariants
 	bin/golangci-lint run $(PATTERNS)
 
 # Only lines that have changed since the latest release must fit into 120 columns.
@@ -564,7 +568,7 @@ test-drop-in: bin/released-99730ecd
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients
 test-clients: build bin/etcd bin/nats-server bin/haproxy
-	tools/in-memory.sh go test -count=1 -v -timeout 10m ./tests/clients -clients
+	tools/in-memory.sh go test -count=1 -v -vet=off -timeout 10m ./tests/clients -clients
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed
@@ -619,4 +623,4 @@ test-packages:
 compose-ci:
 	@if ! docker version >/dev/null 2>&1; then $(call skip,Docker is not available); \
 	else $(MAKE) --no-print-directory images bin/certs && $(THIRD_PARTY_IMAGES) nats haproxy && \
-	cd tests && go test -count=1 -v -timeout 15m ./compose -compose -jaeger=false -skip 'Balancers|Update'; fi
+	cd tests && go test -count=1 -v -vet=off -timeout 15m ./compose -compose -jaeger=false -skip 'Balancers|Update'; fi

@@ -36,6 +36,8 @@ wait $static || failed=1
 wait $deployments || failed=1
 cat "$logs/static" "$logs/deployments"
 echo "ci: test and test-all took $took s"
+times >"$logs/times" # not in a pipeline, whose subshell has no children
+echo "ci: user and system CPU time of all steps, without containers: $(tail -n 1 "$logs/times")"
 if [ $failed = 1 ]; then
 	echo 'ci: the failures again, without the logs of servers'
 	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' "$logs"/* | cut -c1-240 | sed -n 1,60p
