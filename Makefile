@@ -296,9 +296,14 @@ test-short: test
 
 DURATION ?= 10m
 FUZZ_DURATION ?= 1m
+# $(call test_files,PATTERN) lists the test files that match, and $(call directories,FILES) their packages.
+test_files = $(shell grep -rlE --include='*_test.go' '$(1)' $(MODULES))
+directories = $(sort $(patsubst %/,%,$(dir $(1))))
+# The test files that take a seed. tests/deps checks that a scheduled target gives each of them new ones.
+SEEDED := holdfast/services/(testseed|simtime)"|framework\.Seed\(
 # The packages that take -duration, and then use new seeds.
-RANDOMIZED ?= consensus-node/internal/sim consensus-node/app lease-service/internal/decider \
-	tests/watchsim tests/robustness tests/differential tests/backup
+DURATION_FLAG := = flag\.Duration\("duration"
+RANDOMIZED ?= $(call directories,$(call test_files,$(DURATION_FLAG)))
 
 # $(call rounds,VARIABLE) counts up to the variable's value. Without a round, a target would pass and test nothing.
 rounds = $(or $(shell seq '$($(1))' 2>/dev/null),$(error $(1) must be a positive number, not "$($(1))"))
@@ -309,16 +314,20 @@ test-long:
 	@$(MAKE) --no-print-directory --keep-going --jobs=1 test-properties test-random test-faults test-fuzz test-power-loss
 
 PROPERTY_ROUNDS ?= 10
-# The other packages with randomized tests.
-PROPERTIES ?= $(filter-out $(RANDOMIZED),$(sort $(patsubst %/,%,$(dir \
-	$(shell grep -rlE --include='*_test.go' 'services/(testseed|simtime)' $(filter-out tests,$(MODULES)))))))
+# The other packages with seeded tests. The workflow gives a new seed to those that have their own target.
+PROPERTIES ?= $(filter-out $(RANDOMIZED) $(SEPARATE_SUITES),$(call directories,$(call test_files,$(SEEDED))))
+# Most tests of a suite take no seed, so $(call seeded_tests,SUITE) matches only those in its seeded files.
+seeded_tests = ^($(shell sed -nE 's/^func (Test[A-Za-z0-9_]+).*/\1/p' $(filter $(1)/%,$(call test_files,$(SEEDED))) | paste -sd'|' -))$$
 
 ## test-properties: Run the property tests with PROPERTY_ROUNDS (10) new seeds, with the race detector
 .PHONY: test-properties
 test-properties:
 	@failed=0; for round in $(call rounds,PROPERTY_ROUNDS); do seed=$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '); \
-	echo "round $$round: HOLDFAST_SEED=$$seed"; HOLDFAST_SEED=$$seed \
-	$(GO_TEST_RACE) -count=1 $(GO_TEST_FLAGS) $(addprefix ./,$(PROPERTIES)) || failed=1; done; exit $$failed
+	echo "round $$round: HOLDFAST_SEED=$$seed"; export HOLDFAST_SEED=$$seed; \
+	$(if $(filter-out $(SUITES),$(PROPERTIES)),\
+	$(GO_TEST_RACE) -count=1 $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(SUITES),$(PROPERTIES))) || failed=1;) \
+	$(foreach p,$(filter $(SUITES),$(PROPERTIES)),\
+	$(GO_TEST) -count=1 $(GO_TEST_FLAGS) ./$(p) -run '$(call seeded_tests,$(p))' || failed=1;) done; exit $$failed
 
 # A server that a test kills has no exit code to report a race with, so the reports go to files.
 ## test-random: Run the randomized tests with new seeds for DURATION (10m) each, on servers with the race detector

@@ -9,7 +9,11 @@ permissions:
   contents: read
 
 jobs:
-  test-long:
+  new-seeds:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-long, test-sim]
     runs-on: ubuntu-24.04
     timeout-minutes: 330
     steps:
@@ -21,7 +25,8 @@ jobs:
         with:
           go-version: "1.26"
           cache: false
-      - run: sudo --preserve-env env "PATH=$PATH" make test-long
+      - run: sudo apt-get update -qq
+      - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
 
   all-releases:
     runs-on: ubuntu-24.04
@@ -62,12 +67,33 @@ jobs:
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
       - run: sudo chown -R "$USER" ~/.cache/holdfast # for the cache action
 
-  # Runs on Debian, whose Patroni and qemu-user these targets are tested with.
+  containers:
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [test-compose, test-balancers, test-compose-update, test-dockerfile]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    env:
+      HOLDFAST_SEED: ${{ github.run_id }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the update starts from the latest released commit
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: sudo apt-get update -qq && sudo apt-get install -y -qq debootstrap debian-archive-keyring
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
+
+  # Runs on Debian, whose Patroni, etcd and qemu-user these targets are tested with.
   debian:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-patroni, test-arm64]
+        target: [test-patroni, test-old-etcd, test-arm64]
     runs-on: ubuntu-24.04
     container:
       image: golang:1.26-bookworm
@@ -81,6 +107,9 @@ jobs:
       - run: apt-get update -qq
       - run: apt-get install -y -qq --no-install-recommends patroni python3-etcd postgresql
         if: matrix.target == 'test-patroni'
+        env: {DEBIAN_FRONTEND: noninteractive}
+      - run: apt-get install -y -qq --no-install-recommends etcd-server
+        if: matrix.target == 'test-old-etcd'
         env: {DEBIAN_FRONTEND: noninteractive}
       - run: make ${{ matrix.target }}
 

@@ -9,7 +9,7 @@ import (
 )
 
 func TestWorkflows(t *testing.T) {
-	for name, command := range map[string]string{"ci.yml": " .ci/run\n", "long.yml": "make test-long", "release.yml": "run: make dist"} {
+	for name, command := range map[string]string{"ci.yml": " .ci/run\n", "long.yml": "[test-long, ", "release.yml": "run: make dist"} {
 		file := "../../.github/workflows/" + name
 		text, err := os.ReadFile(file)
 		if err != nil {

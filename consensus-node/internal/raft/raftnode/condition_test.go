@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
 var errTestFault = errors.New("test fault")
@@ -27,9 +29,9 @@ func settle() { time.Sleep(10 * testTick) }
 
 func TestAFaultyMemberLeavesLeadershipToOthers(t *testing.T) {
 	for _, condition := range []Condition{damagedCondition(), lowCondition()} {
-		for seed := range uint64(10) {
+		for i := range uint64(10) {
 			bubble(t, func(t *testing.T) {
-				c := newCluster(t, seed, 5, nil)
+				c := newCluster(t, testseed.For(t)+i, 5, nil)
 				c.mustPut("first")
 				faulty, second := c.leader(), c.followers()[0]
 				second.node.SetCondition(condition)

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -348,7 +347,7 @@ func TestValuesOutliveReaderAndFile(t *testing.T) {
 // Rows of one commit are done in their order, whatever pages they empty and whether the deleted ones are there.
 func TestRowsOfOneCommit(t *testing.T) {
 	const keys = 5000 // some fifty pages
-	random := rand.New(rand.NewPCG(1, 2))
+	random := newRand(t)
 	s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())
 	want := map[string]string{}
 	commit := func(index uint64, rows []Row) {
