@@ -6,8 +6,8 @@ MODULES := proto services internal proxy consensus-node watch-hub lease-service 
 PACKAGED = $(foreach m,$(MODULES),$(if $(shell find $(m) -name '*.go' -print -quit),$(m)))
 PATTERNS = $(foreach m,$(PACKAGED),./$(m)/...)
 
-# The version comes from the git tag. Without a tag, the build uses the version in the source.
-VERSION ?= $(shell git describe --tags --match 'v*' 2>/dev/null)
+# The version comes from the commit's git tag. Without a tag, the build uses the version in the source.
+VERSION ?= $(shell git describe --tags --exact-match --match 'v*' 2>/dev/null)
 VERSION_PACKAGE := github.com/holdfastdb/holdfast/services/version
 LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD 2>/dev/null) \
 	$(if $(VERSION),-X $(VERSION_PACKAGE).Holdfast=$(VERSION))
@@ -99,6 +99,8 @@ $(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
 $(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
 $(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
 $(eval $(call tool,nfpm,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
+$(eval $(call tool,modsum,modsum,.))
+$(OUT)/modsum: tools/modsum/main.go
 $(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
 $(eval $(call tool,protoc-gen-go,protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
 $(eval $(call tool,protoc-gen-go-grpc,protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
@@ -190,7 +192,7 @@ dist: bin/share bin/nfpm
 
 ## release: Commit and tag VERSION=v0.2.0 so that `go install` and `go get` work; pushes nothing
 .PHONY: release
-release:
+release: bin/modsum
 	@test '$(origin VERSION)' != file || { echo 'VERSION is required, for example: make release VERSION=v0.2.0' >&2; exit 1; }
 	@tools/release.sh "$$VERSION" $(MODULES)
 
@@ -206,11 +208,17 @@ cross-check:
 # ---- Containers ---------------------------------------------------------------------------------
 
 OURS := holdfast proxy consensus-node watch-hub lease-service
+# The images that `make images` builds and a release publishes.
+IMAGES := $(OURS) enable-auth etcd
+
+.PHONY: image-names
+image-names:
+	@echo $(IMAGES)
 
 ## images: Build Linux container images of the programs, and the one that replaces etcd's
 .PHONY: images
 images:
-	@VERSION='$(VERSION)' deploy/images/ours.sh $(OURS) enable-auth etcd
+	@VERSION='$(VERSION)' deploy/images/ours.sh $(IMAGES)
 
 ## images-offline: Build images of NATS, Jaeger, HAProxy, nginx and Prometheus without a registry
 .PHONY: images-offline
@@ -321,7 +329,7 @@ seeded_tests = ^($(shell sed -nE 's/^func (Test[A-Za-z0-9_]+).*/\1/p' $(filter $
 
 ## test-properties: Run the property tests with PROPERTY_ROUNDS (10) new seeds, with the race detector
 .PHONY: test-properties
-test-properties:
+test-properties: test-programs
 	@failed=0; for round in $(call rounds,PROPERTY_ROUNDS); do seed=$$(od -An -N4 -tu4 /dev/urandom | tr -d ' '); \
 	echo "round $$round: HOLDFAST_SEED=$$seed"; export HOLDFAST_SEED=$$seed; \
 	$(if $(filter-out $(SUITES),$(PROPERTIES)),\
@@ -618,11 +626,11 @@ bin/qemu-aarch64:
 	work=$$(mktemp -d); trap 'rm -rf "$$work"' EXIT; cd "$$work"; apt-get download -qq -o APT::Sandbox::User=root qemu-user-static; \
 	dpkg-deb -x ./*.deb .; cp usr/bin/qemu-aarch64-static '$(CURDIR)/$@'
 
-## test-packages: Test the packages for this Linux host, make install, and go install of a release; needs dpkg-deb
+## test-packages: Test the packages for this Linux host, make install, and a release in a temporary clone; needs dpkg-deb
 .PHONY: test-packages
 test-packages:
 	@command -v dpkg-deb >/dev/null || $(call skip,dpkg-deb is not installed); \
-	$(MAKE) --no-print-directory dist PLATFORMS="linux/$$(go env GOARCH)"; \
+	$(MAKE) --no-print-directory bin/modsum dist PLATFORMS="linux/$$(go env GOARCH)"; \
 	GOWORK=off go -C deploy mod download; \
 	cd tests && $(GO_TEST) -count=1 -vet=off -timeout 30m ./packages -packages
 

@@ -68,17 +68,20 @@ jobs:
           docker login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
           make images VERSION="$GITHUB_REF_NAME"
-          for program in holdfast proxy consensus-node watch-hub lease-service enable-auth; do
-            docker tag "holdfast/$program:$GITHUB_REF_NAME" "$registry/$program:$GITHUB_REF_NAME"
-            docker push "$registry/$program:$GITHUB_REF_NAME"
+          names=$(make --silent image-names)
+          for name in $names; do
+            docker tag "holdfast/$name:$GITHUB_REF_NAME" "$registry/$name:$GITHUB_REF_NAME"
+            docker push "$registry/$name:$GITHUB_REF_NAME"
+            echo "- Image for linux/amd64: \`$registry/$name:$GITHUB_REF_NAME\`" >>"$RUNNER_TEMP/notes.md"
           done
           sed -i "s#^  repository: holdfast\$#  repository: $registry#" deploy/helm/holdfast/values.yaml
           helm package deploy/helm/holdfast --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME"
           helm push "holdfast-${GITHUB_REF_NAME#v}.tgz" "oci://$registry/charts"
+          echo "- Helm chart: \`oci://$registry/charts/holdfast\`" >>"$RUNNER_TEMP/notes.md"
       - name: Create the release
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          flags=(--verify-tag --generate-notes)
+          flags=(--verify-tag --generate-notes --notes-file "$RUNNER_TEMP/notes.md")
           [[ $GITHUB_REF_NAME != *-* ]] || flags+=(--prerelease)
           gh release create "$GITHUB_REF_NAME" "${flags[@]}" dist/*

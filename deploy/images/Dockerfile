@@ -9,7 +9,7 @@ ARG BASE_IMAGE=scratch
 
 # `make images` compiles on the host instead, and deletes the stages before "service".
 FROM ${GO_IMAGE} AS modules
-ENV CGO_ENABLED=0 GOWORK=off GOFLAGS="-buildvcs=false -trimpath -ldflags=-s -gcflags=all=-dwarf=false"
+ENV CGO_ENABLED=0 GOWORK=off GOFLAGS="-buildvcs=false -trimpath -ldflags=-s -gcflags=all=-dwarf=false -modfile=/src/image.mod"
 WORKDIR /src/deploy
 COPY proto/go.mod /src/proto/
 COPY services/go.mod /src/services/
@@ -19,6 +19,10 @@ COPY watch-hub/go.mod /src/watch-hub/
 COPY lease-service/go.mod /src/lease-service/
 COPY proxy/go.mod /src/proxy/
 COPY deploy/go.mod deploy/go.sum /src/deploy/
+# In a release, go.mod requires the published modules. Its copy always uses the directories beside it.
+RUN cp go.mod /src/image.mod && cp go.sum /src/image.sum && \
+    for module in proto services internal consensus-node watch-hub lease-service proxy; do \
+    go mod edit -replace github.com/holdfastdb/holdfast/$module=/src/$module || exit; done
 ARG GOPROXY
 RUN go mod download
 
@@ -43,12 +47,15 @@ RUN go build -o /out/ ../watch-hub/cmd/watch-hub ../lease-service/cmd/lease-serv
 COPY . /src
 RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health ./enableauth && \
     mv /out/enableauth /out/enable-auth && mkdir -p -m 700 /out/layout/data
+RUN mkdir /out/doc && cp /src/LICENSE /out/doc/ && \
+    packaging/licenses.sh ./holdfast ./health ./enableauth >/out/doc/THIRD_PARTY_LICENSES
 
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
 FROM scratch AS service
 COPY --from=build /out/health /health
 # The public CAs, for a backup to an https bucket.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/doc /usr/share/doc/holdfast
 # A new named volume mounted here inherits this directory's owner and mode.
 COPY --from=build --chown=65532:65532 /out/layout /
 WORKDIR /data

@@ -8,11 +8,20 @@ set -euo pipefail
 version=${VERSION:-$(sed -n 's/^[[:space:]]*Holdfast = "\(.*\)"$/\1/p' services/version/version.go)}
 revision=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 
+# licenses PACKAGE...: prints the licences of the modules that the packages link in an image.
+licenses() { GOOS=linux GOARCH=$arch "$root/deploy/packaging/licenses.sh" "$@"; }
+root=$PWD
+install -d -m 755 "$work/doc"
+install -m 644 LICENSE "$work/doc/"
+licenses ./deploy/{holdfast,health,enableauth} >"$work/doc/THIRD_PARTY_LICENSES"
+chmod 644 "$work"/doc/*
+
 # build_service PROGRAM ARGUMENT..., build_etcd ARGUMENT...: the arguments go to `docker build`.
 build_service() {
 	compile "$1"
 	mkdir -p "$work/context/out"
 	cp "$programs/$1" "$work/context/out/"
+	cp -Rp "$work/doc" "$work/context/out/"
 	copy_ca_bundle "$work/context"
 	assemble service --build-arg SERVICE="$1" "${@:2}"
 }
@@ -22,6 +31,13 @@ build_etcd() {
 	compile_tool etcdctl
 	compile_tool etcdutl
 	deploy/images/etcd-root.sh "$programs" "$work/etcd/root"
+	local tool doc=$work/etcd/root/usr/share/doc
+	install -d -m 755 "${doc%/doc}" "$doc" "$doc"/{etcdctl,etcdutl}
+	cp -Rp "$work/doc" "$doc/holdfast"
+	for tool in etcdctl etcdutl; do
+		(cd tools/$tool && GOWORK=off licenses go.etcd.io/etcd/$tool/v3) >"$doc/$tool/THIRD_PARTY_LICENSES"
+	done
+	chmod 644 "$doc"/*/*
 	copy_ca_bundle "$work/etcd/root"
 	cp deploy/images/etcd.Dockerfile "$work/etcd/Dockerfile"
 	quietly docker build "$@" "$work/etcd"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: stage.sh PROGRAMS OS DESTINATION PREFIX
-# Copies the programs in the directory PROGRAMS, which were built for OS, into DESTINATION, together with the
-# files that accompany them. PREFIX is where DESTINATION will be at run time. Needs `make bin/share`.
+# Copies the programs in the directory PROGRAMS, which were built for OS and GOARCH, into DESTINATION, together
+# with the files that accompany them. PREFIX is where DESTINATION will be at run time. Needs `make bin/share`.
 set -euo pipefail
 programs=$1 os=$2 destination=$3 prefix=$4
 umask 022
@@ -19,6 +19,8 @@ for file in $(cd bin && find share -type f); do
 	put 644 "bin/$file" "$file"
 done
 put 644 LICENSE share/doc/holdfast/LICENSE
+# holdfast contains all four services.
+GOOS=$os deploy/packaging/licenses.sh ./deploy/holdfast >"$destination/share/doc/holdfast/THIRD_PARTY_LICENSES"
 put 644 deploy/packaging/holdfast.yml share/doc/holdfast/holdfast.yml
 
 if [ "$os" = linux ]; then

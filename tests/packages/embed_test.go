@@ -26,7 +26,7 @@ func TestPut(t *testing.T) {
 `
 
 // Another module follows the first commands of docs/embedding.md, and then has every package and
-// checksum that it needs. Compiling them would repeat TestRelease, which takes minutes.
+// checksum that it needs. Compiling them would repeat TestRelease.
 func TestEmbeddingFromAClone(t *testing.T) {
 	block := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(read(t, checkout(t), "docs/embedding.md"))
 	require.NotNil(t, block)

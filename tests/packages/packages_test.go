@@ -4,12 +4,14 @@ package packages_test
 
 import (
 	"context"
+	"debug/buildinfo"
 	"flag"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"syscall"
@@ -100,6 +102,7 @@ func checkInstallation(t *testing.T, dir, prefix, config string) {
 		name := program.Name()
 		require.True(t, strings.HasPrefix(name, "holdfast"), name)
 		require.Contains(t, run(t, dir, "bin/"+name, "--help"), "Usage: "+name+" ")
+		checkLicenses(t, filepath.Join(dir, "bin", name), read(t, dir, "share/doc/holdfast/THIRD_PARTY_LICENSES"))
 		require.Contains(t, read(t, dir, "share/man/man1", name+".1"), name+" - Run ")
 		require.Contains(t, read(t, dir, "share/bash-completion/completions", name), "__start_"+name+" "+name+"\n")
 		require.Contains(t, read(t, dir, "share/zsh/site-functions", "_"+name), "#compdef "+name+"\n")
@@ -107,6 +110,22 @@ func checkInstallation(t *testing.T, dir, prefix, config string) {
 	}
 	require.Contains(t, read(t, dir, "lib/systemd/system/holdfast.service"), "\nExecStart="+prefix+"/bin/holdfast --config-file ")
 	checkServing(t, filepath.Join(dir, "bin/holdfast"), config)
+}
+
+// checkLicenses checks that the text has the licence of each module that the program says it contains.
+func checkLicenses(t *testing.T, program, text string) {
+	t.Helper()
+	info, err := buildinfo.ReadFile(program)
+	require.NoError(t, err)
+	require.NotEmpty(t, info.Deps)
+	titles := regexp.MustCompile(`(?m)^======== .*`).FindAllString(text, -1)
+	require.Contains(t, titles, "======== Go "+info.GoVersion+": LICENSE")
+	for _, module := range info.Deps {
+		if !strings.HasPrefix(module.Path, repository) {
+			require.Contains(t, strings.Join(titles, "\n"), " "+module.Path+" "+module.Version+": LICENSE")
+		}
+	}
+	require.Regexp(t, `github.com/prometheus/common \S+: NOTICE`, strings.Join(titles, "\n"))
 }
 
 // checkServing changes only the ports and the data directory of the configuration.

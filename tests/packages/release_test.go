@@ -1,9 +1,11 @@
 package packages_test
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -16,19 +18,21 @@ const (
 )
 
 // clone returns a clone of the checkout's last commit, and makes git and Go use it as the repository.
-// Go gets an empty module cache, so that the test's release does not stay in the user's, and takes
-// other modules from the user's cache instead of the network.
 func clone(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	run(t, dir, "git", "clone", "--quiet", "--no-tags", checkout(t), ".")
 	gitConfig := filepath.Join(t.TempDir(), "gitconfig")
-	text := "[user]\nname = Test\nemail = test@example.invalid\n[url \"file://" + dir + "\"]\ninsteadOf = https://" + repository + "\n"
+	text := "[user]\nname = Test\nemail = test@example.invalid\n" +
+		"[url \"file://" + dir + "\"]\ninsteadOf = https://" + repository + "\n"
 	require.NoError(t, os.WriteFile(gitConfig, []byte(text), 0o600))
-	cache := strings.TrimSpace(run(t, dir, "go", "env", "GOMODCACHE"))
+	goEnv := func(name string) string { return strings.TrimSpace(run(t, dir, "go", "env", name)) }
+	cache, ownCache := goEnv("GOMODCACHE"), t.TempDir()
+	shareModules(t, cache, ownCache, "")
 	for name, value := range map[string]string{
 		"GIT_CONFIG_GLOBAL": gitConfig, "GIT_ALLOW_PROTOCOL": "file", "MAKEFLAGS": "",
-		"GOMODCACHE": t.TempDir(), "GOPROXY": "file://" + cache + "/cache/download", "GOPRIVATE": repository, "GOSUMDB": "off",
+		"GOMODCACHE": ownCache, "GOPROXY": "file://" + cache + "/cache/download," + goEnv("GOPROXY"),
+		"GOPRIVATE": repository, "GOSUMDB": "off",
 		"GOFLAGS": "-modcacherw -trimpath -buildvcs=false", "CGO_ENABLED": "0",
 	} {
 		t.Setenv(name, value)
@@ -36,28 +40,111 @@ func clone(t *testing.T) string {
 	return dir
 }
 
+// shareModules links the third-party modules of one module cache into another, so that Go need not unpack them again.
+// It leaves out Holdfast's modules and Go's clones, so that the test's releases do not stay in the user's cache.
+func shareModules(t *testing.T, from, to, dir string) {
+	t.Helper()
+	entries, err := os.ReadDir(filepath.Join(from, dir))
+	require.NoError(t, err)
+	for _, entry := range entries {
+		switch path := filepath.Join(dir, entry.Name()); {
+		case entry.Name() == "holdfastdb", path == "cache/vcs":
+		case entry.Name() == "github.com", path == "cache", path == "cache/download":
+			require.NoError(t, os.Mkdir(filepath.Join(to, path), 0o700))
+			shareModules(t, from, to, path)
+		default:
+			require.NoError(t, os.Symlink(filepath.Join(from, path), filepath.Join(to, path)))
+		}
+	}
+}
+
+// TestRelease rehearses a pre-release and then the release, from `make release` to the published files.
 func TestRelease(t *testing.T) {
 	dir := clone(t)
-	run(t, dir, "make", "release", "VERSION="+release)
-	require.Equal(t, "CHANGELOG.md\n", run(t, dir, "git", "diff", "--name-only", "HEAD~2"), "development goes on as before")
-	require.Regexp(t, `\n## Unreleased\n\n## `+release+` \(`, read(t, dir, "CHANGELOG.md"))
+	run(t, dir, "git", "checkout", "--quiet", "-B", "rehearsal")
+	for _, c := range []struct{ version, next string }{{release + "-rc.1", "0.999.0"}, {release, "0.1000.0"}} {
+		passed := t.Run(c.version, func(t *testing.T) {
+			run(t, dir, "make", "release", "VERSION="+c.version)
+			checkNextVersion(t, dir, c.next)
+			dated := strings.Contains(read(t, dir, "CHANGELOG.md"), "\n## Unreleased\n\n## "+c.version+" (")
+			require.Equal(t, c.version == release, dated, "only a release gets a section of the changelog")
 
-	bin := t.TempDir()
-	t.Setenv("GOBIN", bin)
-	run(t, bin, "go", "install", repository+"/deploy/holdfast@"+release)
-	require.Contains(t, run(t, bin, "./holdfast", "--version"), "holdfast Version: "+release+"\n")
-	checkServing(t, filepath.Join(bin, "holdfast"), read(t, dir, "deploy/packaging/holdfast.yml"))
+			tagged := t.TempDir()
+			run(t, tagged, "git", "clone", "--quiet", "--branch", c.version, dir, ".")
+			checkModules(t, tagged, c.version)
+			checkSourceBuilds(t, tagged)
+			program := install(t, c.version)
+			require.Contains(t, run(t, "", program, "--version"), "holdfast Version: "+c.version+"\n")
+			checkServing(t, program, read(t, tagged, "deploy/packaging/holdfast.yml"))
+			checkPublished(t, tagged, c.version, publish(t, tagged, c.version, program))
+		})
+		require.True(t, passed)
+	}
 
 	user := t.TempDir()
 	run(t, user, "go", "mod", "init", "example.invalid/user")
 	run(t, user, "go", "get", repository+"/deploy/embed/embedtest@"+release)
-	run(t, user, "go", "build", repository+"/deploy/embed/embedtest")
+	run(t, user, "go", "build", unoptimized, repository+"/deploy/embed/embedtest")
+}
 
-	// A checkout of the tag resolves as a workspace, and module by module with the checksums in go.sum.
-	run(t, dir, "git", "checkout", "--quiet", release)
-	require.Contains(t, run(t, dir, "go", "list", "-deps", "-f", "{{.Dir}}", "./deploy/holdfast"), filepath.Join(dir, "services/version"))
-	t.Setenv("GOWORK", "off")
-	require.Contains(t, run(t, dir, "go", "list", "-C", "deploy", "-deps", "-f", "{{.Dir}}", "./holdfast"), "/services@"+release+"/version")
+// unoptimized speeds up the compilation of Holdfast's packages, which Go repeats for each version. All other packages
+// come from the build cache.
+const unoptimized = "-gcflags=" + repository + "/...=-N -l -dwarf=false"
+
+// install installs holdfast as the manual says, and returns its path.
+func install(t *testing.T, version string) string {
+	t.Helper()
+	bin := t.TempDir()
+	t.Setenv("GOBIN", bin)
+	run(t, bin, "go", "install", unoptimized, "-ldflags=-s", repository+"/deploy/holdfast@"+version)
+	return filepath.Join(bin, "holdfast")
+}
+
+// checkNextVersion checks that development goes on as before the release, but with the next version.
+func checkNextVersion(t *testing.T, dir, next string) {
+	t.Helper()
+	for file := range strings.FieldsSeq(run(t, dir, "git", "diff", "--name-only", "HEAD~2")) {
+		require.Regexp(t, `\.md$|/Chart\.yaml$|^services/version/version\.go$`, file)
+	}
+	require.Contains(t, read(t, dir, "services/version/version.go"), `Holdfast = "`+next+`-dev"`)
+	require.Contains(t, read(t, dir, "deploy/helm/holdfast/Chart.yaml"), "\nversion: "+next+"\n")
+	require.Contains(t, matches(t, `imageTag: (\S+)`, manual(t, dir)), next+"-dev")
+	require.Empty(t, deniesTags.FindAllString(manual(t, dir), -1))
+	require.NotContains(t, run(t, dir, "make", "--dry-run", "bin/holdfast"), ".Holdfast=", "the last tag overrides it")
+}
+
+// checkModules downloads every module as Go does, and compares its checksums with those in the others' go.sum.
+func checkModules(t *testing.T, tagged, version string) {
+	t.Helper()
+	modules := strings.Fields(run(t, tagged, "go", "list", "-m"))
+	require.Contains(t, modules, repository+"/tests")
+	var sums []string
+	for _, module := range modules {
+		var got struct{ Sum, GoModSum string }
+		output := run(t, t.TempDir(), "go", "mod", "download", "-json", module+"@"+version)
+		require.NoError(t, json.Unmarshal([]byte(output), &got))
+		sums = append(sums, module+" "+version+" "+got.Sum, module+" "+version+"/go.mod "+got.GoModSum)
+	}
+	for _, module := range modules {
+		dir := filepath.Join(tagged, strings.TrimPrefix(module, repository))
+		require.NotContains(t, read(t, dir, "go.mod"), "=>", "go install refuses replace directives")
+		require.Subset(t, sums, regexp.MustCompile("(?m)^"+repository+"/.*").FindAllString(read(t, dir, "go.sum"), -1))
+		run(t, dir, "env", "GOWORK=off", "go", "list", "-deps", "-test", "./...") // needs every checksum
+	}
+}
+
+// checkSourceBuilds checks that make and the Dockerfile take Holdfast's packages from a checkout of the tag.
+func checkSourceBuilds(t *testing.T, tagged string) {
+	t.Helper()
+	const list = "go list -deps -f {{.Dir}} ../proxy/cmd/proxy"
+	deploy, own := filepath.Join(tagged, "deploy"), filepath.Join(tagged, "services/version")+"\n"
+	require.Contains(t, run(t, deploy, "sh", "-c", list), own)
+
+	dockerfile := strings.ReplaceAll(read(t, deploy, "images/Dockerfile"), "\\\n", "")
+	stage := regexp.MustCompile(`(?s) AS modules\n.*?\nARG GOPROXY`).FindString(dockerfile)
+	steps := strings.Join(regexp.MustCompile(`(?m)^(ENV|RUN) .*\n`).FindAllString(stage, -1), "")
+	script := strings.NewReplacer("ENV ", "export ", "RUN ", "", "/src", tagged).Replace(steps)
+	require.Contains(t, run(t, deploy, "sh", "-euc", script+list), own)
 }
 
 func TestRefusedReleaseChangesNothing(t *testing.T) {
@@ -85,6 +172,8 @@ func TestRefusedReleaseChangesNothing(t *testing.T) {
 	require.NoError(t, os.WriteFile(hook, []byte("#!/bin/sh\n! grep Resume \"$1\"\n"), 0o700))
 	refused("Resume development", "VERSION="+release) // fails at the last step
 
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "README.md"), []byte("work in progress\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "README.md"), []byte("Sadly, no tagged release.\n"), 0o600))
 	refused("commit or stash", "VERSION="+release)
+	run(t, dir, "git", "commit", "--all", "--message", "Edit the README")
+	refused("the manual would deny its own release", "VERSION="+release)
 }
