@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/undolabel"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 )
@@ -124,6 +125,9 @@ func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, rep
 	txn := transaction(batch)
 	if w.label != nil {
 		w.label.Progress.More = w.outcome.Handled()+int64(len(batch)) < w.planned
+		if !w.cluster.holdfast { // the endpoint may be etcd's grpc-proxy in front of Holdfast
+			txn.Failure = []*pb.RequestOp{undolabel.Op(batch[0].Key, w.label)}
+		}
 	}
 	label, err := proto.Marshal(&historyv1.TxnLabel{Undo: w.label})
 	if err != nil {

@@ -12,9 +12,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/internal/undolabel"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
@@ -26,8 +25,6 @@ const (
 	dropsMax = 1024
 	// rowPrefix begins the key of a part's row in schema.OwnMeta; see dbformat.RunningHashPrefix.
 	rowPrefix = dbformat.RunningHashPrefix + "_u"
-	// labelField is the number of TxnLabel.undo.
-	labelField = 18502
 )
 
 // part is one transaction of an undo.
@@ -65,21 +62,13 @@ func Load(rows func(bucket string, fn func(key, value []byte) error) error) (Log
 // Add records that an encoded TxnRequest wrote a revision. If the request has a label, Add appends a
 // row to the batch.
 func (l *Log) Add(revision int64, txn []byte, batch *dbformat.Batch) {
-	for len(txn) > 0 {
-		number, kind, size := protowire.ConsumeField(txn)
-		if size < 0 {
-			return
-		}
-		if number == labelField && kind == protowire.BytesType {
-			_, _, tagSize := protowire.ConsumeTag(txn)
-			row, _ := protowire.ConsumeBytes(txn[tagSize:])
-			if p := (part{revision, decode(row)}); p.label != nil {
-				l.parts = append(l.parts, p)
-				batch.Put(schema.OwnMeta, p.key(), bytes.Clone(row))
-			}
-			return
-		}
-		txn = txn[size:]
+	row := undolabel.Find(txn)
+	if row == nil {
+		return
+	}
+	if p := (part{revision, decode(row)}); p.label != nil {
+		l.parts = append(l.parts, p)
+		batch.Put(schema.OwnMeta, p.key(), bytes.Clone(row))
 	}
 }
 
