@@ -85,6 +85,14 @@ func TestTruncatedBundleIsRejected(t *testing.T) {
 	require.Len(t, must(parseBundle([][]byte{whole})).certificates, 2)
 }
 
+func TestFilesAsWindowsSavesThem(t *testing.T) {
+	saved := func(data []byte) []byte { return []byte("\ufeff" + strings.ReplaceAll(string(data), "\n", " \r\n")) }
+	first, second := must(issue.SelfSigned(issue.Request{})), must(issue.SelfSigned(issue.Request{}))
+	must(parseKeyPair([][]byte{saved(first.Cert), saved(first.Key)}))
+	joined := slices.Concat(saved(first.Cert), saved(second.Cert))
+	require.Len(t, must(parseBundle([][]byte{joined})).certificates, 2)
+}
+
 func TestLoadNamesTheFileAndCause(t *testing.T) {
 	good, other := must(issue.SelfSigned(issue.Request{})), must(issue.SelfSigned(issue.Request{}))
 	expired := must(issue.SelfSigned(issue.Request{Validity: -time.Hour}))

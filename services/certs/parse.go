@@ -20,6 +20,7 @@ var errIncomplete = errors.New("a PEM block is incomplete or damaged")
 // blocks, it fails on them: a truncated bundle must not pass for a shorter one.
 func decodePEM(data []byte, blockType string) ([][]byte, error) {
 	var contents [][]byte
+	data = withoutBOM(data)
 	undecoded := bytes.Count(append([]byte("\n"), data...), []byte("\n"+pemBegin))
 	block, rest := pem.Decode(data)
 	for ; block != nil; block, rest = pem.Decode(rest) {
@@ -36,6 +37,11 @@ func decodePEM(data []byte, blockType string) ([][]byte, error) {
 		return nil, fmt.Errorf("found no PEM block of type %s", blockType)
 	}
 	return contents, nil
+}
+
+// withoutBOM removes the byte order marks that would hide a block from pem.Decode, also within concatenated files.
+func withoutBOM(data []byte) []byte {
+	return bytes.ReplaceAll(data, []byte("\ufeff"+pemBegin), []byte(pemBegin))
 }
 
 func parseCertificates(data []byte) ([]*x509.Certificate, error) {
@@ -64,7 +70,7 @@ func parseKeyPair(contents [][]byte) (keyPair, error) {
 	if err != nil {
 		return keyPair{}, err
 	}
-	certificate, err := tls.X509KeyPair(contents[0], contents[1])
+	certificate, err := tls.X509KeyPair(withoutBOM(contents[0]), withoutBOM(contents[1]))
 	if err != nil {
 		return keyPair{}, err
 	}

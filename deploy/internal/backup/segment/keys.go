@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"filippo.io/age"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/textfile"
 )
 
 // ErrKey is returned, wrapped, for an object that none of the keys decrypts.
@@ -38,9 +41,14 @@ func LoadKeys(path string) (*Keys, error) {
 		return nil, err
 	}
 	defer file.Close()
+	const bytesMax = 1 << 24 // as in package age
+	data, err := io.ReadAll(io.LimitReader(file, bytesMax))
+	if err != nil {
+		return nil, err
+	}
 	keys := &Keys{}
-	if keys.identities, err = age.ParseIdentities(file); err != nil {
-		return nil, fmt.Errorf("%s is not an age identity file: create one with \"holdfast backup keygen\"", path)
+	if keys.identities, err = parseIdentities(textfile.Decode(data)); err != nil {
+		return nil, fmt.Errorf("%s is not an age identity file: %w", path, err)
 	}
 	switch first := keys.identities[0].(type) {
 	case *age.X25519Identity:
@@ -52,6 +60,34 @@ func LoadKeys(path string) (*Keys, error) {
 	}
 	return keys, nil
 }
+
+// parseIdentities is age.ParseIdentities, except that it ignores the space around each line and returns at least one
+// identity. No error advises a new key, which could not read an existing backup.
+func parseIdentities(text string) (identities []age.Identity, _ error) {
+	for i, line := range strings.Split(text, "\n") {
+		line = strings.Trim(line, " \t\r\u00a0\ufeff")
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		parsed, err := age.ParseIdentities(strings.NewReader(line))
+		switch {
+		case err == nil:
+			identities = append(identities, parsed...)
+		case strings.HasPrefix(line, "age1"):
+			return nil, fmt.Errorf("line %d is a public key, but the secret key is needed", i+1)
+		case strings.HasPrefix(line, secretKeyPrefix):
+			return nil, fmt.Errorf("the key in line %d is incomplete or altered: copy it again", i+1)
+		default:
+			return nil, fmt.Errorf("line %d does not start with %s", i+1, secretKeyPrefix)
+		}
+	}
+	if identities == nil {
+		return nil, errors.New("it is empty, or has only comments")
+	}
+	return identities, nil
+}
+
+const secretKeyPrefix = "AGE-SECRET-KEY-" //nolint:gosec // not a secret
 
 type plain struct{ io.Writer }
 
