@@ -42,6 +42,11 @@ func (p *parser) parseArgs(args []string) (settings []setting) {
 		case more:
 			i++
 			value = args[i]
+			next, _, _ := strings.Cut(value, "=")
+			if other, isFlag := strings.CutPrefix(next, "--"); isFlag && p.all.Lookup(other) != nil {
+				// An error would stop a member that has been running with this value.
+				p.warn("--%s has taken the flag %s for its value, as in etcd: give it a value", name, next)
+			}
 		default:
 			p.problem("flag --%s needs a value (see --help)", name)
 			continue

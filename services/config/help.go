@@ -75,7 +75,7 @@ func (s *Set) writeAllFlags(b *strings.Builder) {
 		}
 	}
 	fmt.Fprintf(b, "\n%s:\n%s", s.groups[0].title, s.groups[0].flags.FlagUsagesWrapped(helpColumns))
-	if !strings.Contains(s.program, " ") { // subcommands ignore the environment
+	if !strings.Contains(s.program, " ") { // subcommands have other variables
 		b.WriteString(sourcesHelp)
 	}
 }

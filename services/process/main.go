@@ -13,6 +13,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -100,6 +101,10 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 		root.SetOut(stdout)
 		root.SetErr(stderr)
 		return root.ExecuteContext(ctx)
+	}
+	// Beside other flags, -v remains a flag of etcd 0.x, which etcd accepts and ignores.
+	if slices.Equal(src.Args, []string{"-v"}) || slices.Equal(src.Args, []string{"--v"}) {
+		src.Args = []string{"--version"}
 	}
 	outcome, err := set.Parse(src)
 	switch {
