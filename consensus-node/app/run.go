@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -39,13 +40,13 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 }
 
 func mainWith(ctx context.Context, cfg *Config, src config.Source, stdout, stderr io.Writer) error {
-	return process.Program{
+	return cmdline.Apply(process.Program{
 		Name: Program, Audited: true, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
 		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareMember(set); cfg.DeclareProcess(set) },
 		// A signal must not turn a host name lookup into a configuration error.
 		Finish: func(config.Outcome) error { return cfg.finish(context.WithoutCancel(ctx)) },
-	}.Main(ctx, src, stdout, stderr)
+	}).Main(ctx, src, stdout, stderr)
 }
 
 // Commands returns the subcommands snapshot, log, migrate and resize for the named program.

@@ -23,7 +23,8 @@ func expired(t *testing.T, target *framework.Cluster) *migration {
 	m.source.put(t, "short/a", "", 2)
 	m.source.put(t, "short/b", "", 2)
 	cutover.resume <- nil
-	cutover.succeeds(t)
+	const clusters = `cluster [0-9a-f]+ at \S+ \(--from\) and cluster [0-9a-f]+ at \S+ \(--to\)\.\n`
+	require.Regexp(t, `(?s)This applies to `+clusters+`.*Changed `+clusters, cutover.succeeds(t))
 	await(t, "the lease to expire", func() bool { return len(m.target.keys(t, 0)) == 2 })
 	return m
 }

@@ -44,7 +44,7 @@ func runDump(name string, src config.Source, stdout io.Writer) error {
 	set := config.NewSet(name)
 	var dir datadir.Dir
 	set.Group("Log", func(f *pflag.FlagSet) { declareDataDir(f, &dir) })
-	src.Env = nil // the environment configures the member, not this command
+	src.Env = nil // a Set would read the member's variables; package cmdline applies the command's
 	outcome, err := set.Parse(src)
 	switch {
 	case err != nil:

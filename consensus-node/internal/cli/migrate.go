@@ -34,7 +34,7 @@ func migrateDataDir(ctx context.Context, name string, src config.Source, stdout,
 	set := config.NewSet(name)
 	var m migrateFlags
 	set.Group("Migration", m.declare)
-	src.Env = nil // the environment configures the member, not this command
+	src.Env = nil // a Set would read the member's variables; package cmdline applies the command's
 	outcome, err := set.Parse(src)
 	switch {
 	case err != nil:

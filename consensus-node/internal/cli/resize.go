@@ -50,14 +50,20 @@ func resize(ctx context.Context, flags *pflag.FlagSet, p *process.Process) error
 	election, _ := flags.GetUint("election-timeout")
 	model := timing.OfMilliseconds(heartbeat, election)
 	client, waiting := peers.Client{Network: p.Network, Timing: model}, peers.Waiting{Log: p.Logger, Message: "waiting to resize the cluster"}
+	named := ""
 	for began := time.Now(); ; {
 		leader, wait := client.Inspect(ctx, cluster.PeerURLs("")).Leader()
 		if leader != nil {
+			if name := fmt.Sprintf("cluster %x", leader.GetClusterId()); name != named {
+				named = name
+				fmt.Fprintf(p.Stdout, "Changing %s at %s.\n", name, strings.Join(leader.GetLeaderUrls(), ","))
+			}
 			wait = client.Reconcile(ctx, leader.GetLeaderUrls(), request).GetWait()
 		}
 		if wait == "" {
-			_, err := fmt.Fprintf(p.Stdout, "The cluster is resized to %s. Start those that do not run, and stop all other members.\n",
-				strings.Join(request.GetNames(), ", "))
+			const result = "Changed %s. The cluster is resized to %s. " +
+				"Start those that do not run, and stop all other members.\n"
+			_, err := fmt.Fprintf(p.Stdout, result, named, strings.Join(request.GetNames(), ", "))
 			return err
 		}
 		if time.Since(began) > model.Of(resizeTimeout) || clock.Pause(ctx, waiting.Note(wait)) != nil {

@@ -27,8 +27,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/logging"
 )
 
-// Snapshot runs "export", or "restore" or "status" with etcdutl's arguments and flags. Like etcdutl, it ignores the
-// environment, which configures the server. Errors are one line each.
+// Snapshot runs "export", or "restore" or "status" with etcdutl's arguments and flags. It reads no
+// variables. Errors are one line each.
 func Snapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
 	command := ""
 	if len(args) > 0 {

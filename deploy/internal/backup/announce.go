@@ -31,7 +31,7 @@ const (
 func (r *runFlags) announcer(process context.Context, healthy func() error) lifecycle.Part {
 	return lifecycle.Part{Name: "status reports", Run: func(ctx context.Context) error {
 		// With its own client, a failed report does not move the backup to another endpoint.
-		client, err := r.cluster.Connect(slog.New(slog.DiscardHandler))
+		client, err := r.cluster.Connect(ctx, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func (r *runFlags) announcer(process context.Context, healthy func() error) life
 
 // publicURL returns a bucket's URL without credentials and parameters.
 func publicURL(bucket string) string {
-	if u, err := url.Parse(bucket); err == nil && u.Scheme != "" {
+	if u, err := url.Parse(bucket); err == nil && strings.Contains(bucket, "://") {
 		bucket = u.Scheme + "://" + u.Host + u.Path
 	}
 	return strings.ToValidUTF8(bucket, "?")

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -53,9 +55,28 @@ func declareTempDir(f *pflag.FlagSet) *string {
 	return f.String("temp-dir", "", "Existing `directory` for temporary copies of the database. Defaults to TMPDIR or /tmp.")
 }
 
+// checkDirectory returns an error for a directory that was probably meant as a URL. Earlier releases wrote to
+// such a directory, so one that exists can be read.
+func (l *Location) checkDirectory() error {
+	if strings.Contains(l.url, "://") || !cmdline.LooksLikeURL(l.url) {
+		return nil
+	}
+	const problem = "--%s looks like a mistyped or unsupported URL: use s3://BUCKET/PREFIX, or start a directory with ./"
+	switch _, err := os.Stat(l.url); {
+	case err != nil:
+		return subcommand.BadInput(problem, l.flag)
+	case l.flag == "to":
+		return subcommand.BadInput(problem+"; a local directory has that name, and --from still reads it", l.flag)
+	}
+	return nil
+}
+
 func (l *Location) open() (*archive.Archive, error) {
 	if l.url == "" {
 		return nil, subcommand.BadInput("--%s is required", l.flag)
+	}
+	if err := l.checkDirectory(); err != nil {
+		return nil, err
 	}
 	b, err := bucket.Open(l.url, os.Getenv)
 	if err != nil {

@@ -16,19 +16,20 @@ import (
 
 // putBack runs "backup restore --prefix". That is "undo --prefix --from" with other defaults and other output.
 func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replayer *replay.Replayer) (err error) {
-	client, err := r.cluster.Connect(c.Logger)
+	client, err := r.cluster.Connect(ctx, c.Logger)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
-	if err := client.Check(ctx); err != nil {
+	if err := client.CheckWithin(ctx, r.timeout); err != nil {
 		return err
 	}
+	client.Announce(c.Stderr, r.dryRun)
 	options := history.Options{Leases: history.RestoreLeases, TempDir: *r.tempDir, Progress: c.Reporter.StartKeys}
 	if r.includeLeased {
 		options.Leases = history.IncludeLeases
 	}
-	cluster := client.History(c.Logger, 0)
+	cluster := client.History(c.Logger, r.timeout)
 	plan := history.NewPlan(cluster, options)
 	defer plan.Close()
 	var result replay.Result
@@ -65,7 +66,11 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if plan.Counts == (history.Counts{}) {
 		fmt.Fprintf(c.Stderr, "Warning: no key matches --prefix %q, in the backup or in the cluster.\n", r.prefix)
 	}
-	return r.summarize(c.Stdout, result, plan.Counts)
+	err = r.summarize(c.Stdout, result, plan.Counts)
+	if !r.dryRun && plan.Counts.Writes() > 0 {
+		client.ReportChanged(c.Stderr)
+	}
+	return err
 }
 
 // prove returns an error unless the restored point belongs to the cluster's history, by the rules of "undo".

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -25,6 +26,7 @@ type restoreFlags struct {
 	time, output, prefix, toPrefix string
 	deleteExtra, dryRun, yes       bool
 	includeLeased                  bool
+	timeout                        time.Duration
 }
 
 func declareRestore(f *pflag.FlagSet) subcommand.Action {
@@ -41,6 +43,8 @@ func declareRestore(f *pflag.FlagSet) subcommand.Action {
 	f.BoolVar(&r.dryRun, "dry-run", false, "With --prefix, list the keys that would be written or deleted, and change nothing.")
 	f.StringVar(&r.toPrefix, "to-prefix", "", "With --prefix, write its keys under this prefix instead, without their leases.")
 	f.BoolVar(&r.yes, "yes", false, "Do not ask before --delete-extra deletes keys in another cluster than the one that was backed up.")
+	f.DurationVar(&r.timeout, "command-timeout", 0,
+		"With --prefix, time to wait for each response of the cluster, including retries; 0 means no limit.")
 	return r.run
 }
 

@@ -40,7 +40,7 @@ func declareVerify(f *pflag.FlagSet) subcommand.Action {
 }
 
 func compare(ctx context.Context, c subcommand.Console, replayer *replay.Replayer, cluster *connect.Flags, last replay.Verified) (err error) {
-	client, err := cluster.Connect(c.Logger)
+	client, err := cluster.Connect(ctx, c.Logger)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -32,6 +33,8 @@ type Client struct {
 	worked  bool
 	refused time.Time
 	trips   roundTrips
+	// clusterID is that of the latest response with a header, or 0.
+	clusterID atomic.Uint64
 
 	mu      sync.Mutex
 	current session
@@ -44,12 +47,13 @@ type session struct {
 	token    string
 }
 
-// Connect returns a client that connects in the background. Errors are of kind failure.Config.
-func (c *Flags) Connect(logger *slog.Logger) (*Client, error) {
+// Connect returns a client that connects in the background. ctx only limits the wait for a password. Errors are
+// of kind failure.Config.
+func (c *Flags) Connect(ctx context.Context, logger *slog.Logger) (*Client, error) {
 	if len(c.Endpoints) == 0 {
 		return nil, failure.New(failure.Config, "--"+c.endpointsFlag()+" is required (see --help)")
 	}
-	dialer, err := c.Dialer(logger)
+	dialer, err := c.Dialer(ctx, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -90,6 +94,7 @@ func (c *Client) Invoke(ctx context.Context, method string, request, response an
 		began := time.Now()
 		if err = c.conns[s.endpoint].Invoke(withToken(ctx, s.token), method, request, response, options...); err == nil {
 			c.trips.observe(request, time.Since(began))
+			c.noteCluster(response)
 		}
 		if err = c.observe(s, err); !needsLogin(err) || attempt == loginsMax {
 			return err
@@ -136,6 +141,9 @@ func (c *Client) observe(s session, err error) error {
 	}
 	if c.dialer.user == "" && errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 		return status.Error(codes.PermissionDenied, "auth is enabled: name a user, or a client certificate and its key")
+	}
+	if c.dialer.fixedToken != "" && needsLogin(err) {
+		return status.Error(codes.PermissionDenied, "--"+c.dialer.prefix+"auth-jwt-token is invalid or has expired")
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -56,7 +57,7 @@ func (d diagnosis) explain(ctx context.Context, err error) error {
 func (d diagnosis) cause(ctx context.Context) string {
 	socket, _ := config.ParseSocket(d.target) // an invalid address fails the probe
 	settings, requested := d.store.ClientConfig(), false
-	settings.ServerName, settings.NextProtos = socket.ServerName(), []string{"h2"}
+	settings.ServerName, settings.NextProtos = cmp.Or(d.serverName, socket.ServerName()), []string{"h2"}
 	if settings.GetClientCertificate == nil {
 		settings.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			requested = true

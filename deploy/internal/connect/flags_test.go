@@ -23,7 +23,8 @@ func TestPausedEndpointFailsWithTimeLeftForAnother(t *testing.T) {
 	paused, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer paused.Close()
-	client, err := (&connect.Flags{Endpoints: []string{paused.Addr().String()}}).Connect(slog.New(slog.DiscardHandler))
+	flags := connect.Flags{Endpoints: []string{paused.Addr().String()}}
+	client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer client.Close()
 
@@ -62,10 +63,21 @@ func TestFarEndpoint(t *testing.T) {
 	defer server.Close()
 	flags := connect.Flags{Endpoints: []string{server.URL}}
 	flags.TLS.SkipServerVerification = true
-	client, err := flags.Connect(slog.New(slog.DiscardHandler))
+	client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer client.Close()
 
 	_, err = pb.NewClusterClient(client).MemberList(t.Context(), &pb.MemberListRequest{})
 	require.Equal(t, codes.Unimplemented, status.Code(err), err)
+}
+
+func TestAMistypedEndpointIsNamedAsSuch(t *testing.T) {
+	t.Parallel()
+	for _, endpoint := range []string{"http:/127.0.0.1:1", "http//127.0.0.1:1"} {
+		flags := connect.Flags{Endpoints: []string{endpoint}}
+		client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
+		require.NoError(t, err)
+		require.ErrorContains(t, client.Check(t.Context()), "the endpoint is mistyped")
+		require.NoError(t, client.Close())
+	}
 }

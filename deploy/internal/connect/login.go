@@ -31,10 +31,11 @@ func (c *Client) User() string {
 
 // token logs in. It returns an empty token if there is no user or auth is disabled.
 func (d *Dialer) token(ctx context.Context, conn grpc.ClientConnInterface) (string, error) {
-	if d.user == "" {
-		return "", nil
+	if d.user == "" || d.fixedToken != "" {
+		return d.fixedToken, nil
 	}
-	for _, password := range d.password.candidates() {
+	passwords := d.password.candidates()
+	for _, password := range passwords {
 		response, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: d.user, Password: password})
 		switch {
 		case errors.Is(err, rpctypes.ErrGRPCAuthFailed):
@@ -46,7 +47,7 @@ func (d *Dialer) token(ctx context.Context, conn grpc.ClientConnInterface) (stri
 		}
 		return response.GetToken(), err
 	}
-	return "", rpctypes.ErrGRPCAuthFailed
+	return "", d.refusal(passwords)
 }
 
 func withToken(ctx context.Context, token string) context.Context {

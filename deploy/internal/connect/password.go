@@ -1,14 +1,18 @@
 package connect
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/textfile"
 )
 
 // password supplies a user's password, whose file may change before or after the cluster does. It is safe for
@@ -35,21 +39,41 @@ func withFirst(list []string, text string) []string {
 	return append([]string{text}, others...)
 }
 
-func readPassword(file string) (string, error) {
-	text, err := os.ReadFile(file)
-	return strings.TrimRight(string(text), "\r\n"), err
+// readPassword returns the one or two passwords that a file can mean: its text without the final line breaks, and
+// without the byte order mark and the space that an editor may have added. A password can contain those too.
+func readPassword(file string) ([]string, error) {
+	data, err := os.ReadFile(file)
+	exact, plain := strings.TrimRight(string(data), "\r\n"), strings.TrimSpace(textfile.Decode(data))
+	switch {
+	case err != nil:
+		return nil, err
+	case !utf8.ValidString(plain):
+		return nil, fmt.Errorf("%s is not UTF-8 text", file)
+	case exact == plain || !utf8.ValidString(exact):
+		return []string{plain}, nil
+	}
+	return []string{exact, plain}, nil
 }
 
 // candidates returns the passwords to try, in order.
 func (p *password) candidates() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.rotates() {
-		if current, err := readPassword(p.file); err == nil && current != "" { // the file may be half replaced
-			return withFirst(p.known, current)
-		}
+	list := p.known
+	if !p.rotates() {
+		return list
 	}
-	return p.known
+	current, err := readPassword(p.file)
+	if err != nil || current[0] == "" { // the file may be half replaced
+		return list
+	}
+	for _, text := range slices.Backward(current) {
+		list = withFirst(list, text)
+	}
+	if slices.Contains(current, p.known[0]) { // each refused login is logged, and costs the cluster a hash
+		list = withFirst(list, p.known[0])
+	}
+	return list
 }
 
 // rotates reports whether the password has a file that can be read again, which a pipe cannot.
@@ -78,3 +102,26 @@ func (e outdatedPasswordError) GRPCStatus() *status.Status {
 }
 
 func (outdatedPasswordError) Unwrap() error { return rpctypes.ErrGRPCAuthFailed }
+
+// emptyPasswordError is a refused login for which no password was given. Its text says why there was none.
+type emptyPasswordError string
+
+func (e emptyPasswordError) Error() string { return string(e) }
+
+func (e emptyPasswordError) GRPCStatus() *status.Status {
+	return status.New(codes.InvalidArgument, e.Error())
+}
+
+func (emptyPasswordError) Unwrap() error { return rpctypes.ErrGRPCAuthFailed }
+
+// refusal returns the error for a login that has failed with all of the passwords.
+func (d *Dialer) refusal(passwords []string) error {
+	switch {
+	case strings.TrimSpace(strings.Join(passwords, "")) != "":
+		return rpctypes.ErrGRPCAuthFailed
+	case d.password.file != "":
+		return emptyPasswordError("the password file " + d.password.file + " is empty")
+	}
+	const text = "no password was given for the user %q: enter it when asked, or use --%spassword-file"
+	return emptyPasswordError(fmt.Sprintf(text, d.user, d.prefix))
+}

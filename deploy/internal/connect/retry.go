@@ -81,6 +81,16 @@ func (c *Client) Check(ctx context.Context) (err error) {
 	return nil
 }
 
+// CheckWithin is Check with a timeout; 0 means no limit.
+func (c *Client) CheckWithin(ctx context.Context, timeout time.Duration) error {
+	if timeout <= 0 {
+		return c.Check(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return c.Check(ctx)
+}
+
 // CallTimeout limits each attempt of [Call]. One call takes up to five round trips, and the next attempt reuses the
 // connection and the login. A limit on several calls comes from [Client.Wait].
 const CallTimeout = 10 * time.Second

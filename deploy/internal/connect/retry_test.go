@@ -43,7 +43,7 @@ func scripted(t *testing.T, scripts ...[]error) *connect.Client {
 		t.Cleanup(server.Stop)
 		flags.Endpoints = append(flags.Endpoints, l.Addr().String())
 	}
-	client, err := flags.Connect(slog.New(slog.DiscardHandler))
+	client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	return client

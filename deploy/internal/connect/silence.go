@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync/atomic"
@@ -10,17 +11,19 @@ import (
 	"github.com/holdfastdb/holdfast/services/host"
 )
 
-// silenceMax is how long an endpoint has to accept a connection, and then to send its first byte. It is short, which
-// leaves a command time to try the next endpoint. It does not cover the handshakes, which take several round trips.
+// silenceMax is the default of --dial-timeout: how long an endpoint has to accept a connection, and then to send its
+// first byte. It is short, which leaves a command time to try the next endpoint. It does not cover the handshakes,
+// which take several round trips.
 const silenceMax = 2 * time.Second
 
 // dialResponsive returns a connection that closes itself if the endpoint stays silent, as a paused process does.
 func (d *Dialer) dialResponsive(ctx context.Context, from *host.Host, socket config.Socket) (net.Conn, error) {
-	conn, err := from.DialWithin(ctx, silenceMax, socket.Network, socket.Address)
+	limit := cmp.Or(d.timeouts.dial, silenceMax)
+	conn, err := from.DialWithin(ctx, limit, socket.Network, socket.Address)
 	if err != nil {
 		return nil, err
 	}
-	return responsiveConn{conn, time.AfterFunc(silenceMax, func() { _ = conn.Close() }), &d.received}, nil
+	return responsiveConn{conn, time.AfterFunc(limit, func() { _ = conn.Close() }), &d.received}, nil
 }
 
 type responsiveConn struct {

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,28 +13,23 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// prefixAnnotation marks the endpoints flag of each cluster, and holds the prefix of its other flags.
-const prefixAnnotation = "connect-prefix"
-
 // Parse parses src.Args into f. Flags that are not given, and that mean the same as in etcdctl, take
 // their values from the ETCDCTL_ variables in src.Env without counting as changed.
 //
 // A command with several clusters never takes endpoints from a variable. Each of its clusters gets the
 // credentials only if ETCDCTL_ENDPOINTS lists all of that cluster's endpoints.
-func Parse(f *pflag.FlagSet, src config.Source) error {
+func Parse(ctx context.Context, f *pflag.FlagSet, src config.Source) error {
 	if err := f.Parse(src.Args); err != nil {
 		return err
 	}
 	v := variables{flags: f, env: src.Env}
-	err := v.apply("", "command-timeout")
+	err := v.apply("", "command-timeout", "dial-timeout", "keepalive-time", "keepalive-timeout")
 	if v.get("write-out") == "json" { // the only format besides the default that all commands have
 		err = cmp.Or(err, v.apply("", "write-out"))
 	}
-	f.VisitAll(func(flag *pflag.Flag) {
-		for _, prefix := range flag.Annotations[prefixAnnotation] {
-			err = cmp.Or(err, v.applyToCluster(prefix, flag))
-		}
-	})
+	for _, cluster := range clustersOf(f) {
+		err = cmp.Or(err, v.applyToCluster(ctx, cluster))
+	}
 	return err
 }
 
@@ -70,30 +66,41 @@ func (v variables) apply(prefix string, names ...string) error {
 	return nil
 }
 
-func (v variables) applyToCluster(prefix string, endpoints *pflag.Flag) error {
+func (v variables) applyToCluster(ctx context.Context, c *Flags) error {
+	prefix, named := c.prefix, v.flags.Changed(c.endpointsFlag())
 	switch {
-	case prefix != "" && !v.listsAll(endpoints.Name):
+	case prefix != "" && !v.listsAll(c.Endpoints):
 		return nil
-	case prefix == "" && !endpoints.Changed && v.get("discovery-srv") != "":
-		if defaults, _ := v.flags.GetStringSlice(endpoints.Name); len(defaults) == 0 {
-			return nil // the command asks for --endpoints itself if it needs a cluster
+	case prefix != "":
+	case named && v.flags.Changed("discovery-srv"):
+		return errors.New("--endpoints and --discovery-srv exclude each other")
+	case named:
+	case len(c.Endpoints) == 0 && !v.flags.Changed("discovery-srv") && v.get("discovery-srv") != "":
+		return nil // the command asks for --endpoints itself if it needs a cluster
+	default:
+		if err := v.apply("", "discovery-srv", "discovery-srv-name", "insecure-discovery"); err != nil {
+			return err
 		}
-		return errors.New("ETCDCTL_DISCOVERY_SRV is set, but only holdfast ctl looks up SRV records: name the cluster with --endpoints")
 	}
-	names := []string{"endpoints", "cacert", "cert", "key", "insecure-skip-tls-verify", "user"}
+	names := []string{"endpoints", "cacert", "cert", "key", "insecure-skip-tls-verify", "insecure-transport", "user"}
 	// The variable must not replace a password that another flag supplies.
-	if !v.flags.Changed(prefix+"password-file") && !strings.Contains(v.flags.Lookup(prefix+"user").Value.String(), ":") {
+	if !v.flags.Changed(prefix+"password-file") && !strings.Contains(c.User, ":") {
 		names = append(names, "password")
 	}
-	return v.apply(prefix, names...)
+	if c.User == "" && v.get("user") == "" { // a login lasts longer than a token
+		names = append(names, "auth-jwt-token")
+	}
+	if err := v.apply(prefix, names...); err != nil || prefix != "" {
+		return err
+	}
+	return c.discover(ctx, v.flags)
 }
 
-// listsAll reports whether the named flag has endpoints, and ETCDCTL_ENDPOINTS has each of them.
-func (v variables) listsAll(flag string) bool {
+// listsAll reports whether there are endpoints, and ETCDCTL_ENDPOINTS has each of them.
+func (v variables) listsAll(endpoints []string) bool {
 	listed := map[string]bool{}
 	for endpoint := range strings.SplitSeq(v.get("endpoints"), ",") {
 		listed[config.DialAddress(endpoint)] = true
 	}
-	endpoints, _ := v.flags.GetStringSlice(flag) // Declare has declared it
 	return len(endpoints) > 0 && !slices.ContainsFunc(endpoints, func(e string) bool { return !listed[config.DialAddress(e)] })
 }

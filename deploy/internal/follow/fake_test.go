@@ -139,7 +139,8 @@ func (s *fakeSource) serve(t *testing.T) *follow.Source {
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	logger := slog.New(slog.DiscardHandler)
-	client, err := (&connect.Flags{Endpoints: []string{"unix://" + t.TempDir() + "/absent", l.Addr().String()}}).Connect(logger)
+	flags := connect.Flags{Endpoints: []string{"unix://" + t.TempDir() + "/absent", l.Addr().String()}}
+	client, err := flags.Connect(t.Context(), logger)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	return &follow.Source{Client: client, Logger: logger}

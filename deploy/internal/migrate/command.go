@@ -187,7 +187,7 @@ func (c command) main(ctx context.Context, src config.Source, stdout, stderr io.
 	flags := pflag.NewFlagSet(c.name, pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	o := c.declare(flags)
-	switch err := connect.Parse(flags, src); {
+	switch err := connect.Parse(ctx, flags, src); {
 	case errors.Is(err, pflag.ErrHelp):
 		_, err := fmt.Fprintf(stdout, "Usage: holdfast %s %s --from URLS --to URLS [flags]\n\n%s\n%s\n\n%s",
 			o.group(), c.name, c.summary, c.help, flags.FlagUsages())
@@ -209,7 +209,7 @@ func (c command) main(ctx context.Context, src config.Source, stdout, stderr io.
 	case o.format != "table" && o.format != "json":
 		return badInput("--write-out is %q: must be table or json", o.format)
 	}
-	m, err := newMigrator(o, stdout, stderr)
+	m, err := newMigrator(ctx, o, stdout, stderr)
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,8 @@ type executor struct {
 	fencedAt time.Time
 	// returned wakes the lease relay of a guard.
 	returned chan struct{}
+	// named is set once the command has named the clusters that it changes.
+	named bool
 }
 
 // execute runs the command to its end.
@@ -36,6 +38,7 @@ func (m *migrator) execute(ctx context.Context) error {
 	defer x.cleanUp()
 	s := decide(state{options: m.options, plan: do(m.command.first)})
 	for ; s.last != exit; s = decide(s) {
+		x.nameClusters(ctx, s)
 		if x.cutover != nil && s.last != cleanUp {
 			s.err = x.performInCutover(ctx, &s)
 		} else {
@@ -45,6 +48,9 @@ func (m *migrator) execute(ctx context.Context) error {
 	}
 	fmt.Fprint(m.stderr, s.notice)
 	_, err := io.WriteString(m.stdout, s.output)
+	if x.named && !m.lasting() && s.result == nil {
+		fmt.Fprintf(m.stderr, "Changed %s.\n", x.clusterNames())
+	}
 	switch {
 	case !m.lasting():
 		return errors.Join(err, s.result)

@@ -34,25 +34,25 @@ type migrator struct {
 	clients        []*connect.Client
 }
 
-func newMigrator(o *options, stdout, stderr io.Writer) (_ *migrator, err error) {
+func newMigrator(ctx context.Context, o *options, stdout, stderr io.Writer) (_ *migrator, err error) {
 	m := &migrator{options: o, log: logging.New(stderr, slog.LevelInfo, ""), stdout: stdout, stderr: stderr}
 	m.progress = progress.New(stderr, m.log)
-	dial := func(flags connect.Flags) (client *connect.Client) {
+	dial := func(flags *connect.Flags) (client *connect.Client) {
 		if err == nil {
-			if client, err = flags.Connect(m.log); err == nil {
+			if client, err = flags.Connect(ctx, m.log); err == nil {
 				m.clients = append(m.clients, client)
 			}
 		}
 		return client
 	}
 	if len(o.from.Endpoints) > 0 {
-		m.source = &follow.Source{Client: dial(*o.from), Logger: m.log, TempDir: o.tempDir}
+		m.source = &follow.Source{Client: dial(o.from), Logger: m.log, TempDir: o.tempDir}
 	}
 	if len(o.to.Endpoints) > 0 {
-		m.target = &target{log: m.log, logins: []*connect.Client{dial(*o.to)}}
+		m.target = &target{log: m.log, logins: []*connect.Client{dial(o.to)}}
 		if imported := *o.to; o.from.User != "" {
-			imported.User, imported.Password, imported.PasswordFile = o.from.User, o.from.Password, o.from.PasswordFile
-			m.target.logins = append(m.target.logins, dial(imported))
+			imported.UseLoginOf(o.from)
+			m.target.logins = append(m.target.logins, dial(&imported))
 		}
 	}
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
 	"github.com/holdfastdb/holdfast/deploy/internal/status"
 	"github.com/holdfastdb/holdfast/deploy/internal/top"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -52,9 +53,22 @@ func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra
 				set.CommonFlags(commonFlags...)
 			}
 		}
-		prog.Commands = slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
-			[]process.Command{top.Command(), backup.Command(), migrate.Standby()},
-			migrate.Extend(consensus.Commands(prog.Name)))
-		return prog.Main(ctx, src, stdout, stderr)
+		prog.Commands = commands(prog.Name, extra)
+		return run(ctx, prog, src, stdout, stderr)
 	})
+}
+
+// commands returns the subcommands, the most common first.
+func commands(program string, extra []process.Command) []process.Command {
+	return slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
+		[]process.Command{top.Command(), backup.Command(), migrate.Standby()},
+		migrate.Extend(consensus.Commands(program)))
+}
+
+// run applies the rules that all commands share, and runs the program.
+func run(ctx context.Context, prog process.Program, src config.Source, stdout, stderr io.Writer) error {
+	prog = cmdline.Apply(prog)
+	prog.Commands = cli.WithExitCodes(prog.Commands)
+	src.Args = cmdline.CommandFirst(prog.Commands, src.Args)
+	return prog.Main(ctx, src, stdout, stderr)
 }

@@ -60,7 +60,7 @@ func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) er
 	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	connection, format, timeout, events, memory := declare(flags)
-	err := connect.Parse(flags, config.Source{Args: args, Env: env})
+	err := connect.Parse(ctx, flags, config.Source{Args: args, Env: env})
 	screen := screenOf(stdout, env)
 	screen.allMemory = *memory
 	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": screen.writeTable, "json": writeJSON}[*format]
@@ -79,7 +79,7 @@ func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) er
 	case *timeout <= 0:
 		return badInput("--command-timeout is %v: must be positive", *timeout)
 	}
-	via, err := connection.Dialer(slog.New(slog.DiscardHandler))
+	via, err := connection.Dialer(ctx, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func (s Spec) run(ctx context.Context, src config.Source, stdout, stderr io.Writ
 	flags := pflag.NewFlagSet(s.Path, pflag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	act := s.Declare(flags)
-	switch err := connect.Parse(flags, src); {
+	switch err := connect.Parse(ctx, flags, src); {
 	case errors.Is(err, pflag.ErrHelp):
 		const columns = 120
 		_, err := fmt.Fprintf(stdout, "Usage: holdfast %s%s [flags]\n\n%s\n\n%s", s.Path, s.optional(), cmp.Or(s.Details, s.Summary), flags.FlagUsagesWrapped(columns))

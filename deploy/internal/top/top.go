@@ -88,7 +88,7 @@ func run(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 	flags, o := pflag.NewFlagSet("top", pflag.ContinueOnError), &options{}
 	flags.SetOutput(io.Discard)
 	o.declare(flags)
-	err := connect.Parse(flags, src)
+	err := connect.Parse(ctx, flags, src)
 	if errors.Is(err, pflag.ErrHelp) {
 		_, err := io.WriteString(stdout, usage+flags.FlagUsages())
 		return err
@@ -99,7 +99,7 @@ func run(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 	if err != nil {
 		return failure.New(failure.Config, err.Error()+" (see --help)")
 	}
-	client, err := o.connection.Connect(slog.New(slog.DiscardHandler))
+	client, err := o.connection.Connect(ctx, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}

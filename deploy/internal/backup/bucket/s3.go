@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -21,6 +22,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/textfile"
 )
 
 // s3 is a bucket in S3-compatible storage.
@@ -36,6 +39,9 @@ type s3 struct {
 // s3Attempts is how often the library tries a request.
 const s3Attempts = 4
 
+// misplacedParameter matches a parameter in a URL's path. Without its endpoint, the backup would go to Amazon.
+var misplacedParameter = regexp.MustCompile(`[&;,/# ](endpoint=https?:|(use_path_style|credentials)=)|[&;#]region=`)
+
 func openS3(u *url.URL, getenv func(string) string, transport http.RoundTripper) (Bucket, error) {
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -45,6 +51,12 @@ func openS3(u *url.URL, getenv func(string) string, transport http.RoundTripper)
 		if !slices.Contains([]string{"endpoint", "region", "use_path_style", "credentials"}, name) {
 			return nil, fmt.Errorf("unknown parameter %q: use endpoint, region, use_path_style or credentials", name)
 		}
+	}
+	switch {
+	case u.Port() != "":
+		return nil, errors.New("the bucket's name must follow s3://; give the server as ?endpoint=URL")
+	case misplacedParameter.MatchString(u.Path + "#" + u.Fragment):
+		return nil, errors.New("its first parameter must follow a question mark")
 	}
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, err
@@ -91,7 +103,8 @@ func s3Transport(bundle string) (*http.Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
 	}
-	if transport.TLSClientConfig.RootCAs = x509.NewCertPool(); !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(data) {
+	transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+	if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(textfile.Decode(data))) {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no PEM certificate", bundle)
 	}
 	return transport, nil

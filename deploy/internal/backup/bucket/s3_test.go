@@ -65,3 +65,14 @@ func TestAProfileWithoutKeysSendsNoRequest(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.Contains(t, requests[0].Header.Get("Authorization"), "Credential=id/")
 }
+
+func TestAMistypedURLIsNotSentToAmazon(t *testing.T) {
+	for location, want := range map[string]string{
+		"s3://minio.test:9000/backups":           "?endpoint=URL",
+		"s3://backups/a&endpoint=http://s3.test": "question mark",
+		"s3://backups/a#endpoint=http://s3.test": "question mark",
+	} {
+		_, err := Open(location, func(string) string { return "" })
+		require.ErrorContains(t, err, want)
+	}
+}

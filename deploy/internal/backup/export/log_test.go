@@ -38,7 +38,7 @@ func TestSegmentsRecordTheCompactionOfAFarSource(t *testing.T) {
 	pb.RegisterKVServer(server, &farSource{})
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()
-	client, err := (&connect.Flags{Endpoints: []string{listener.Addr().String()}}).Connect(logger)
+	client, err := (&connect.Flags{Endpoints: []string{listener.Addr().String()}}).Connect(t.Context(), logger)
 	require.NoError(t, err)
 	defer client.Close()
 

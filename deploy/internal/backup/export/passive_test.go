@@ -40,7 +40,7 @@ func newPassive(t *testing.T, head *fakeHead) *passive {
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	logger := slog.New(slog.DiscardHandler)
-	client, err := (&connect.Flags{Endpoints: []string{l.Addr().String()}}).Connect(logger)
+	client, err := (&connect.Flags{Endpoints: []string{l.Addr().String()}}).Connect(t.Context(), logger)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	b, err := bucket.Open(t.TempDir(), os.Getenv)

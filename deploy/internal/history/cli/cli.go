@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/deploy/internal/connect"
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -33,15 +35,27 @@ func Commands() []process.Command {
 			Path: "history", Argument: "KEY", Declare: declareHistory, Details: historyDetails + whenDetails,
 			Summary: "List the changes of a key or prefix, newest first.",
 		}.Command(),
-		withDiffExitCodes(subcommand.Spec{
+		subcommand.Spec{
 			Path: "diff", Argument: "KEY", Declare: declareDiff, Details: diffDetails + whenDetails,
 			Summary: "Show how a key or prefix has changed since a revision or time.",
-		}.Command()),
+		}.Command(),
 		subcommand.Spec{
 			Path: "undo", Argument: "REVISION", Declare: declareUndo, Details: undoDetails + whenDetails,
 			Summary: "Revert one revision, or return a prefix to an earlier revision or time.",
 		}.Command(),
 	}
+}
+
+// WithExitCodes returns a program's commands with the exit codes of diff applied. It is separate from [Commands] so
+// that it also covers the errors of package cmdline, which must not read as a difference.
+func WithExitCodes(commands []process.Command) []process.Command {
+	commands = slices.Clone(commands)
+	for i, c := range commands {
+		if strings.HasPrefix(c.Use, "diff ") {
+			commands[i] = withDiffExitCodes(c)
+		}
+	}
+	return commands
 }
 
 const whenDetails = `
@@ -65,7 +79,9 @@ type options struct {
 func declareOptions(f *pflag.FlagSet, sinceUsage string) *options {
 	o := &options{set: f, connection: connect.Declare(f, "", "127.0.0.1:2379"), from: backup.DeclareLocation(f, "from")}
 	f.Lookup("from").Usage = "Read the past from this `backup`, a directory or s3:// URL, instead of from the cluster. It has what the cluster has compacted."
-	f.StringVar(&o.prefix, "prefix", "", "Select the keys that start with this `prefix`.")
+	f.StringVar(&o.prefix, "prefix", "",
+		"Select the keys that start with this `prefix`. KEY --prefix does the same.")
+	cmdline.OnlyWith(f, "encryption-key-file", "from")
 	f.StringVar(&o.since, "since", "", sinceUsage)
 	f.Uint32Var(&o.timeline, "timeline", 0, "With --from, the timeline to read, as numbered by backup list.")
 	f.StringVar(&o.tempDir, "temp-dir", "", "Existing `directory` for temporary files. Defaults to TMPDIR or /tmp.")
@@ -149,14 +165,12 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		return subcommand.BadInput("--timeline and --encryption-key-file need --from")
 	}
 	if s.backup == nil || needsCluster {
-		client, err := o.connection.Connect(c.Logger)
+		client, err := o.connection.Connect(ctx, c.Logger)
 		if err != nil {
 			return err
 		}
 		defer client.Close() //nolint:errcheck // the command's work is done
-		checking, cancel := context.WithTimeout(ctx, o.timeout)
-		defer cancel()
-		if err := client.Check(checking); err != nil {
+		if err := client.CheckWithin(ctx, o.timeout); err != nil {
 			return err
 		}
 		s.client = client

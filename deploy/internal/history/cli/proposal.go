@@ -63,9 +63,12 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 		}
 		outcome, err := p.plan.Apply(ctx, history.ApplyOptions{Skipped: func(s history.Step) { writeStep(p.Stdout, s) }})
 		if err != nil {
-			return p.stopped(outcome, err)
+			return fmt.Errorf("%w (in %s)", p.stopped(outcome, err), p.client.Name())
 		}
 		p.report(ctx, outcome)
+		if outcome.Counts.Writes() > 0 {
+			p.client.ReportChanged(p.Stderr)
+		}
 		skipped += outcome.Counts.Skips()
 	}
 	switch {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
 )
@@ -35,6 +36,7 @@ func declareUndo(f *pflag.FlagSet) subcommand.Action {
 	f.BoolVarP(&u.yes, "yes", "y", false, "Do not ask for confirmation.")
 	f.BoolVar(&u.includeLeased, "include-leased", false,
 		"Also change keys that have or had a lease. That can break locks, elections and registrations.")
+	cmdline.NotKeys(f, `^(last|\d+)$`)
 	return u.run
 }
 
@@ -79,6 +81,7 @@ func (u *undoCommand) run(ctx context.Context, c subcommand.Console) error {
 		return err
 	}
 	return u.open(ctx, c, true, func(s session) error {
+		s.client.Announce(c.Stderr, u.dryRun)
 		options := history.Options{Leases: u.leases(), TempDir: u.tempDir, Progress: c.Reporter.StartKeys}
 		p := &proposal{session: s, plan: history.NewPlan(s.cluster, options)}
 		defer p.plan.Close()

@@ -1,0 +1,57 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/host"
+)
+
+func declareDiscovery(f *pflag.FlagSet) {
+	f.StringP("discovery-srv", "d", "", "Take the endpoints from the etcd-client SRV records of this `domain`.")
+	f.String("discovery-srv-name", "", "`Suffix` of the SRV service names, as in _etcd-client-SUFFIX._tcp.")
+	f.Bool("insecure-discovery", true, "If false, use only SRV records for TLS, and certificates for their domain.")
+}
+
+// discover replaces the endpoints with those in the SRV records of --discovery-srv, if that is set. Unlike etcdctl,
+// it never falls back to other endpoints, which may be another cluster's.
+func (c *Flags) discover(ctx context.Context, f *pflag.FlagSet) error {
+	domain, _ := f.GetString("discovery-srv") // declareDiscovery has declared all three
+	suffix, _ := f.GetString("discovery-srv-name")
+	insecure, _ := f.GetBool("insecure-discovery")
+	if domain == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	c.Endpoints = nil
+	cause := errors.New("it has no records")
+	lookUp := func(scheme, service string) {
+		service = strings.TrimSuffix(service+"-"+suffix, "-")
+		_, records, err := host.Current().Resolver.LookupSRV(ctx, service, "tcp", domain)
+		if err != nil {
+			cause = err
+		}
+		for _, r := range records {
+			address := net.JoinHostPort(strings.TrimSuffix(r.Target, "."), strconv.Itoa(int(r.Port)))
+			c.Endpoints = append(c.Endpoints, scheme+"://"+address)
+		}
+	}
+	lookUp("https", "etcd-client-ssl")
+	if insecure {
+		lookUp("http", "etcd-client")
+	} else {
+		c.serverName = domain
+	}
+	if len(c.Endpoints) == 0 {
+		return fmt.Errorf("found no endpoint for --discovery-srv or ETCDCTL_DISCOVERY_SRV %q: %w; "+
+			"name the cluster with --endpoints", domain, cause)
+	}
+	return nil
+}

@@ -1,0 +1,232 @@
+package program
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/deploy/internal/dev"
+	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// all returns the commands of holdfast, except for ctl, which tests/operator covers.
+func all() []process.Command { return commands("holdfast", []process.Command{dev.Command()}) }
+
+// outcome is what a command would have run with.
+type outcome struct {
+	args, env []string
+	stderr    string
+	err       error
+}
+
+// try runs the program, with each command replaced by one that only records its input.
+func try(t *testing.T, env []string, args ...string) (o outcome) {
+	t.Helper()
+	var record func([]process.Command) []process.Command
+	record = func(commands []process.Command) []process.Command {
+		for i, c := range commands {
+			commands[i].Commands = record(c.Commands)
+			if c.Run != nil {
+				commands[i].Run = func(_ context.Context, src config.Source, _, _ io.Writer) error {
+					o.args, o.env = src.Args, src.Env
+					return nil
+				}
+			}
+		}
+		return commands
+	}
+	var stderr strings.Builder
+	o.err = standalone.Serve(func(prog process.Program) error {
+		prog.Commands = record(all())
+		prog.Finish = func(config.Outcome) error { return failure.New(failure.Config, "a server would start") }
+		return run(t.Context(), prog, config.Source{Args: args, Env: env}, io.Discard, &stderr)
+	})
+	o.stderr = stderr.String()
+	return o
+}
+
+// walk calls visit for each command of the tree, with the words that name it.
+func walk(tree []process.Command, parent []string, visit func(path []string, c process.Command)) {
+	for _, c := range tree {
+		path := slices.Concat(parent, strings.Fields(c.Use)[:1])
+		visit(path, c)
+		walk(c.Commands, path, visit)
+	}
+}
+
+// eachCommand runs a subtest for each command that parses its own flags.
+func eachCommand(t *testing.T, test func(t *testing.T, path []string, flags *pflag.FlagSet)) {
+	t.Helper()
+	walk(all(), nil, func(path []string, c process.Command) {
+		if c.Run == nil {
+			return
+		}
+		t.Run(strings.Join(path, " "), func(t *testing.T) {
+			require.NotNil(t, c.Flags, "the shared rules need the command's flags")
+			flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+			c.Flags(flags)
+			test(t, path, flags)
+		})
+	})
+}
+
+func variable(prefix, flag string) string {
+	return prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// sample returns a value that the flag accepts.
+func sample(t *testing.T, flag *pflag.Flag) string {
+	t.Helper()
+	values := []string{"true", "7", "7s", "json", "http://127.0.0.1:1"}
+	i := slices.IndexFunc(values, func(value string) bool { return flag.Value.Set(value) == nil })
+	require.NotEqual(t, -1, i, "add a value for --%s", flag.Name)
+	return values[i]
+}
+
+func TestEachVariableIsObeyedOrNamed(t *testing.T) {
+	forcing := strings.Fields("yes force delete-extra include-leased skip-hash-check discard-v2-keys in-place wipe")
+	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
+		flags.VisitAll(func(flag *pflag.Flag) {
+			name, value := variable("HOLDFAST_", flag.Name), sample(t, flag)
+			args := path
+			if flag.Name == "encryption-key-file" && flags.Lookup("from") != nil {
+				args = append(slices.Clone(path), "--from=backup")
+			}
+			o := try(t, []string{name + "=" + value}, args...)
+			if o.err != nil || slices.Contains(forcing, flag.Name) {
+				require.ErrorContains(t, o.err, name)
+				require.Equal(t, "bool", flag.Value.Type(), o.err)
+				return
+			}
+			passed := slices.Concat(o.args, o.env)
+			require.True(t, slices.Contains(passed, "--"+flag.Name+"="+value) ||
+				slices.Contains(passed, variable("ETCDCTL_", flag.Name)+"="+value), "%s: %q", name, passed)
+			require.Empty(t, o.stderr, name)
+
+			given := "--" + flag.Name + "=other"
+			o = try(t, []string{name + "=" + value}, append(slices.Clone(path), given)...)
+			require.Equal(t, []string{given}, o.args, "a flag overrides its variable")
+		})
+	})
+}
+
+func TestAServersVariablesNeitherChangeNorStopACommand(t *testing.T) {
+	env := []string{"ETCD_VERSION=3.7", "ETCD_FORCE=true", "ETCDCTL_API=3", "HOLDFAST_PORT=tcp://10.0.0.1:2379"}
+	require.NoError(t, standalone.Serve(func(prog process.Program) error {
+		set := config.NewSet("holdfast")
+		prog.Declare(set)
+		set.Flags().VisitAll(func(flag *pflag.Flag) {
+			if flag.Name != "help" {
+				env = append(env, config.EnvName(flag.Name)+"=true")
+			}
+		})
+		return nil
+	}))
+	eachCommand(t, func(t *testing.T, path []string, _ *pflag.FlagSet) {
+		o := try(t, env, path...)
+		require.NoError(t, o.err)
+		require.Empty(t, o.args)
+		require.Equal(t, env, o.env)
+		require.NotContains(t, o.stderr, "unknown")
+	})
+}
+
+func TestAnUnknownVariableGetsAWarning(t *testing.T) {
+	eachCommand(t, func(t *testing.T, path []string, _ *pflag.FlagSet) {
+		for _, name := range []string{"HOLDFAST_ENCRYPTION_KEYFILE", "ETCD_ENCRYPTION_KEY_FILE", "ETCDCTL_YES"} {
+			o := try(t, []string{name + "=true"}, path...)
+			require.NoError(t, o.err)
+			require.Empty(t, o.args)
+			require.Contains(t, o.stderr, name+" is unknown")
+		}
+		require.Empty(t, try(t, []string{"HOLDFAST_FLUSH_INTERVAL=1s"}, path...).stderr, "one command has it")
+	})
+}
+
+func TestNoFlagIsTakenForAValue(t *testing.T) {
+	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
+		flags.VisitAll(func(flag *pflag.Flag) {
+			if flag.NoOptDefVal != "" {
+				return
+			}
+			o := try(t, nil, slices.Concat(path, []string{"--" + flag.Name, "--dial-timeout=1s"})...)
+			require.ErrorContains(t, o.err, "needs an argument: --"+flag.Name)
+			require.NoError(t, try(t, nil, append(slices.Clone(path), "--"+flag.Name+"=--dial-timeout")...).err)
+		})
+	})
+}
+
+func TestEachCommandTakesEtcdctlsFlagsBeforeItsName(t *testing.T) {
+	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
+		for _, line := range []string{
+			"--dial-timeout 3s", "--command-timeout=3s", "--keepalive-time=20s", "--debug", "--keepalive-timeout 3s",
+			"--max-recv-bytes 9", "--endpoints a:1", "--user u", "--insecure-skip-tls-verify", "--cacert=f",
+		} {
+			words := strings.Fields(line)
+			name, _, _ := strings.Cut(words[0][2:], "=")
+			for position := range len(path) + 1 {
+				switch o := try(t, nil, slices.Insert(slices.Clone(path), position, words...)...); {
+				case flags.Lookup(name) != nil:
+					require.Equal(t, outcome{args: words}, o)
+				case o.err != nil:
+					require.ErrorContains(t, o.err, "which cluster")
+					require.NotNil(t, flags.Lookup("to-user"))
+				default:
+					require.Empty(t, o.args)
+					require.Contains(t, o.stderr, "--"+name+" is ignored")
+				}
+			}
+		}
+	})
+}
+
+func TestEachGroupRefusesAnUnknownCommand(t *testing.T) {
+	walk(all(), nil, func(path []string, c process.Command) {
+		if c.Run == nil && c.RunAsPeer == nil {
+			for _, rest := range [][]string{{"nope"}, {"--endpoints", "a:1", "nope"}, {"nope", "--help"}} {
+				require.ErrorContains(t, try(t, nil, slices.Concat(path, rest)...).err, `unknown command "nope"`)
+			}
+		}
+	})
+}
+
+func TestParticularCommandLines(t *testing.T) {
+	for line, want := range map[string]string{
+		"history /app/ --prefix":                  "--prefix=/app/",
+		"history --prefix --since 10m /app/":      "--prefix=/app/ --since 10m",
+		"history --prefix -wjson -- -a":           "--prefix=-a -wjson --",
+		"history --prefix -a --password --secret": "--prefix -a --password --secret",
+		"history --prefix --snce=10m":             "needs an argument: --prefix",
+		"undo last /app/ --prefix -y":             "last --prefix=/app/ -y",
+		"undo last --prefix --yes":                "needs an argument: --prefix",
+		"log dump -data-dir -wal-dir x":           "needs an argument: --data-dir",
+		"snapshot restore f --data-dir s3://b/x":  "--data-dir looks like a URL",
+		"backup keygen --output s3:/b/key":        "--output looks like a URL",
+		"--endpoints a:1 get k":                   `unknown command "get"`,
+		"--max-request-bytes 9 --debug":           "a server would start",
+		"-v":                                      "",
+		"HOLDFAST_ENCRYPTION_KEY_FILE=f history":  "",
+		"HOLDFAST_YES=false undo 3":               "3",
+		"HOLDFAST_LIMIT=many history":             `invalid value "many" for HOLDFAST_LIMIT`,
+		"HOLDFAST_USER=a ETCDCTL_USER=b status":   "HOLDFAST_USER and ETCDCTL_USER have different values",
+		"HOLDFAST_OUTPUT=s3:/b/key backup keygen": "--output comes from HOLDFAST_OUTPUT",
+	} {
+		words := strings.Fields(line)
+		first := slices.IndexFunc(words, func(word string) bool { return !strings.Contains(word, "=") })
+		if o := try(t, words[:first], words[first:]...); o.err != nil {
+			require.NotEmpty(t, want, o.err)
+			require.ErrorContains(t, o.err, want, line)
+		} else {
+			require.Equal(t, want, strings.Join(o.args, " "), line)
+		}
+	}
+	require.Equal(t, 2, failure.ExitCode(try(t, nil, "diff", "--since", "--until=3").err), "1 means a difference")
+}

@@ -1,0 +1,122 @@
+// Package cmdline applies the rules that all subcommands share, before a command parses its arguments:
+//
+//   - The variable HOLDFAST_NAME supplies the flag --name, unless a server reads that variable or the
+//     flag confirms an action. An unknown variable gets a warning.
+//   - A flag is not taken for the value of the flag before it.
+//   - --prefix also works as etcdctl's switch, which turns the command's key into a prefix.
+//   - etcdctl's connection flags are accepted, also before the command's name.
+//   - A URL is not taken for the path of a file or directory to create.
+//
+// The package learns a command's flags from [process.Command.Flags], so that must declare all of them.
+// A command that passes its arguments to another parser declares only some, and sets
+// ParseErrorsAllowlist.UnknownFlags.
+package cmdline
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// Apply returns the program with the rules applied to each command that has Run and Flags.
+func Apply(prog process.Program) process.Program {
+	t := &tree{program: prog.Name, commands: prog.Commands}
+	declare := prog.Declare
+	prog.Declare = func(set *config.Set) {
+		t.server = set
+		declare(set)
+	}
+	prog.Commands = t.wrap(prog.Commands)
+	return prog
+}
+
+// tree is a program's server and commands.
+type tree struct {
+	program  string
+	server   *config.Set
+	commands []process.Command
+}
+
+func (t *tree) wrap(commands []process.Command) []process.Command {
+	wrapped := slices.Clone(commands)
+	for i, c := range commands {
+		wrapped[i].Commands = t.wrap(c.Commands)
+		if c.Run != nil && c.Flags != nil {
+			wrapped[i].Run = func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+				return t.run(ctx, c, src, stdout, stderr)
+			}
+		}
+	}
+	return wrapped
+}
+
+const variablesHelp = `
+Each flag --some-flag also has a variable HOLDFAST_SOME_FLAG, unless it confirms or forces an action.
+`
+
+func (t *tree) run(ctx context.Context, c process.Command, src config.Source, stdout, stderr io.Writer) error {
+	if IsCompletion(src.Args) && flagsOf(c).ParseErrorsAllowlist.UnknownFlags {
+		return c.Run(ctx, src, stdout, stderr)
+	}
+	call := &call{tree: t, flags: flagsOf(c), stderr: stderr, env: src.Env}
+	call.split(src.Args)
+	if call.given("help") {
+		err := c.Run(ctx, src, stdout, stderr)
+		if err == nil && !call.passesOn() {
+			_, err = io.WriteString(stdout, variablesHelp)
+		}
+		return err
+	}
+	steps := []func() error{call.checkValues, call.dropUnused, call.applyVariables, call.checkPaths}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return call.nameVariables(err)
+		}
+	}
+	src.Args, src.Env = call.args(), call.env
+	return call.nameVariables(c.Run(ctx, src, stdout, stderr))
+}
+
+// call is one run of a command. Its steps rewrite words and env.
+type call struct {
+	*tree
+	flags  *pflag.FlagSet
+	stderr io.Writer
+	words  []word
+	env    []string
+}
+
+func flagsOf(c process.Command) *pflag.FlagSet {
+	f := pflag.NewFlagSet(c.Use, pflag.ContinueOnError)
+	if c.Flags != nil {
+		c.Flags(f)
+	}
+	if f.Lookup("help") == nil {
+		f.BoolP("help", "h", false, "")
+	}
+	return f
+}
+
+// passesOn reports whether the command has flags that it does not declare.
+func (c *call) passesOn() bool { return c.flags.ParseErrorsAllowlist.UnknownFlags }
+
+func (c *call) warn(format string, args ...any) {
+	fmt.Fprintf(c.stderr, "%s: warning: %s\n", c.program, fmt.Sprintf(format, args...))
+}
+
+func badInput(format string, args ...any) error {
+	return failure.New(failure.Config, config.Redact(fmt.Sprintf(format, args...))+" (see --help)")
+}
+
+func commandName(c process.Command) string {
+	name, _, _ := strings.Cut(c.Use, " ")
+	return name
+}

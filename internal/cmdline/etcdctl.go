@@ -1,0 +1,129 @@
+package cmdline
+
+import (
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// DeclareEtcdctl declares the global flags of etcdctl, except for --debug. Only their names and types are of use.
+func DeclareEtcdctl(f *pflag.FlagSet) {
+	declareConnection(f)
+	f.StringP("write-out", "w", "", "Output format: simple, table, json, fields or protobuf.")
+	f.Bool("hex", false, "Print keys and values in hexadecimal.")
+}
+
+func declareConnection(f *pflag.FlagSet) {
+	f.StringSlice("endpoints", nil, "Comma-separated client URLs or host:port addresses.")
+	f.String("cacert", "", "CA bundle that verifies the servers.")
+	f.String("cert", "", "Client certificate file.")
+	f.String("key", "", "Private key file of --cert.")
+	f.Bool("insecure-skip-tls-verify", false, "Accept any server certificate.")
+	f.Bool("insecure-transport", true, "Connect without TLS to an endpoint that has no scheme.")
+	f.String("user", "", "User to log in as, as name[:password].")
+	f.String("password", "", "Password of --user.")
+	f.String("auth-jwt-token", "", "Token to send instead of logging in.")
+	f.StringP("discovery-srv", "d", "", "DNS domain whose SRV records list the endpoints.")
+	f.String("discovery-srv-name", "", "Suffix of the SRV service names.")
+	f.Bool("insecure-discovery", true, "Also use the SRV records of endpoints without TLS.")
+	f.Duration("dial-timeout", 0, "Time to wait for a connection.")
+	f.Duration("command-timeout", 0, "Time to wait for a response.")
+	f.Duration("keepalive-time", 0, "Idle time after which a connection is pinged.")
+	f.Duration("keepalive-timeout", 0, "Time to wait for the response to a ping.")
+	f.Int("max-request-bytes", 0, "Size of the largest request.")
+	f.Int("max-recv-bytes", 0, "Size of the largest response.")
+}
+
+// connectionFlags returns the flags that every command accepts.
+func connectionFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("connection", pflag.ContinueOnError)
+	declareConnection(f)
+	f.Bool("debug", false, "")
+	return f
+}
+
+// globalFlags returns the flags that may precede the name of a command.
+func globalFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("global", pflag.ContinueOnError)
+	DeclareEtcdctl(f)
+	f.Bool("debug", false, "")
+	f.String("password-file", "", "")
+	return f
+}
+
+// dropUnused removes the connection flags that the command lacks, with a warning. A command with two clusters
+// refuses those that it has for each cluster.
+func (c *call) dropUnused() error {
+	unused := func(w word) bool { return w.flag != nil && c.flags.Lookup(w.flag.Name) == nil }
+	for _, w := range c.words {
+		switch {
+		case !unused(w):
+		case c.flags.Lookup("to-"+w.flag.Name) != nil:
+			return badInput("--%s does not say which cluster it is for: use --from-%[1]s or --to-%[1]s", w.flag.Name)
+		case c.flags.Lookup("to-user") != nil && (w.flag.Name == "endpoints" || w.flag.Name == "discovery-srv"):
+			return badInput("--%s does not say which cluster it is for: use --from and --to", w.flag.Name)
+		default:
+			c.warn("--%s is ignored, because this command has no use for it", w.flag.Name)
+		}
+	}
+	c.words = slices.DeleteFunc(c.words, unused)
+	return nil
+}
+
+// CommandFirst returns the arguments with etcdctl's global flags moved behind the words that name the command.
+// It does not change the arguments of a server. A shell's request for completions goes to the command
+// if that passes its arguments on.
+func CommandFirst(commands []process.Command, args []string) []string {
+	const requestAndWord = 2
+	if len(args) <= requestAndWord || !IsCompletion(args) {
+		return moveGlobalFlags(commands, args)
+	}
+	request, last := args[:1], args[len(args)-1:]
+	typed := moveGlobalFlags(commands, args[1:len(args)-1])
+	completesItself := func(c process.Command) bool {
+		return len(typed) > 0 && commandName(c) == typed[0] && flagsOf(c).ParseErrorsAllowlist.UnknownFlags
+	}
+	if slices.ContainsFunc(commands, completesItself) {
+		return slices.Concat(typed[:1], request, typed[1:], last)
+	}
+	return slices.Concat(request, typed, last)
+}
+
+// IsCompletion reports whether the arguments are a shell's request for completions, in cobra's protocol.
+func IsCompletion(args []string) bool {
+	return len(args) > 0 && (args[0] == "__complete" || args[0] == "__completeNoDesc")
+}
+
+func moveGlobalFlags(commands []process.Command, args []string) []string {
+	var path, moved []string
+	global, rest := globalFlags(), args
+	for len(rest) > 0 && len(commands) > 0 {
+		if flag, _, hasValue := lookupIn(global, rest[0]); flag != nil {
+			length := 1
+			if !hasValue && flag.NoOptDefVal == "" && len(rest) > 1 && !longFlag.MatchString(rest[1]) {
+				length++
+			}
+			moved, rest = append(moved, rest[:length]...), rest[length:]
+			continue
+		}
+		name := rest[0]
+		if name == "" || name[0] == '-' {
+			break
+		}
+		path, rest = append(path, name), rest[1:]
+		i := slices.IndexFunc(commands, func(c process.Command) bool { return commandName(c) == name })
+		if i < 0 {
+			if slices.Contains([]string{"help", "version", "completion"}, name) { // their output depends on no flag
+				moved = nil
+			}
+			break
+		}
+		commands = commands[i].Commands
+	}
+	if len(path) == 0 {
+		return args
+	}
+	return slices.Concat(path, moved, rest)
+}

@@ -1,0 +1,38 @@
+package cmdline
+
+import (
+	"os"
+	"regexp"
+	"strings"
+)
+
+// urlForms matches the ways in which a URL or another remote location is written or mistyped.
+var urlForms = regexp.MustCompile(`(?i)^[\s"']*(` + strings.Join([]string{
+	`[a-z][a-z0-9+._-]*\s*[:;]+[/\\]`,                     // s3:/bucket, s3;//bucket, host:/path
+	`(s3[an]?|gs|gcs|az|azblob|oss|file|https?)(\s*:|//)`, // s3:bucket, s3//bucket
+	`arn:aws`,
+	`:/`,
+	`[\w.-]+@[\w.-]+:`, // user@host:path
+	`(localhost|[\w-]+(\.[\w-]+)+|[a-z-]+):\d{4,5}(/|$)`, // host:port
+	`[\w.-]*\.(amazonaws|googleapis)\.com(/|$)`,
+	`.*[?&](endpoint|region|use_path_style|credentials)=`,
+}, "|") + `)`)
+
+// LooksLikeURL reports whether a path was probably meant as a URL. A path that starts with / or ./ never is.
+func LooksLikeURL(path string) bool {
+	return !strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "./") && urlForms.MatchString(path)
+}
+
+// checkPaths returns an error if the command would create a file or directory whose path looks like a URL.
+func (c *call) checkPaths() error {
+	for _, w := range c.words {
+		if w.flag == nil || w.flag.Name != "output" && !strings.HasSuffix(w.flag.Name, "-dir") {
+			continue
+		}
+		if _, err := os.Stat(w.value); err != nil && LooksLikeURL(w.value) {
+			return badInput("--%s looks like a URL, but must be a local path; start the path with ./ if it is one",
+				w.flag.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package cmdline
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// The prefixes of variables.
+const (
+	ours    = "HOLDFAST_"
+	etcd    = "ETCD_"
+	etcdctl = "ETCDCTL_"
+)
+
+// harmlessSwitches lists the Boolean flags that a variable may turn on, besides those of a connection. Any other
+// is assumed to confirm or force an action, or to turn off a check.
+var harmlessSwitches = []string{
+	"compact", "dry-run", "events", "memory", "once",
+	"from-insecure-skip-tls-verify", "from-insecure-transport", "to-insecure-skip-tls-verify", "to-insecure-transport",
+}
+
+const needsAnnotation = "cmdline-needs"
+
+// OnlyWith declares that the variable of a flag applies only if another flag is set, without which the command
+// would refuse the first.
+func OnlyWith(f *pflag.FlagSet, flag, other string) { annotate(f.Lookup(flag), needsAnnotation, other) }
+
+func variableName(prefix, flag string) string {
+	return prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// get returns the value of a variable. As for a server, an empty one counts as unset.
+func (c *call) get(name string) string {
+	for _, entry := range c.env {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// applyVariables applies the variables of the command's flags, and warns about those that have no effect.
+func (c *call) applyVariables() error {
+	for _, entry := range slices.Sorted(slices.Values(c.env)) {
+		name, value, _ := strings.Cut(entry, "=")
+		prefix, suffix, _ := strings.Cut(name, "_")
+		prefix += "_"
+		if value == "" || prefix != ours && prefix != etcd && prefix != etcdctl {
+			continue
+		}
+		flagName := strings.ToLower(strings.ReplaceAll(suffix, "_", "-"))
+		flag := c.flags.Lookup(flagName)
+		switch {
+		case c.isServers(name, flagName):
+			if flag != nil && !c.given(flagName) && globalFlags().Lookup(flagName) == nil {
+				c.warn("%s configures a server, and this command ignores it: use --%s", name, flagName)
+			}
+		case prefix == ours && flag != nil && flagName != "help" && name == variableName(ours, flagName):
+			if err := c.apply(flag, name, value); err != nil {
+				return err
+			}
+		case prefix == etcdctl && c.passesOn(): // etcdctl reports its own
+		case name == "ETCDCTL_WRITE_OUT":
+			if flag != nil && !c.given(flagName) && !slices.Contains([]string{"simple", "table", "json"}, value) {
+				c.warn("%s is %q, which this command ignores: use --write-out", name, value)
+			}
+		case !c.isKnown(prefix, name, flagName):
+			c.warnUnknown(name, flag)
+		}
+	}
+	return nil
+}
+
+func (c *call) warnUnknown(name string, similar *pflag.Flag) {
+	hint := ""
+	if similar != nil {
+		hint = "; the variable of --" + similar.Name + " is " + variableName(ours, similar.Name)
+	}
+	c.warn("environment variable %s is unknown and ignored%s", name, hint)
+}
+
+// isServers reports whether the program's server, or etcd, reads a variable.
+func (t *tree) isServers(name, flag string) bool {
+	return config.EnvName(flag) == name && (strings.HasPrefix(name, etcd) || t.server.Flags().Lookup(flag) != nil)
+}
+
+// serviceLink matches the variables that Kubernetes derives from a Service with a name such as holdfast or etcd.
+var serviceLink = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$`)
+
+// isKnown reports whether a variable belongs to another command or program.
+func (t *tree) isKnown(prefix, name, flag string) bool {
+	switch {
+	case serviceLink.MatchString(name):
+		return true
+	case name != variableName(prefix, flag):
+		return false
+	case prefix == etcdctl:
+		others := []string{"api", "watch-key", "watch-range-end"}
+		return slices.Contains(others, flag) || globalFlags().Lookup(flag) != nil && flag != "password-file"
+	}
+	return prefix == ours && anyHas(t.commands, flag)
+}
+
+func anyHas(commands []process.Command, flag string) bool {
+	return slices.ContainsFunc(commands, func(c process.Command) bool {
+		return flagsOf(c).Lookup(flag) != nil || anyHas(c.Commands, flag)
+	})
+}
+
+// apply passes the value of a flag's variable to the command, unless the flag is given.
+func (c *call) apply(flag *pflag.Flag, name, value string) error {
+	if w := c.find(flag.Name); w != nil {
+		if w.value != value && flag.NoOptDefVal == "" {
+			c.warn("%s is ignored because --%s is given", name, flag.Name)
+		}
+		return nil
+	}
+	if err := flag.Value.Set(value); err != nil { // the command has its own copy of the flags
+		return badInput("invalid value %q for %s: %v", value, name, err)
+	}
+	// The ETCDCTL_ variables have rules for combining with other flags, so they carry the value.
+	if c.passesOn() || connectionFlags().Lookup(flag.Name) != nil {
+		return c.setEtcdctl(flag, name, value)
+	}
+	if flag.Value.Type() == "bool" && !slices.Contains(harmlessSwitches, flag.Name) {
+		if on, _ := strconv.ParseBool(value); on { // Set has checked it
+			return badInput("%s is set, but no variable confirms or forces an action: unset it, or pass --%s",
+				name, flag.Name)
+		}
+		return nil
+	}
+	for _, other := range flag.Annotations[needsAnnotation] {
+		if !c.given(other) && c.get(variableName(ours, other)) == "" {
+			return nil
+		}
+	}
+	w := flagWord(flag, value)
+	w.variable = name
+	c.words = slices.Insert(c.words, 0, w)
+	return nil
+}
+
+// setEtcdctl sets etcdctl's variable for a flag to the value of ours.
+func (c *call) setEtcdctl(flag *pflag.Flag, name, value string) error {
+	other := variableName(etcdctl, flag.Name)
+	if set := c.get(other); set != "" && set != value {
+		return badInput("%s and %s have different values: unset one of them", name, other)
+	}
+	isOther := func(entry string) bool { return strings.HasPrefix(entry, other+"=") }
+	c.env = append(slices.DeleteFunc(slices.Clone(c.env), isOther), other+"="+value)
+	return nil
+}
+
+// nameVariables adds to an error the variables of the flags that it mentions.
+func (c *call) nameVariables(err error) error {
+	if err == nil {
+		return nil
+	}
+	text := err.Error()
+	for _, w := range c.words {
+		if w.variable != "" && regexp.MustCompile(`--`+w.flag.Name+`([^\w-]|$)`).MatchString(text) {
+			err = fmt.Errorf("%w; --%s comes from %s", err, w.flag.Name, w.variable)
+		}
+	}
+	return err
+}
