@@ -6,11 +6,13 @@ import (
 	"os/exec"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
@@ -55,4 +57,24 @@ func TestTerminal(t *testing.T) {
 	server.Kill()
 	server, _ = onTerminal(t, append(flags, "--log-format=json")...)
 	server.Await(t, `"msg":"the web console is off`)
+}
+
+func TestThePasswordPromptHidesItsInput(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{})
+	harness.EnableAuth(t, c.Client(t), "secret")
+	for keys, code := range map[string]int{"secret\n": 0, "\x03": 1} {
+		history, keyboard := onTerminal(t, "history", "--user", "root", "--endpoints", c.Endpoints()[0])
+		echoes := func() bool {
+			mode, err := unix.IoctlGetTermios(int(keyboard.Fd()), unix.TCGETS)
+			return err == nil && mode.Lflag&unix.ECHO != 0
+		}
+		history.Await(t, "Password: ")
+		require.Eventually(t, func() bool { return !echoes() }, timeout, time.Millisecond)
+		_, err := keyboard.WriteString(keys)
+		require.NoError(t, err)
+		require.Equal(t, code, history.ExitCode(t), history.Output())
+		require.NotContains(t, history.Output(), "secret")
+		require.True(t, echoes(), "the terminal's mode is restored")
+	}
 }

@@ -7,15 +7,18 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -28,6 +31,7 @@ func init() { cobra.EnablePrefixMatching = false }
 func Command() process.Command {
 	return process.Command{
 		Use: "ctl COMMAND", Summary: "Run the built-in etcdctl, with its commands, flags and ETCDCTL_ variables.", Run: run,
+		Flags: declareGlobal,
 	}
 }
 
@@ -35,6 +39,13 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	signal.Reset(os.Interrupt, syscall.SIGTERM) // etcdctl does not follow the context that these cancel
 	cobra.EnablePrefixMatching = true
 	os.Args = append([]string{os.Args[0]}, src.Args...)
+	if cmdline.IsCompletion(src.Args) {
+		completeGlobalFlags(src.Args, stdout)
+		return ctlv3.Start()
+	}
+	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env)); err != nil {
+		return err
+	}
 	go noteRefused(context.WithoutCancel(ctx), src, os.Stderr)
 	if d := parseDefrag(src); d != nil {
 		return d.run(ctx, stdout, stderr)
@@ -49,5 +60,17 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	}
 	os.Args = append(os.Args, args...)
 	ctlv3.MustStart()
+	return nil
+}
+
+// exportVariables gives etcdctl the ETCDCTL_ variables that package cmdline has derived from HOLDFAST_ ones.
+func exportVariables(env []string) error {
+	for _, entry := range env {
+		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "ETCDCTL_") {
+			if err := os.Setenv(name, value); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
 }

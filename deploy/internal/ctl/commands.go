@@ -1,0 +1,83 @@
+package ctl
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/etcdctl/v3/ctlv3/command"
+
+	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+func declareGlobal(f *pflag.FlagSet) {
+	cmdline.DeclareEtcdctl(f)
+	f.ParseErrorsAllowlist.UnknownFlags = true // those of etcdctl's commands
+}
+
+// commandTree returns a copy of etcdctl's commands, whose root it does not export. It resets the variables of their
+// flags, so it must not be called once etcdctl runs.
+func commandTree() *cobra.Command {
+	root := &cobra.Command{Use: "ctl"}
+	cmdline.DeclareEtcdctl(root.PersistentFlags())
+	root.PersistentFlags().Bool("debug", false, "")
+	root.PersistentFlags().BoolP("help", "h", false, "")
+	root.AddCommand(
+		command.NewAlarmCommand(), command.NewAuthCommand(), command.NewCheckCommand(), command.NewCompactionCommand(),
+		command.NewCompletionCommand(), command.NewDefragCommand(), command.NewDelCommand(),
+		command.NewDowngradeCommand(), command.NewElectCommand(), command.NewEndpointCommand(), command.NewGetCommand(),
+		command.NewLeaseCommand(), command.NewLockCommand(), command.NewMakeMirrorCommand(), command.NewMemberCommand(),
+		command.NewMoveLeaderCommand(), command.NewOptionsCommand(root), command.NewPutCommand(),
+		command.NewRoleCommand(), command.NewSnapshotCommand(), command.NewTxnCommand(), command.NewUserCommand(),
+		command.NewVersionCommand(), command.NewWatchCommand(), &cobra.Command{Use: "help"},
+	)
+	return root
+}
+
+// checkCommand returns an error for an unknown subcommand or help topic, for which etcdctl would print its help and
+// exit with 0.
+func checkCommand(args []string) error {
+	root := commandTree()
+	cmd, rest, err := root.Find(args)
+	if err == nil && cmd.Name() == "help" {
+		cmd, rest, _ = root.Find(rest) // an unknown topic remains in rest
+	} else if err != nil {
+		return nil //nolint:nilerr // etcdctl reports it, with suggestions
+	}
+	if !cmd.HasSubCommands() {
+		return nil
+	}
+	cmd.FParseErrWhitelist.UnknownFlags = true
+	if cmd.ParseFlags(rest) != nil || cmd.Flags().NArg() == 0 {
+		return nil //nolint:nilerr // etcdctl reports an invalid flag
+	}
+	name := cmd.Flags().Arg(0)
+	if cmd.Name() == "snapshot" && slices.Contains([]string{"restore", "status", "export"}, name) {
+		return failure.New(failure.Config, fmt.Sprintf("etcdctl has no command `snapshot %s`: "+
+			"run `holdfast snapshot %[1]s` with the same arguments", name))
+	}
+	var known []string
+	for _, sub := range cmd.Commands() {
+		known = append(known, sub.Name())
+	}
+	return failure.New(failure.Config, fmt.Sprintf("unknown command %q: `holdfast %s` has %s",
+		config.RedactArgs([]string{name})[0], cmd.CommandPath(), strings.Join(known, ", ")))
+}
+
+// completeGlobalFlags writes the global flags that complete the last argument. etcdctl hides them from its own
+// completions.
+func completeGlobalFlags(args []string, stdout io.Writer) {
+	typed := args[len(args)-1]
+	f := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
+	cmdline.DeclareEtcdctl(f)
+	f.VisitAll(func(flag *pflag.Flag) {
+		if name := "--" + flag.Name; typed != "" && strings.HasPrefix(name, typed) {
+			fmt.Fprintln(stdout, name)
+		}
+	})
+}

@@ -1,0 +1,174 @@
+package operator
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/launch"
+)
+
+// shell runs commands in a directory, with only the given variables and standard input.
+type shell struct {
+	t          *testing.T
+	dir, stdin string
+	env        []string
+}
+
+// run requires the exit code of a command line whose words have no spaces.
+func (s shell) run(code int, line string) (stdout, stderr string) {
+	s.t.Helper()
+	var out, errs strings.Builder
+	cmd := exec.CommandContext(bounded(s.t), framework.Program(s.t, "holdfast"), strings.Fields(line)...)
+	cmd.Dir, cmd.Env = s.dir, append([]string{"TMPDIR=" + s.dir}, s.env...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(s.stdin), &out, &errs
+	_ = cmd.Run()
+	require.Equal(s.t, code, cmd.ProcessState.ExitCode(), "%s\n%s%s", line, &out, &errs)
+	return out.String(), errs.String()
+}
+
+func (s shell) fails(line, want string) {
+	s.t.Helper()
+	_, stderr := s.run(1, line)
+	require.Contains(s.t, stderr, want, line)
+}
+
+// completions returns the words that Tab offers after a line.
+func (s shell) completions(line ...string) []string {
+	s.t.Helper()
+	args := slices.Concat([]string{"__completeNoDesc"}, line)
+	out, err := exec.CommandContext(bounded(s.t), framework.Program(s.t, "holdfast"), args...).Output()
+	require.NoError(s.t, err)
+	words := strings.Fields(string(out))
+	return words[:len(words)-1] // the last one is for the shell
+}
+
+// The tests of package program check each rule. This one checks that no command of a program bypasses them.
+func TestEveryCommandHasTheSharedRules(t *testing.T) {
+	t.Parallel()
+	type command struct {
+		Use      string
+		Commands []command
+	}
+	for _, program := range []string{"holdfast", "consensus-node"} {
+		run := func(args ...string) []byte {
+			output, _ := exec.CommandContext(bounded(t), framework.Program(t, program), args...).CombinedOutput()
+			return output
+		}
+		var visit func(path []string, c command)
+		visit = func(path []string, c command) {
+			for _, sub := range c.Commands {
+				visit(slices.Concat(path, strings.Fields(sub.Use)[:1]), sub)
+			}
+			builtIn := []string{"completion", "help", "version", "health", "resize"} // no flags, or the server's
+			if len(c.Commands) == 0 && !slices.Contains(builtIn, path[0]) {
+				output := run(slices.Concat(path, []string{"--dial-timeout", "--nope"})...)
+				require.Contains(t, string(output), "needs an argument: --dial-timeout", path)
+			}
+		}
+		var root command
+		require.NoError(t, json.Unmarshal(run("__describe"), &root))
+		visit(nil, root)
+	}
+}
+
+func TestCtlCompletesAndRefusesUnknownCommands(t *testing.T) {
+	t.Parallel()
+	s := shell{t: t, dir: t.TempDir()}
+	commands := s.completions("ctl", "")
+	require.Subset(t, commands, []string{"get", "member", "snapshot"})
+	require.Equal(t, []string{"list"}, s.completions("--endpoints", "a:1", "ctl", "member", "l"))
+	require.Subset(t, s.completions("ctl", "get", "--"), []string{"--endpoints", "--prefix"})
+	groups := 0
+	for _, name := range commands {
+		help, _ := s.run(0, "ctl help "+name)
+		if strings.Contains(help, "Available Commands:") {
+			groups++
+			s.fails("ctl "+name+" nope --some flag", `unknown command "nope"`)
+		}
+	}
+	require.GreaterOrEqual(t, groups, 10)
+	s.fails("ctl help nope", `unknown command "nope"`)
+	s.fails("ctl --endpoints a:1 snap restore saved.db --data-dir d", "`holdfast snapshot restore`")
+}
+
+func TestCommandsAskForThePasswordAndExplainItsFile(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{})
+	s := shell{t: t, dir: t.TempDir(), env: []string{"ETCDCTL_ENDPOINTS=" + c.Endpoints()[0]}}
+	withFile := func(text string) string {
+		require.NoError(t, os.WriteFile(filepath.Join(s.dir, "password"), []byte(text), 0o600))
+		return "history --user root --password-file password"
+	}
+	s.run(0, "ctl put k v")
+	s.run(0, "--user root history")
+	s.run(0, withFile(""))
+	harness.EnableAuth(t, c.Client(t), "secret")
+
+	typed := s
+	typed.stdin = "secret\n"
+	for _, command := range []string{"status", "top", "history", "undo last --dry-run"} {
+		typed.run(0, "--user root "+command)
+		s.fails(command+" --user root", "no password was given")
+	}
+	s.fails(withFile("\r\n"), "the password file password is empty")
+	s.fails(withFile("wrong"), "invalid user ID or password")
+	for _, text := range []string{"\ufeffsecret\r\n", "secret \n", "\xff\xfes\x00e\x00c\x00r\x00e\x00t\x00"} {
+		s.run(0, withFile(text))
+	}
+	root := harness.Login(t, "root", "secret", c.Endpoints()...)
+	login, err := root.Authenticate(bounded(t), "root", "secret")
+	require.NoError(t, err)
+	s.run(0, "history --auth-jwt-token="+login.Token)
+	s.fails("history --auth-jwt-token=old.1", "--auth-jwt-token is invalid")
+	_, err = root.UserChangePassword(bounded(t), "root", "ends with a space ")
+	require.NoError(t, err)
+	s.run(0, withFile("ends with a space \n"))
+}
+
+func TestABackupObeysItsVariablesAndChangesNameTheCluster(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{})
+	endpoint := c.Endpoints()[0]
+	plain := shell{t: t, dir: t.TempDir(), env: []string{"ETCDCTL_ENDPOINTS=" + endpoint}}
+	s := plain
+	s.env = append(slices.Clone(s.env), "HOLDFAST_ENCRYPTION_KEY_FILE="+filepath.Join(s.dir, "key"))
+	s.run(0, "backup keygen --output key")
+	put, err := c.Client(t).Put(bounded(t), "/app/k", "v")
+	require.NoError(t, err)
+
+	s.fails("backup run --to s3:/bucket/x", "mistyped")
+	require.NoDirExists(t, filepath.Join(s.dir, "s3:"))
+	cmd := exec.Command(framework.Program(t, "holdfast"), "backup", "run", "--to", "./s3:/bucket/x")
+	cmd.Dir, cmd.Env = s.dir, s.env
+	backup := launch.Start(t, cmd, timeout)
+	backup.Await(t, "started a timeline")
+	stop(t, backup)
+	s.fails("backup run --to s3:/bucket/x", "--from still reads it")
+	plain.fails("backup restore --from s3:/bucket/x --output db", "encrypted")
+
+	asJSON := plain
+	asJSON.env = append(slices.Clone(plain.env), "HOLDFAST_WRITE_OUT=json")
+	stdout, _ := asJSON.run(0, "ctl get /app/k")
+	require.Contains(t, stdout, `"count":1`)
+
+	name := fmt.Sprintf("cluster %x at %s.\n", put.Header.GetClusterId(), endpoint)
+	for _, command := range []string{"undo last --yes", "backup restore --from s3:/bucket/x /app/ --prefix"} {
+		s.run(0, "ctl del /app/k")
+		_, stderr := s.run(0, command+" --dry-run")
+		require.Contains(t, stderr, "This is a dry run for "+name)
+		stdout, stderr := s.run(0, command)
+		require.Contains(t, stderr, "This applies to "+name)
+		require.Contains(t, stderr, "Changed "+name)
+		require.NotContains(t, stdout, endpoint)
+	}
+}
