@@ -9,7 +9,7 @@ import consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 // Method is the method of a read barrier.
 const Method = consensusv1.Method_METHOD_FENCE
 
-// PrimaryCheck, as the Call.checked of a read barrier, asks for an error if another cluster decides when leases end.
+// PrimaryCheck is the Call.checked of a read barrier that must fail if another cluster decides when leases end.
 // Nothing is revoked.
 const PrimaryCheck = consensusv1.Method_METHOD_LEASE_REVOKE
 
