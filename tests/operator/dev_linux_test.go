@@ -62,6 +62,8 @@ func TestDevReturnsTheExitCode(t *testing.T) {
 		{[]string{"--members", "0"}, 1, "from 1 to 7"},
 		{[]string{"--members", "8", "--", "true"}, 1, "from 1 to 7"},
 		{[]string{"start", "m1"}, 1, "no `holdfast dev`"},
+		{[]string{"start", "m1", "--listen-all"}, 1, "only for a new cluster"},
+		{[]string{"start", "m1", "--members", "5"}, 1, "only for a new cluster"},
 		{[]string{"__guard", "0"}, 1, "only holdfast dev"},
 	} {
 		dev := launch.Start(t, devCommand(t, test.args...), timeout)
@@ -133,7 +135,11 @@ func TestDevMembersStartAgain(t *testing.T) {
 		holdfast ctl put k kept
 		holdfast dev start m1 && exit 1
 		holdfast dev kill m4 && exit 1
-		holdfast dev kill m1; holdfast dev kill m2; holdfast dev kill m3
+		holdfast dev kill m1 --endpoints "" && exit 1
+		holdfast dev kill m1 --endpoints ",127.0.0.1:1" && exit 1
+		holdfast dev kill m1 --endpoints "127.0.0.2:${ETCDCTL_ENDPOINTS##*:}" && exit 1
+		holdfast dev kill m1 --endpoints "localhost:${ETCDCTL_ENDPOINTS##*:}"
+		HOLDFAST_MEMBERS=3 holdfast dev kill m2; holdfast dev kill m3
 		holdfast dev start m1 --wipe && exit 1
 		holdfast dev start m1; holdfast dev start m2
 		holdfast dev start m3 --wipe

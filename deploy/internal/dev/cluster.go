@@ -40,10 +40,9 @@ type cluster struct {
 	ports   ports
 	members []member
 
-	embedded    *embed.Server
-	runner      *runner.Runner
-	stopControl func()
-	starting    sync.Mutex // keeps one `dev start` from wiping a member that another has started
+	embedded *embed.Server
+	runner   *runner.Runner
+	starting sync.Mutex // keeps one `dev start` from wiping a member that another has started
 }
 
 // plan chooses the members' names and ports.
@@ -141,10 +140,12 @@ func (c *cluster) startProcesses(ctx context.Context) error {
 				"--heartbeat-interval="+heartbeatMs, "--election-timeout="+electionMs),
 		})
 	}
+	hint := fmt.Sprintf("to start it again: %s dev start %%s --endpoints %s",
+		program(), address(loopback, c.members[0].client))
 	c.runner = runner.New(runner.Layout{Tiers: [][]runner.Process{tier}}, runner.Options{
-		Output: c.out, Launcher: launcher{c}, Hint: "to start it again: " + c.controlLine(verbStart, "%s"),
+		Output: c.out, Launcher: launcher{c}, Hint: hint,
 	})
-	if c.stopControl, err = c.serveControl(context.WithoutCancel(ctx)); err != nil {
+	if err := c.serveControl(context.WithoutCancel(ctx)); err != nil {
 		fmt.Fprintf(c.out, "holdfast: `dev kill` and `dev start` will not work; try a shorter TMPDIR: %v\n", err)
 	}
 	return c.runner.Start(ctx)
@@ -208,10 +209,6 @@ func (c *cluster) stop(ctx context.Context) {
 	if c.runner != nil {
 		_ = c.runner.Stop(expired(ctx))
 	}
-	if c.stopControl != nil {
-		c.stopControl()
-	}
-	c.ports.release()
 }
 
 // expired returns a context that is done, with which the runner does not wait.

@@ -2,12 +2,11 @@ package dev
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,44 +19,52 @@ import (
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// `dev kill` and `dev start` ask the dev process over HTTP, on a Unix socket in its private directory.
-// They find it by the cluster's endpoints, which are in a file beside the socket.
-const (
-	verbKill, verbStart       = "kill", "start"
-	socketFile, endpointsFile = "socket", "endpoints"
-)
+const verbKill, verbStart = "kill", "start"
 
-// controlLine returns a command line for this cluster.
-func (c *cluster) controlLine(verb, name string) string {
-	return fmt.Sprintf("%s dev %s %s --endpoints %s", program(), verb, name, address(loopback, c.members[0].client))
+// request is what `dev kill` or `dev start` sends to the dev process. That has a Unix socket for each
+// client port in its private directory, with the port's number as its name.
+type request struct {
+	Verb, Name string
+	Wipe       bool
 }
 
-func (c *cluster) serveControl(ctx context.Context) (stop func(), _ error) {
-	if err := os.WriteFile(filepath.Join(c.dir, endpointsFile), []byte(c.endpoints()), 0o600); err != nil {
-		return nil, err
+type reply struct{ Text, Error string }
+
+// serveControl answers requests until the process exits.
+func (c *cluster) serveControl(ctx context.Context) error {
+	for _, m := range c.members {
+		l, err := host.Current().Listen(&net.ListenConfig{}, ctx, "unix", filepath.Join(c.dir, strconv.Itoa(m.client)))
+		if err != nil {
+			return err
+		}
+		go func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				go c.answer(ctx, conn)
+			}
+		}()
 	}
-	l, err := host.Current().Listen(&net.ListenConfig{}, ctx, "unix", filepath.Join(c.dir, socketFile))
-	if err != nil {
-		return nil, err
-	}
-	server := &http.Server{Handler: http.HandlerFunc(c.answer), ReadHeaderTimeout: timing.Model{}.Of(startTimeout)}
-	go func() { _ = server.Serve(l) }()
-	return func() { _ = server.Close() }, nil
+	return nil
 }
 
-func (c *cluster) answer(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), timing.Model{}.Of(startTimeout))
+func (c *cluster) answer(ctx context.Context, conn net.Conn) {
+	defer func() { _ = conn.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, timing.Model{}.Of(startTimeout))
 	defer cancel()
-	reply, err := c.control(ctx, r.FormValue("verb"), r.FormValue("name"), r.FormValue("wipe") == "true")
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusConflict)
+	var r request
+	if json.NewDecoder(conn).Decode(&r) != nil {
 		return
 	}
-	_, _ = io.WriteString(w, reply+"\n")
+	text, err := c.control(ctx, r)
+	result := reply{Text: text}
+	if err != nil {
+		result = reply{Error: err.Error()}
+	}
+	_ = json.NewEncoder(conn).Encode(result) // fails only if the client is gone
 }
 
 // control kills or starts a member, and returns the text for the user.
-func (c *cluster) control(ctx context.Context, verb, name string, wipe bool) (string, error) {
+func (c *cluster) control(ctx context.Context, r request) (string, error) {
+	verb, name, wipe := r.Verb, r.Name, r.Wipe
 	if verb == verbStart {
 		c.starting.Lock()
 		defer c.starting.Unlock()
@@ -91,68 +98,37 @@ func (c *cluster) control(ctx context.Context, verb, name string, wipe bool) (st
 	return fmt.Sprintf("%s pid %d is ready", name, pid), err
 }
 
-// firstEndpoint returns the address that identifies the cluster.
-func (o *options) firstEndpoint() string {
-	var first string
-	for _, variable := range o.env {
-		if list, ok := strings.CutPrefix(variable, endpointsVariable+"="); ok {
-			first, _, _ = strings.Cut(list, ",")
-		}
-	}
-	if len(o.endpoints) > 0 {
-		first = o.endpoints[0]
-	}
-	if first == "" {
-		return address(loopback, clientPortDefault)
-	}
-	return strings.Replace(config.DialAddress(first), "localhost:", loopback+":", 1)
-}
-
 // dialControl connects to the dev process of the cluster that has the endpoint.
 func dialControl(ctx context.Context, endpoint string) (net.Conn, error) {
+	name, port, _ := net.SplitHostPort(config.DialAddress(endpoint))
 	entries, _ := os.ReadDir(tempParent()) // an unreadable directory has no cluster
 	for _, entry := range entries {
-		if ours, _ := filepath.Match(dirPattern, entry.Name()); !ours {
-			continue
-		}
-		dir := filepath.Join(tempParent(), entry.Name())
-		listed, _ := os.ReadFile(filepath.Join(dir, endpointsFile))
-		if !slices.Contains(strings.Split(string(listed), ","), "http://"+endpoint) {
-			continue
-		}
-		if conn, err := host.Current().Dial(ctx, "unix", filepath.Join(dir, socketFile)); err == nil {
-			return conn, nil
+		if strings.HasPrefix(entry.Name(), dirPrefix) && (name == loopback || name == "localhost") {
+			if conn, err := host.Current().Dial(ctx, "unix", filepath.Join(tempParent(), entry.Name(), port)); err == nil {
+				return conn, nil
+			}
 		}
 	}
-	return nil, fmt.Errorf("no `holdfast dev` with several members and data in %s serves %s: "+
-		"set --endpoints to an address that it has printed", tempParent(), endpoint)
+	return nil, fmt.Errorf("no `holdfast dev` with several members and data in %s serves %q: "+
+		"set --endpoints to an address that it has printed", tempParent(), config.Redact(endpoint))
 }
 
-// ask runs `dev kill` or `dev start`.
-func (o *options) ask(ctx context.Context, verb, name string, stdout io.Writer) error {
-	query := url.Values{"verb": {verb}, "name": {name}, "wipe": {strconv.FormatBool(o.wipe)}}
-	conn, err := dialControl(ctx, o.firstEndpoint())
+// ask runs `dev kill` or `dev start`. The first endpoint identifies the cluster.
+func (o *options) ask(ctx context.Context, r request, stdout io.Writer) error {
+	first, _, _ := strings.Cut(o.endpoints, ",")
+	conn, err := dialControl(ctx, first)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://dev/?"+query.Encode(), http.NoBody)
-	if err != nil {
-		return err
-	}
-	dial := func(context.Context, string, string) (net.Conn, error) { return conn, nil }
-	response, err := (&http.Transport{DialContext: dial}).RoundTrip(request)
-	if err != nil {
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	var result reply
+	if err := errors.Join(json.NewEncoder(conn).Encode(r), json.NewDecoder(conn).Decode(&result)); err != nil {
 		return fmt.Errorf("no answer from holdfast dev: %w", err)
 	}
-	defer func() { _ = response.Body.Close() }()
-	reply, err := io.ReadAll(response.Body)
-	if err != nil {
-		return fmt.Errorf("no answer from holdfast dev: %w", err)
+	if result.Error != "" {
+		return errors.New(result.Error)
 	}
-	if response.StatusCode != http.StatusOK {
-		return errors.New(string(reply))
-	}
-	_, err = stdout.Write(reply)
+	_, err = fmt.Fprintln(stdout, result.Text)
 	return err
 }

@@ -6,6 +6,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/pflag"
@@ -26,7 +29,7 @@ import (
 
 const (
 	membersMax = 7
-	dirPattern = "holdfast-dev-*"
+	dirPrefix  = "holdfast-dev-"
 )
 
 const help = `Usage: holdfast dev [flags] [-- COMMAND...]
@@ -60,7 +63,7 @@ type options struct {
 	env       []string
 
 	// For kill and start.
-	endpoints []string
+	endpoints string
 	wipe      bool
 }
 
@@ -68,7 +71,7 @@ func (o *options) declare(f *pflag.FlagSet) {
 	f.IntVar(&o.members, "members", 1, fmt.Sprintf("Number of members, from 1 to %d.", membersMax))
 	f.BoolVar(&o.listenAll, "listen-all", false,
 		"Serve clients and the console on all interfaces, without authentication. A container needs this.")
-	f.StringSliceVar(&o.endpoints, "endpoints", nil,
+	f.StringVar(&o.endpoints, "endpoints", "",
 		"For kill and start: the cluster. Defaults to "+endpointsVariable+", or else 127.0.0.1:2379.")
 	f.BoolVar(&o.wipe, "wipe", false, "For start: delete the member's data first, so that it replaces itself.")
 }
@@ -96,10 +99,16 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 		return subcommand.BadInput("%v", err)
 	case o.wipe && verb != verbStart:
 		return subcommand.BadInput("--wipe is only for dev start")
-	case f.NArg() == 2:
-		return o.ask(ctx, verb, f.Arg(1), stdout)
-	case f.NArg() > 0:
+	case f.NArg() > 0 && f.NArg() != 2:
 		return subcommand.BadInput("dev %s takes the name of one member, such as m2", verb)
+	case f.NArg() > 0:
+		if o.listenAll || f.Changed("members") && o.variable("HOLDFAST_MEMBERS") != strconv.Itoa(o.members) {
+			return subcommand.BadInput("--members and --listen-all are only for a new cluster, not for dev %s", verb)
+		}
+		if !f.Changed("endpoints") {
+			o.endpoints = cmp.Or(o.variable(endpointsVariable), address(loopback, clientPortDefault))
+		}
+		return o.ask(ctx, request{Verb: verb, Name: f.Arg(1), Wipe: o.wipe}, stdout)
 	case f.Changed("endpoints"):
 		return subcommand.BadInput("--endpoints is only for dev kill and dev start; a new cluster chooses its ports")
 	case o.members < 1 || o.members > membersMax:
@@ -110,6 +119,15 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 		return subcommand.BadInput("a command must follow --")
 	}
 	return o.run(ctx, stderr)
+}
+
+func (o *options) variable(name string) string {
+	for _, entry := range o.env {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value
+		}
+	}
+	return ""
 }
 
 // run runs a cluster, and the command if there is one. Its own messages go to out.
@@ -178,7 +196,7 @@ func (o *options) interrupted(signals <-chan os.Signal) error {
 
 // makeDir creates the temporary directory and returns its absolute path.
 func makeDir() (string, error) {
-	dir, err := os.MkdirTemp(tempParent(), dirPattern)
+	dir, err := os.MkdirTemp(tempParent(), dirPrefix)
 	if err != nil {
 		return "", fmt.Errorf("cannot create the data directory; set TMPDIR to a writable directory: %w", err)
 	}

@@ -25,7 +25,7 @@ func httpURL(ip string, port int) string { return "http://" + address(ip, port) 
 type ports struct {
 	ip    string
 	spare []int
-	claim io.Closer // set while this cluster may use the default ports
+	claim io.Closer // set if this cluster may use the default ports; it stays open until the process exits
 }
 
 // claimDefaults reports whether port is free, and if so keeps other dev clusters off the default
@@ -74,10 +74,4 @@ func (p *ports) isFree(ctx context.Context, port int) bool {
 		_ = conn.Close()
 	}
 	return err != nil
-}
-
-func (p *ports) release() {
-	if p.claim != nil {
-		_ = p.claim.Close()
-	}
 }

@@ -18,7 +18,7 @@ func TestOneClusterGetsThePreferredPort(t *testing.T) {
 	require.NoError(t, server.Close())
 
 	require.True(t, first.claimDefaults(ctx, preferred))
-	defer first.release()
+	defer first.claim.Close()
 	require.False(t, second.claimDefaults(ctx, preferred), "although nothing listens yet")
 	port, err := first.take(ctx, preferred)
 	require.NoError(t, err)
