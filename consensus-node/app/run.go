@@ -40,13 +40,18 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 }
 
 func mainWith(ctx context.Context, cfg *Config, src config.Source, stdout, stderr io.Writer) error {
-	return cmdline.Apply(process.Program{
+	prog := cmdline.Apply(process.Program{
 		Name: Program, Audited: true, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
 		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareMember(set); cfg.DeclareProcess(set) },
 		// A signal must not turn a host name lookup into a configuration error.
 		Finish: func(config.Outcome) error { return cfg.finish(context.WithoutCancel(ctx)) },
-	}).Main(ctx, src, stdout, stderr)
+	})
+	var err error
+	if src.Args, err = cmdline.Arguments(prog, src, stderr); err != nil {
+		return err
+	}
+	return prog.Main(ctx, src, stdout, stderr)
 }
 
 // Commands returns the subcommands snapshot, log, migrate and resize for the named program.

@@ -68,14 +68,15 @@ func (t *tree) run(ctx context.Context, c process.Command, src config.Source, st
 	}
 	call := &call{tree: t, flags: flagsOf(c), stderr: stderr, env: src.Env}
 	call.split(src.Args)
-	if call.given("help") {
+	if call.isOn("help") && !call.passesOn() {
+		src.Args = []string{"--help"} // a flag before it would take it for its value
 		err := c.Run(ctx, src, stdout, stderr)
-		if err == nil && !call.passesOn() {
+		if err == nil {
 			_, err = io.WriteString(stdout, variablesHelp)
 		}
 		return err
 	}
-	steps := []func() error{call.checkValues, call.dropUnused, call.applyVariables, call.checkPaths}
+	steps := []func() error{call.checkValues, call.dropUnused, call.checkLacking, call.applyVariables, call.checkPaths}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return call.nameVariables(err)

@@ -72,10 +72,10 @@ func (c *call) dropUnused() error {
 	return nil
 }
 
-// CommandFirst returns the arguments with etcdctl's global flags moved behind the words that name the command.
+// commandFirst returns the arguments with etcdctl's global flags moved behind the words that name the command.
 // It does not change the arguments of a server. A shell's request for completions goes to the command
 // if that passes its arguments on.
-func CommandFirst(commands []process.Command, args []string) []string {
+func commandFirst(commands []process.Command, args []string) []string {
 	const requestAndWord = 2
 	if len(args) <= requestAndWord || !IsCompletion(args) {
 		return moveGlobalFlags(commands, args)

@@ -10,6 +10,7 @@ import (
 var urlForms = regexp.MustCompile(`(?i)^[\s"']*(` + strings.Join([]string{
 	`[a-z][a-z0-9+._-]*\s*[:;]+[/\\]`,                     // s3:/bucket, s3;//bucket, host:/path
 	`(s3[an]?|gs|gcs|az|azblob|oss|file|https?)(\s*:|//)`, // s3:bucket, s3//bucket
+	`(r2|b2|cos|minio|swift|azure|wasbs?|abfss?|hdfs|nfs|smb|s?ftp|ssh|rclone):`,
 	`arn:aws`,
 	`:/`,
 	`[\w.-]+@[\w.-]+:`, // user@host:path

@@ -13,6 +13,7 @@ func TestLooksLikeURL(t *testing.T) {
 		"s3:/b/x", "S3:/b", "s3:b/x", "s3//b/x", "s3;//b", `s3:\\b\x`, "s3::/b", " s3:/b", `"s3:/b"`, "s3 ://b", ":/b",
 		"gs:/b", "file:/x", "file:x", "https:/host/b", "https//host", "nfs-1:/export", "me@host:backup", "minio:9000/b",
 		"10.0.0.12:2379", "arn:aws:s3:::b", "b.s3.amazonaws.com/x", "b/x?endpoint=localhost",
+		"r2:b/x", "b2:b", "sftp:host", "minio:b/x",
 	} {
 		require.True(t, cmdline.LooksLikeURL(url), url)
 	}

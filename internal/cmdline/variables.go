@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -69,14 +68,58 @@ func (c *call) applyVariables() error {
 			}
 		case prefix == etcdctl && c.passesOn(): // etcdctl reports its own
 		case name == "ETCDCTL_WRITE_OUT":
-			if flag != nil && !c.given(flagName) && !slices.Contains([]string{"simple", "table", "json"}, value) {
+			if flag != nil && !c.given(flagName) && c.get("HOLDFAST_WRITE_OUT") == "" && ignoresFormat(flag, value) {
 				c.warn("%s is %q, which this command ignores: use --write-out", name, value)
 			}
+		case prefix == etcd && (c.given(flagName) || flag == nil && c.passesOn()):
+			// Scripts keep their own settings in such variables, as in --endpoints=$ETCD_ENDPOINTS.
 		case !c.isKnown(prefix, name, flagName):
 			c.warnUnknown(name, flag)
 		}
 	}
 	return nil
+}
+
+const ownFormatAnnotation = "cmdline-own-format"
+
+// IgnoresEtcdctlFormat declares that ETCDCTL_WRITE_OUT does not apply to a command's --write-out.
+func IgnoresEtcdctlFormat(f *pflag.FlagSet) { annotate(f.Lookup("write-out"), ownFormatAnnotation, "") }
+
+// ignoresFormat reports whether a command prints another format than ETCDCTL_WRITE_OUT asks for.
+func ignoresFormat(flag *pflag.Flag, format string) bool {
+	if flag.Annotations[ownFormatAnnotation] != nil {
+		return format != flag.DefValue
+	}
+	return !slices.Contains([]string{"simple", "table", "json"}, format)
+}
+
+// checkLacking reports the variables that the user could expect to apply, although the command lacks their flags.
+func (c *call) checkLacking() error {
+	dryRun := c.flags.Lookup("dry-run") == nil && isTrue(c.get("HOLDFAST_DRY_RUN"))
+	switch {
+	case dryRun && c.flags.Lookup("to-user") != nil:
+		return badInput("HOLDFAST_DRY_RUN is set, but this command has no dry run: unset it")
+	case dryRun && c.passesOn():
+		c.warn("HOLDFAST_DRY_RUN is ignored, because this command has no dry run")
+	}
+	if c.passesOn() && c.get("HOLDFAST_PASSWORD_FILE") != "" {
+		c.warn("HOLDFAST_PASSWORD_FILE is ignored, because this command has no --password-file")
+	}
+	return nil
+}
+
+// passwordGiven returns the flag that gives the password which a flag would read from a file, or "".
+func (c *call) passwordGiven(flag string) string {
+	cluster, ok := strings.CutSuffix(flag, "password-file")
+	switch user := c.find(cluster + "user"); {
+	case !ok:
+		return ""
+	case c.given(cluster + "password"):
+		return cluster + "password"
+	case user != nil && strings.Contains(user.value, ":"):
+		return cluster + "user"
+	}
+	return ""
 }
 
 func (c *call) warnUnknown(name string, similar *pflag.Flag) {
@@ -95,10 +138,13 @@ func (t *tree) isServers(name, flag string) bool {
 // serviceLink matches the variables that Kubernetes derives from a Service with a name such as holdfast or etcd.
 var serviceLink = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)$`)
 
+// setByEtcdctl matches the variables that "lock" and "watch" set for the command that they run.
+var setByEtcdctl = regexp.MustCompile(`^ETCD_(LOCK_(KEY|REV)|WATCH_(REVISION|EVENT_TYPE|KEY|VALUE))$`)
+
 // isKnown reports whether a variable belongs to another command or program.
 func (t *tree) isKnown(prefix, name, flag string) bool {
 	switch {
-	case serviceLink.MatchString(name):
+	case serviceLink.MatchString(name), setByEtcdctl.MatchString(name):
 		return true
 	case name != variableName(prefix, flag):
 		return false
@@ -123,6 +169,10 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		}
 		return nil
 	}
+	if other := c.passwordGiven(flag.Name); other != "" {
+		c.warn("%s is ignored because --%s gives the password", name, other)
+		return nil
+	}
 	if err := flag.Value.Set(value); err != nil { // the command has its own copy of the flags
 		return badInput("invalid value %q for %s: %v", value, name, err)
 	}
@@ -131,7 +181,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		return c.setEtcdctl(flag, name, value)
 	}
 	if flag.Value.Type() == "bool" && !slices.Contains(harmlessSwitches, flag.Name) {
-		if on, _ := strconv.ParseBool(value); on { // Set has checked it
+		if isTrue(value) {
 			return badInput("%s is set, but no variable confirms or forces an action: unset it, or pass --%s",
 				name, flag.Name)
 		}

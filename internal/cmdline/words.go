@@ -3,6 +3,7 @@ package cmdline
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -76,7 +77,7 @@ func lookupIn(f *pflag.FlagSet, arg string) (flag *pflag.Flag, value string, has
 }
 
 // longFlag matches the end of the flags, and a flag that may be misspelled.
-var longFlag = regexp.MustCompile(`^--([a-z][a-z0-9-]*(=|$)|$)`)
+var longFlag = regexp.MustCompile(`^(--[a-zA-Z][\w-]*(=|$)|--$|-[a-z][a-z-]+=)`)
 
 // isFlag reports whether the argument after a flag is another flag instead of its value.
 func (c *call) isFlag(arg string, after *pflag.Flag) bool {
@@ -110,9 +111,20 @@ func (c *call) find(name string) *word {
 
 func (c *call) given(name string) bool { return c.find(name) != nil }
 
+// isOn reports whether the arguments turn a switch on.
+func (c *call) isOn(name string) bool {
+	w := c.find(name)
+	return w != nil && isTrue(w.value)
+}
+
+func isTrue(value string) bool {
+	on, err := strconv.ParseBool(value)
+	return on && err == nil
+}
+
 // checkValues returns an error if a flag lacks its value, except for a --prefix that can take the command's key.
 func (c *call) checkValues() error {
-	if prefix := c.find("prefix"); prefix != nil && prefix.lacksValue {
+	if prefix := c.find("prefix"); prefix != nil && (prefix.lacksValue || prefix.text[0] == "--prefix=true") {
 		c.moveKeyTo(prefix)
 	}
 	for _, w := range c.words {

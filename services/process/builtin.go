@@ -166,12 +166,23 @@ func (prog Program) healthCommand(set *config.Set, security *config.TLS, src con
 			_, err := io.WriteString(cmd.OutOrStdout(), versionText(prog.Name))
 			return err
 		}
+		warnAboutVariables(cmd, outcome)
 		if own := prog.HealthHTTPURLs; own != nil && len(own.List()) > 0 {
 			return checkHealth(cmd, "listen-client-http-urls", own, security)
 		}
 		return checkHealth(cmd, flag, urls, security)
 	}
 	return cmd
+}
+
+// warnAboutVariables prints the warnings about unknown variables, for a command that takes the server's settings.
+// The other warnings concern only a server.
+func warnAboutVariables(cmd *cobra.Command, outcome config.Outcome) {
+	for _, warning := range outcome.Warnings {
+		if strings.HasSuffix(warning, " is unknown and ignored") {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: warning: %s\n", cmd.Root().Name(), warning)
+		}
+	}
 }
 
 // checkHealth queries the first of urls. The server is not verified: its certificate need not name a

@@ -28,6 +28,7 @@ func (c Command) bindAsPeer(cmd *cobra.Command, set *config.Set, security *confi
 		case outcome.Help, outcome.Version:
 			return writeHelp(cmd)
 		}
+		warnAboutVariables(cmd, outcome)
 		logger := slog.New(terminalHandler{w: cmd.ErrOrStderr(), level: slog.LevelWarn})
 		p := &Process{Logger: logger, Network: network.New(logger), Stdout: cmd.OutOrStdout()}
 		if err = p.Network.ConfigureTLS(*security, ""); err == nil {

@@ -69,7 +69,7 @@ func TestEveryCommandHasTheSharedRules(t *testing.T) {
 			for _, sub := range c.Commands {
 				visit(slices.Concat(path, strings.Fields(sub.Use)[:1]), sub)
 			}
-			builtIn := []string{"completion", "help", "version", "health", "resize"} // no flags, or the server's
+			builtIn := []string{"completion", "help", "version"} // no flags
 			if len(c.Commands) == 0 && !slices.Contains(builtIn, path[0]) {
 				output := run(slices.Concat(path, []string{"--dial-timeout", "--nope"})...)
 				require.Contains(t, string(output), "needs an argument: --dial-timeout", path)
@@ -99,6 +99,31 @@ func TestCtlCompletesAndRefusesUnknownCommands(t *testing.T) {
 	require.GreaterOrEqual(t, groups, 10)
 	s.fails("ctl help nope", `unknown command "nope"`)
 	s.fails("ctl --endpoints a:1 snap restore saved.db --data-dir d", "`holdfast snapshot restore`")
+}
+
+func TestHealthTakesEtcdctlsFlagsAndCtlKeepsItsOutput(t *testing.T) {
+	t.Parallel()
+	endpoint := framework.Standalone(t, framework.Options{}).Endpoints()[0]
+	s := shell{t: t, dir: t.TempDir()}
+	stdout, stderr := s.run(0, "--endpoints "+endpoint+" health --dial-timeout 30s")
+	require.Contains(t, stdout+stderr, endpoint+" is healthy")
+
+	url := "http://" + strings.TrimPrefix(endpoint, "http://")
+	s.env = []string{"ETCD_LISTEN_CLIENT_URLS=" + url, "ETCDCTL_ENDPOINTS=127.0.0.1:1", "HOLDFAST_NOPE=1"}
+	stdout, stderr = s.run(0, "health --dial-timeout 3s")
+	require.Contains(t, stdout, `"health":"true"`)
+	for _, ignored := range []string{"--dial-timeout is", "ETCDCTL_ENDPOINTS is", "HOLDFAST_NOPE is"} {
+		require.Contains(t, stderr, ignored)
+	}
+	s.fails("resize", "HOLDFAST_NOPE is unknown")
+
+	s.env = []string{"ETCD_ENDPOINTS=" + endpoint, "ETCD_VER=v3.7.0"}
+	_, stderr = s.run(0, "ctl get k --endpoints "+endpoint)
+	require.Empty(t, stderr)
+	s.env = []string{"HOLDFAST_DRY_RUN=true", "HOLDFAST_PASSWORD_FILE=f"}
+	_, stderr = s.run(0, "ctl get k --endpoints "+endpoint)
+	require.Contains(t, stderr, "HOLDFAST_DRY_RUN is ignored")
+	require.Contains(t, stderr, "HOLDFAST_PASSWORD_FILE is ignored")
 }
 
 func TestCommandsAskForThePasswordAndExplainItsFile(t *testing.T) {

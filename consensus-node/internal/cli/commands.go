@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -22,7 +23,10 @@ func Commands(program string) []process.Command {
 	}
 	status := process.Command{
 		Use: "status FILE", Summary: "Print the hash, revision, key count and size of a snapshot.",
-		Flags: func(f *pflag.FlagSet) { declareFormat(f, new(string)) },
+		Flags: func(f *pflag.FlagSet) {
+			declareFormat(f, new(string))
+			cmdline.IgnoresEtcdctlFormat(f) // as etcdutl does
+		},
 		Run: func(_ context.Context, src config.Source, stdout, _ io.Writer) error {
 			return snapshotStatus(program, src.Args, stdout)
 		},

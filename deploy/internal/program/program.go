@@ -69,6 +69,9 @@ func commands(program string, extra []process.Command) []process.Command {
 func run(ctx context.Context, prog process.Program, src config.Source, stdout, stderr io.Writer) error {
 	prog = cmdline.Apply(prog)
 	prog.Commands = cli.WithExitCodes(prog.Commands)
-	src.Args = cmdline.CommandFirst(prog.Commands, src.Args)
+	var err error
+	if src.Args, err = cmdline.Arguments(prog, src, stderr); err != nil {
+		return err
+	}
 	return prog.Main(ctx, src, stdout, stderr)
 }

@@ -151,6 +151,36 @@ func TestAnUnknownVariableGetsAWarning(t *testing.T) {
 	})
 }
 
+func TestVariablesThatAreMeantForOthersGetNoWarning(t *testing.T) {
+	env := []string{"ETCD_LOCK_KEY=l", "ETCD_LOCK_REV=3", "ETCD_WATCH_KEY=k", "ETCD_WATCH_EVENT_TYPE=PUT"}
+	eachCommand(t, func(t *testing.T, path []string, _ *pflag.FlagSet) {
+		require.Empty(t, try(t, env, path...).stderr, "ctl lock and ctl watch set them for a command")
+	})
+	require.Empty(t, try(t, []string{"ETCD_ENDPOINTS=a:1"}, "status", "--endpoints=a:1").stderr, "a script's own")
+}
+
+func TestSnapshotStatusSaysThatItIgnoresEtcdctlsFormat(t *testing.T) {
+	o := try(t, []string{"ETCDCTL_WRITE_OUT=json"}, "snapshot", "status", "f")
+	require.Equal(t, []string{"f"}, o.args)
+	require.Contains(t, o.stderr, "ETCDCTL_WRITE_OUT")
+}
+
+func TestAFlagsPasswordOverridesTheVariableOfAFile(t *testing.T) {
+	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
+		for _, cluster := range []string{"", "from-", "to-"} {
+			if flags.Lookup(cluster+"password-file") == nil {
+				continue
+			}
+			name := variable("HOLDFAST_", cluster+"password-file")
+			for _, given := range []string{"--" + cluster + "user=root:secret", "--" + cluster + "password=secret"} {
+				o := try(t, []string{name + "=file"}, append(slices.Clone(path), given)...)
+				require.Equal(t, []string{given}, o.args)
+				require.Contains(t, o.stderr, name+" is ignored")
+			}
+		}
+	})
+}
+
 func TestNoFlagIsTakenForAValue(t *testing.T) {
 	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
 		flags.VisitAll(func(flag *pflag.Flag) {
@@ -160,6 +190,10 @@ func TestNoFlagIsTakenForAValue(t *testing.T) {
 			o := try(t, nil, slices.Concat(path, []string{"--" + flag.Name, "--dial-timeout=1s"})...)
 			require.ErrorContains(t, o.err, "needs an argument: --"+flag.Name)
 			require.NoError(t, try(t, nil, append(slices.Clone(path), "--"+flag.Name+"=--dial-timeout")...).err)
+			for _, help := range []string{"--help", "-h"} {
+				o = try(t, nil, slices.Concat(path, []string{"--" + flag.Name, help})...)
+				require.Equal(t, outcome{args: []string{"--help"}}, o)
+			}
 		})
 	})
 }
@@ -205,6 +239,18 @@ func TestParticularCommandLines(t *testing.T) {
 		"history --prefix -wjson -- -a":           "--prefix=-a -wjson --",
 		"history --prefix -a --password --secret": "--prefix -a --password --secret",
 		"history --prefix --snce=10m":             "needs an argument: --prefix",
+		"history --prefix --Since=10m":            "needs an argument: --prefix",
+		"history --prefix --dial_timeout=1s":      "needs an argument: --prefix",
+		"history --prefix -snce=10m":              "needs an argument: --prefix",
+		"history /app/ --prefix=true":             "--prefix=/app/",
+		"HOLDFAST_DRY_RUN=1 standby promote":      "has no dry run",
+		"HOLDFAST_DRY_RUN=1 migrate cutover":      "has no dry run",
+		"HOLDFAST_DRY_RUN=1 status":               "",
+		"--endpoints a:1 resize":                  "resize takes no --endpoints",
+		"--dial-timeout 1s resize":                "--initial-cluster is empty",
+		"history --prefix=true":                   "--prefix=true",
+		"undo last --prefix=true":                 "last --prefix=true",
+		"HOLDFAST_LIMIT=3 history --help=false":   "--limit=3 --help=false",
 		"undo last /app/ --prefix -y":             "last --prefix=/app/ -y",
 		"undo last --prefix --yes":                "needs an argument: --prefix",
 		"log dump -data-dir -wal-dir x":           "needs an argument: --data-dir",
