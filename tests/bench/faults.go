@@ -76,6 +76,11 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 		}
 	}
 	layout := sys.layout(s, r, data, ports)
+	for _, tier := range layout.Tiers {
+		for i, p := range tier {
+			tier[i].Env = slices.Concat(p.Env, r.memberEnv)
+		}
+	}
 	if r.traced && !slices.Contains(s.against, s.bin) {
 		address, err := g.startCollector(ctx, r, s.bin, data)
 		if err != nil {

@@ -47,6 +47,11 @@ func memoryRows() []row {
 			name: "put-1000-equal", about: "100,000 puts of 256 bytes, 1000 clients, so that every system ends with the same data",
 			clients: 1000, connections: 100, load: putting(100), steps: wholeLoad, threeOnly: true, compose: true,
 		},
+		{
+			name: "put-small-heap", base: "put-1000-equal", about: "put-1000-equal, with GOGC=33 for standalone members",
+			clients: 1000, connections: 100, load: putting(100), steps: wholeLoad, threeOnly: true, onRequest: true,
+			memberEnv: []string{"GOGC=33"},
+		},
 		limited(row{
 			name: "limit-replay", about: "the least memory limit of each process under which the row replay succeeds",
 			clients: apiServers, connections: apiServers, load: idle, steps: replayPlan{perSecond: replayPerSecond}.steps, recorded: true,

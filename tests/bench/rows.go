@@ -24,6 +24,7 @@ type row struct {
 	args        []string                  // flags for every node, the same on all systems
 	ownArgs     []string                  // more flags for every Holdfast node
 	proxyArgs   func(dir string) []string // flags for each Holdfast process that serves clients, given a directory for it; may be nil
+	memberEnv   []string                  // variables for standalone members, which alone run such a row
 	identity    identity                  // turns on TLS and authentication unless it is anonymous
 	tmpfs       bool                      // store the data on a tmpfs
 	slowSyncs   bool                      // the steps can delay the nodes' syncs
@@ -158,7 +159,7 @@ func trials(chosen []row, systems []string, runs int) []trial {
 		for run := 1; run <= runs; run++ {
 			for _, system := range family[0].systems(systems) {
 				for _, r := range family {
-					if system == compose && !r.compose || system == etcd && r.traced || system != compose && r.shipped {
+					if r.skips(system) {
 						continue
 					}
 					if system != etcd || !r.sameOnEtcd || family[0].name != r.base {
@@ -169,6 +170,17 @@ func trials(chosen []row, systems []string, runs int) []trial {
 		}
 	}
 	return all
+}
+
+// skips reports whether the row leaves out a system that runs its base.
+func (r row) skips(system string) bool {
+	switch {
+	case r.shipped:
+		return system != compose
+	case r.memberEnv != nil:
+		return system != standalone
+	}
+	return system == compose && !r.compose || system == etcd && r.traced
 }
 
 // families groups each base row with the rows that refer to it.

@@ -25,7 +25,7 @@ const (
 func parts() []part {
 	const short = "-seconds=2 -warmup=0.6"
 	return []part{
-		{"calls", "put-1000-equal|range-1000|(put|range)-shipped", short},
+		{"calls", "put-1000-equal|range-1000|(put|range)-shipped|put-small-heap", short},
 		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
 		{"one-client", "lone-(0|2)-.*|lone-resume.*", short},
 		{"one-client-far", "lone-50-.*", short + " -pin=false"},
@@ -34,6 +34,7 @@ func parts() []part {
 		{"idle", "light-watch", "-warmup=6 -seconds=10"},
 		{"slow-leader", "sick-disk", ""},
 		{"restart", "large", "-large-gb=1 -runs=1"},
+		{"dev", "dev-start(-one)?", "-systems=etcd,standalone"},
 		{"backup", "backup", "-seconds=10 -systems=standalone"},
 		{"recovery", "standby|undo|cutover", short + " -systems=standalone"},
 		{"tracing", "put-(1000|traced|traced-all)", short + " -systems=compose"},
@@ -93,6 +94,14 @@ func tables() map[string]table {
 			versus("Calls and events over 100 ms, with a slow leader", "sick-disk", "bad_percent", "%"),
 			versus("Start after `kill -9`, with 1 GB", "large", "start_ms", " ms"),
 			versus("Start after a clean stop, with 1 GB", "large", "clean_start_ms", " ms"),
+		}},
+		"dev": {head: "First start | etcd | `holdfast dev`", lines: []line{
+			firstStart("One member", "dev-start-one"),
+			firstStart("Three members", "dev-start"),
+		}},
+		"gc": {head: "Standalone | Default | `GOGC=33`", lines: []line{
+			withSmallHeap("Memory after 100,000 puts", memory, " MB"),
+			withSmallHeap("CPU time per put", cpu, " µs"),
 		}},
 		"recovery": {head: "Measure | Result", lines: []line{
 			alone("Longest time until a backup has an acknowledged put", series{"backup", standalone, "lag_ms"}, " ms"),
@@ -164,6 +173,18 @@ func asShipped(row, system string) string {
 	}
 	call, _, _ := strings.Cut(row, "-")
 	return call + "-shipped"
+}
+
+// firstStart compares holdfast dev with a new cluster of etcd.
+func firstStart(label, row string) line {
+	base := series{row, etcd, "start_ms"}
+	return line{label, " ms", []cell{{value: base}, {series{row, standalone, "start_ms"}, base}}}
+}
+
+// withSmallHeap shows what GOGC=33 changes for standalone members.
+func withSmallHeap(label, field, unit string) line {
+	base := series{"put-1000-equal", standalone, field}
+	return line{label, unit, []cell{{value: base}, {series{"put-small-heap", standalone, field}, base}}}
 }
 
 // alone shows a figure that etcd has no equivalent of.
