@@ -47,11 +47,11 @@ func (f *faultSettings) check() error {
 
 // rig holds the parts of faults that must be in place before the nodes start.
 type rig struct {
-	disks     map[string]*impair.Disk
-	network   *relay.Network
-	collector *grpc.Server   // of traces; may be nil
-	jaeger    *runner.Runner // may be nil
-	dns       io.Closer      // of the load balancer; may be nil
+	disks      map[string]*impair.Disk
+	network    *relay.Network
+	collector  *grpc.Server // of traces; may be nil
+	stopJaeger func() error // may be nil
+	dns        io.Closer    // of the load balancer; may be nil
 }
 
 // layOut returns the system's layout with the relays and disks that the row needs. The caller closes the rig,
@@ -138,8 +138,8 @@ func (g *rig) close() (err error) {
 	if g.collector != nil {
 		g.collector.Stop()
 	}
-	if g.jaeger != nil {
-		err = errors.Join(err, g.jaeger.Stop(context.Background()))
+	if g.stopJaeger != nil {
+		err = errors.Join(err, g.stopJaeger())
 	}
 	if g.network != nil {
 		g.network.Close()

@@ -33,14 +33,15 @@ func (g *rig) startJaeger(ctx context.Context, bin, data string) (string, error)
 	ports := filepath.Join(data, "jaeger.yaml")
 	text := fmt.Sprintf(jaegerPorts, host,
 		receiver.Peer, receiver.Metrics, query.Peer, query.Metrics, other.Peer, other.Metrics)
-	g.jaeger = runner.New(runner.Layout{Tiers: [][]runner.Process{{{
+	jaeger := runner.New(runner.Layout{Tiers: [][]runner.Process{{{
 		Name:  "jaeger",
 		Path:  filepath.Join(bin, "jaeger"),
 		Args:  []string{"--config", filepath.Join(root, "deploy", "jaeger", "config.yaml"), "--config", ports},
 		Files: map[string]string{ports: text},
 		Ready: fmt.Sprintf("http://%s:%d/status", host, other.Peer),
 	}}}}, runner.Options{})
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	g.stopJaeger = func() error { return jaeger.Stop(context.WithoutCancel(ctx)) }
+	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	return fmt.Sprintf("%s:%d", host, receiver.Peer), g.jaeger.Start(ctx)
+	return fmt.Sprintf("%s:%d", host, receiver.Peer), jaeger.Start(starting)
 }
