@@ -18,7 +18,7 @@ const (
 	releasedChartDir = repository + "/bin/source-8cfe286f/deploy/helm/holdfast"
 	// latestChartDir is the chart of 0.7, which most users upgrade from.
 	latestChartDir = repository + "/bin/source-99730ecd/deploy/helm/holdfast"
-	rootPassword     = "test-only"
+	rootPassword   = "test-only"
 )
 
 // release is the release db in the namespace of its shape, with the workload that uses it.
