@@ -2,6 +2,7 @@ package app_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -68,6 +69,7 @@ func TestCheckpointIsClearedFirst(t *testing.T) {
 		i := r.start("a")
 		r.node.grant(7, 60)
 		r.node.checkpoint(7, 10)
+		synctest.Wait() // an owner has either written a checkpoint itself, or has seen it before it took over
 		require.Equal(t, renewed, i.keepAlive(7).GetOutcome())
 		r.node.mu.Lock()
 		defer r.node.mu.Unlock()
