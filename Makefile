@@ -381,13 +381,12 @@ test-power-loss: test-programs
 
 # ---- Checks and generated code --------------------------------------------------------------------
 
-# golangci-lint includes go vet, but skips generated code and the files that its build tag invariants excludes.
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
 lint: bin/golangci-lint bin/buf modules line-length
 	cd proto && ../bin/buf lint
 	@unformatted=$$(gofmt -l $(PACKAGED)); test -z "$$unformatted" || { echo "not gofmt-ed: $$unformatted" >&2; exit 1; }
-	go vet ./proto/... ./internal/invariants ./services/internal/invariants
+	go vet $(PATTERNS)
 	bin/golangci-lint run $(PATTERNS)
 
 # Only lines that have changed since the latest release must fit into 120 columns.
