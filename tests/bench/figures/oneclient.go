@@ -34,7 +34,7 @@ func oneClient(system string) table {
 	return t
 }
 
-// oneClientHeadlines returns the README's table for one client. Its last line is the worst call.
+// oneClientHeadlines returns the README's table for one client. Its last lines are the worst calls.
 func oneClientHeadlines() table {
 	const row = "lone-2-follower"
 	lines := []line{
@@ -44,6 +44,7 @@ func oneClientHeadlines() table {
 		versus("Handing over a lock", row, "call_ms.lock", ""),
 		versus("Resuming 1,000 watches, with members 10 ms apart", "lone-resume", "p50_ms", ""),
 		versus("Creating a watch from now, which asks a quorum", row, "call_ms.watch", ""),
+		versus("Requesting a watch's progress, which does too", row, "call_ms.progress", ""),
 	}
 	for i := range lines {
 		lines[i].cells = lines[i].cells[1:]

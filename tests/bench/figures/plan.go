@@ -66,6 +66,8 @@ func tables() map[string]table {
 			versus("Gets per second", "range-1000", rate, "", compose),
 			versus("p99 of a get", "range-1000", p99, " ms", compose),
 			versus("CPU time per get", "range-1000", cpu, " µs", compose),
+		}},
+		"streams": {head: systems, lines: []line{
 			versus("CPU time per event", "watch-1000", cpu, " µs"),
 			versus("CPU time per keepalive", "keepalive-1000", cpu, " µs"),
 		}},
