@@ -108,16 +108,21 @@ func (c *call) checkLacking() error {
 	return nil
 }
 
-// passwordGiven returns the flag that gives the password which a flag would read from a file, or "".
+// passwordGiven returns the flag or variable that already gives the password which the named flag would give, or "".
+// With two passwords, a command would stop, or take all of NAME:PASSWORD for the user's name.
 func (c *call) passwordGiven(flag string) string {
-	cluster, ok := strings.CutSuffix(flag, "password-file")
+	cluster, ok := strings.CutSuffix(strings.TrimSuffix(flag, "-file"), "password")
 	switch user := c.find(cluster + "user"); {
 	case !ok:
 		return ""
 	case c.given(cluster + "password"):
-		return cluster + "password"
+		return "--" + cluster + "password"
+	case c.given(cluster + "password-file"):
+		return "--" + cluster + "password-file"
 	case user != nil && strings.Contains(user.value, ":"):
-		return cluster + "user"
+		return "--" + cluster + "user"
+	case user == nil && cluster == "" && strings.Contains(c.get("ETCDCTL_USER"), ":"):
+		return "ETCDCTL_USER"
 	}
 	return ""
 }
@@ -170,7 +175,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		return nil
 	}
 	if other := c.passwordGiven(flag.Name); other != "" {
-		c.warn("%s is ignored because --%s gives the password", name, other)
+		c.warn("%s is ignored because %s gives the password", name, other)
 		return nil
 	}
 	if err := flag.Value.Set(value); err != nil { // the command has its own copy of the flags

@@ -181,6 +181,34 @@ func TestAFlagsPasswordOverridesTheVariableOfAFile(t *testing.T) {
 	})
 }
 
+// A script may build NAME:PASSWORD from its own variable. A second password would make all of that the user's name.
+func TestAPasswordVariableIsNotAddedToAnotherPassword(t *testing.T) {
+	for _, line := range []string{
+		"HOLDFAST_PASSWORD=secret status --user=root:secret",
+		"HOLDFAST_PASSWORD=secret ETCDCTL_USER=root:secret status",
+		"HOLDFAST_PASSWORD_FILE=file ETCDCTL_USER=root:secret status",
+		"HOLDFAST_FROM_PASSWORD=secret migrate status --from-user=root:secret",
+		"HOLDFAST_TO_PASSWORD=secret migrate status --to-password-file=file",
+	} {
+		env, args := splitLine(line)
+		o := try(t, env, args...)
+		require.NoError(t, o.err, line)
+		require.Equal(t, env, o.env, line)
+		require.Subset(t, args, o.args, line)
+		name, _, _ := strings.Cut(line, "=")
+		require.Contains(t, o.stderr, name+" is ignored", line)
+	}
+	env, args := splitLine("HOLDFAST_PASSWORD=secret ETCDCTL_USER=other:other status --user=root")
+	require.Contains(t, try(t, env, args...).env, "ETCDCTL_PASSWORD=secret")
+}
+
+// splitLine divides a shell's command line whose words have no spaces.
+func splitLine(line string) (env, args []string) {
+	words := strings.Fields(line)
+	first := slices.IndexFunc(words, func(word string) bool { return !strings.Contains(word, "=") })
+	return words[:first], words[first:]
+}
+
 func TestNoFlagIsTakenForAValue(t *testing.T) {
 	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
 		flags.VisitAll(func(flag *pflag.Flag) {
@@ -265,9 +293,8 @@ func TestParticularCommandLines(t *testing.T) {
 		"HOLDFAST_USER=a ETCDCTL_USER=b status":   "HOLDFAST_USER and ETCDCTL_USER have different values",
 		"HOLDFAST_OUTPUT=s3:/b/key backup keygen": "--output comes from HOLDFAST_OUTPUT",
 	} {
-		words := strings.Fields(line)
-		first := slices.IndexFunc(words, func(word string) bool { return !strings.Contains(word, "=") })
-		if o := try(t, words[:first], words[first:]...); o.err != nil {
+		env, args := splitLine(line)
+		if o := try(t, env, args...); o.err != nil {
 			require.NotEmpty(t, want, o.err)
 			require.ErrorContains(t, o.err, want, line)
 		} else {
