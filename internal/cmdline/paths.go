@@ -13,7 +13,7 @@ var urlForms = regexp.MustCompile(`(?i)^[\s"']*(` + strings.Join([]string{
 	`(r2|b2|cos|minio|swift|azure|wasbs?|abfss?|hdfs|nfs|smb|s?ftp|ssh|rclone):`,
 	`arn:aws`,
 	`:/`,
-	`[\w.-]+@[\w.-]+:`, // user@host:path
+	`[\w.-]+@[\w.-]+:(\D|\d+/|$)`, // user@host:path, but not name@14:05
 	`(localhost|[\w-]+(\.[\w-]+)+|[a-z-]+):\d{4,5}(/|$)`, // host:port
 	`[\w.-]*\.(amazonaws|googleapis)\.com(/|$)`,
 	`.*[?&](endpoint|region|use_path_style|credentials)=`,
