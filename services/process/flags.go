@@ -30,7 +30,8 @@ type Flags struct {
 func (c Flags) Declare(set *config.Set) {
 	if c.Zone != nil {
 		set.Group("Placement", func(f *pflag.FlagSet) {
-			f.Var((*zone)(c.Zone), "zone", "Zone in which this process runs. Proxies prefer their own zone for large reads and watches.")
+			f.Var((*zone)(c.Zone), "zone",
+				"Zone in which this process runs. Proxies prefer their own zone for reads and watches.")
 		})
 	}
 	if c.NATSURL != nil {
