@@ -55,8 +55,9 @@ func openS3(u *url.URL, getenv func(string) string, transport http.RoundTripper)
 	switch {
 	case u.Port() != "":
 		return nil, errors.New("the bucket's name must follow s3://; give the server as ?endpoint=URL")
-	case misplacedParameter.MatchString(u.Path + "#" + u.Fragment):
-		return nil, errors.New("its first parameter must follow a question mark")
+	case misplacedParameter.MatchString(cmp.Or(u.RawPath, u.Path) + "#" + u.Fragment):
+		return nil, errors.New("its first parameter must follow a question mark; " +
+			"if an existing backup has that text in its prefix, write each = there as %3D")
 	}
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, err

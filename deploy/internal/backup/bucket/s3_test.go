@@ -76,3 +76,17 @@ func TestAMistypedURLIsNotSentToAmazon(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+// Release 0.7 took a misplaced parameter for a part of the prefix, and stored its backup there.
+func TestAPrefixThatLooksLikeAParameterCanBeNamed(t *testing.T) {
+	env := map[string]string{
+		"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
+		"AWS_ENDPOINT_URL": "http://s3.test", "AWS_REGION": "test",
+	}
+	requests, err := readFrom(t, "s3://backups/a&region%3Dtest", env)
+	require.ErrorIs(t, err, fs.ErrNotExist)
+	require.Equal(t, "/backups/a&region=test/segments/1", requests[0].URL.Path)
+
+	_, err = Open("s3://backups/a&region=test", func(name string) string { return env[name] })
+	require.ErrorContains(t, err, "%3D")
+}
