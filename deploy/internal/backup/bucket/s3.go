@@ -52,8 +52,9 @@ func openS3(u *url.URL, getenv func(string) string, transport http.RoundTripper)
 			return nil, fmt.Errorf("unknown parameter %q: use endpoint, region, use_path_style or credentials", name)
 		}
 	}
+	configured := cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"))
 	switch {
-	case u.Port() != "":
+	case u.Port() != "" && configured == "": // with an endpoint, it can be Ceph's TENANT:BUCKET
 		return nil, errors.New("the bucket's name must follow s3://; give the server as ?endpoint=URL")
 	case misplacedParameter.MatchString(cmp.Or(u.RawPath, u.Path) + "#" + u.Fragment):
 		return nil, errors.New("its first parameter must follow a question mark; " +
@@ -62,7 +63,6 @@ func openS3(u *url.URL, getenv func(string) string, transport http.RoundTripper)
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, err
 	}
-	configured := cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"))
 	endpoint, err := url.Parse(cmp.Or(configured, "https://s3.amazonaws.com"))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.User != nil || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("the endpoint must be http://HOST[:PORT] or https://HOST[:PORT]")

@@ -90,3 +90,12 @@ func TestAPrefixThatLooksLikeAParameterCanBeNamed(t *testing.T) {
 	_, err = Open("s3://backups/a&region=test", func(name string) string { return env[name] })
 	require.ErrorContains(t, err, "%3D")
 }
+
+// Ceph names a tenant's bucket TENANT:BUCKET, which looks like a server's address if the bucket's name is a number.
+func TestANumberedBucketOfATenantCanBeNamed(t *testing.T) {
+	env := map[string]string{"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+	requests, err := readFrom(t, "s3://tenant:2024/a?region=test&endpoint=http://s3.test", env)
+	require.ErrorIs(t, err, fs.ErrNotExist)
+	require.Equal(t, "s3.test", requests[0].URL.Host)
+	require.Equal(t, "/tenant:2024/a/segments/1", requests[0].URL.Path)
+}
