@@ -40,7 +40,8 @@ times >"$logs/times" # not in a pipeline, whose subshell has no children
 echo "ci: user and system CPU time of all steps, without containers: $(tail -n 1 "$logs/times")"
 if [ $failed = 1 ]; then
 	echo 'ci: the failures again, without the logs of servers'
-	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' "$logs"/* | cut -c1-240 | sed -n 1,60p
+	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' -e '/Messages: /p' \
+		"$logs"/* | cut -c1-240 | sed -n 1,60p
 	exit 1
 fi
 echo "ci: all steps passed in $SECONDS s"
