@@ -4,6 +4,7 @@ package clients
 
 import (
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -23,6 +24,14 @@ func RepeatsCall(ctx context.Context) bool {
 	method, _ := grpc.Method(ctx)
 	name := path.Base(method)
 	return isClientv3(ctx) && name != "RangeStream" && name != "Observe"
+}
+
+// NeedsRepeatedLogin reports whether a login that has failed with err should get ErrRepeat instead. clientv3 logs in
+// for each new stream, and ends its watches for good if that fails with one of etcd's errors, even a transient one.
+// "no leader" is the exception, because a client gets it only if it has asked for it.
+func NeedsRepeatedLogin(ctx context.Context, err error) bool {
+	known, ok := errors.AsType[rpctypes.EtcdError](rpctypes.Error(err))
+	return ok && known.Code() == codes.Unavailable && !errors.Is(known, rpctypes.ErrNoLeader) && RepeatsCall(ctx)
 }
 
 // ResumesStreams reports whether the client reopens a watch or keepalive stream that ends with Unavailable,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -102,6 +103,9 @@ func (e *Edge) authenticate(ctx context.Context, call *calls.Call) (*consensusv1
 	answer, err := e.config.Calls.Do(ctx, call)
 	if status.Code(err) == codes.Unimplemented { // the leader's release has no auth
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
+	}
+	if clients.NeedsRepeatedLogin(ctx, err) { // at worst, the first attempt has left a token that nobody knows
+		return nil, clients.ErrRepeat
 	}
 	return answer, err
 }
