@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"runtime"
 	"sync"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
@@ -56,6 +57,7 @@ func (f *Barriers) Wait(ctx context.Context) (watch.Barrier, error) {
 
 func (f *Barriers) rounds(ctx context.Context) {
 	for {
+		runtime.Gosched() // on a busy CPU, this lets the requests that have already arrived share the barrier
 		f.mu.Lock()
 		round := f.next
 		f.next = nil
