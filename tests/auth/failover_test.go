@@ -9,9 +9,13 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // clientv3 logs in whenever it opens or resumes a watch stream. If the login fails with one of etcd's errors, even
@@ -32,7 +36,7 @@ func TestWatchSurvivesALoginAtALostQuorum(t *testing.T) {
 		w := startWatchingLate(t, run)
 		w.Signal(w.leader, syscall.SIGSTOP)
 		w.Signal(w.third, syscall.SIGSTOP)
-		const outage = 15 * time.Second // longer than two request timeouts
+		const outage = 20 * time.Second // longer than all attempts of one login
 		defer time.AfterFunc(outage, func() {
 			w.Signal(w.leader, syscall.SIGCONT)
 			w.Signal(w.third, syscall.SIGCONT)
@@ -55,14 +59,17 @@ func TestLoginForAWatchThatRequiresALeaderReportsItsLoss(t *testing.T) {
 }
 
 // Other clients would not repeat the login.
-func TestPlainClientGetsEtcdsErrorForALoginAtALostLeader(t *testing.T) {
+func TestPlainClientGetsEtcdsErrorsForALoginAtALostQuorum(t *testing.T) {
 	t.Parallel()
 	eachSimulatedCluster(t, func(t *testing.T, run starter) {
 		w := startWatchingLate(t, run)
-		w.Signal(w.leader, syscall.SIGSTOP)
-		defer w.Signal(w.leader, syscall.SIGCONT)
+		for _, name := range []string{w.leader, w.third} {
+			w.Signal(name, syscall.SIGSTOP)
+			defer w.Signal(name, syscall.SIGCONT)
+		}
 		request := &pb.AuthenticateRequest{Name: "root", Password: passwordOf("root")}
 		try(w.first.Authenticate(bounded(t), request)).fails(t, rpctypes.ErrGRPCTimeoutDueToLeaderFail)
+		try(w.first.Authenticate(bounded(t), request)).fails(t, rpctypes.ErrGRPCTimeout)
 	})
 }
 
@@ -81,7 +88,11 @@ func startWatchingLate(t *testing.T, run starter) *lateWatch {
 	w.leader, w.third = w.members()[1], w.members()[2]
 	harness.MoveLeader(t, w.Cluster, w.leader)
 	w.enable(t)
-	w.client = harness.Login(t, "root", passwordOf("root"), w.Endpoints()[0])
+	w.client = try(clientv3.New(clientv3.Config{
+		Endpoints: w.Endpoints()[:1], Username: "root", Password: passwordOf("root"),
+		MaxUnaryRetries: 2, DialOptions: []grpc.DialOption{dial.Option(), strict.Watches()}, Logger: zap.NewNop(),
+	})).ok(t)
+	t.Cleanup(func() { _ = w.client.Close() })
 	w.revision = try(w.client.Put(bounded(t), "key", "value")).ok(t).Header.Revision
 	return w
 }

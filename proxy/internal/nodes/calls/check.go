@@ -31,5 +31,8 @@ func (a *attempts) check(table *routing.Table) (*consensusv1.Answer, routing.Out
 // proposed reports whether etcd passes the call through its Raft log. Such a call waits for a leader until
 // its context ends; the others time out with one of etcd's errors.
 func proposed(call *Call) bool {
+	if call.Method == consensusv1.Method_METHOD_AUTHENTICATE { // etcd begins it with a linearizable read
+		return false
+	}
 	return call.Class == routing.Write || call.Work == routing.Control && methods.ByID(call.Method).MayWrite // even listing alarms is proposed
 }
