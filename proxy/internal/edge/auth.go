@@ -104,7 +104,7 @@ func (e *Edge) authenticate(ctx context.Context, call *calls.Call) (*consensusv1
 	if status.Code(err) == codes.Unimplemented { // the leader's release has no auth
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	}
-	if clients.NeedsRepeatedLogin(ctx, err) { // at worst, the first attempt has left a token that nobody knows
+	if clients.NeedsRepeatedLogin(ctx, err) { // at worst, the first attempt has created an unused token
 		return nil, clients.ErrRepeat
 	}
 	return answer, err
