@@ -152,6 +152,16 @@ linters:
               desc: a service knows no way to run it
             - pkg: github.com/holdfastdb/holdfast/tests
               desc: no package imports the test suites
+        cli:
+          list-mode: lax
+          files: ["${config-path}/cli/**"]
+          deny:
+            - pkg: github.com/holdfastdb/holdfast/consensus-node
+              desc: the commands work on a cluster through its API
+            - pkg: github.com/holdfastdb/holdfast/deploy
+              desc: deploy imports the commands, never the reverse
+            - pkg: github.com/holdfastdb/holdfast/tests
+              desc: no package imports the test suites
         bus:
           list-mode: lax
           files: ["**/*.go", "!${config-path}/services/bus/**", "!${config-path}/deploy/embed/example_*", "!${config-path}/tests/**"]

@@ -1,7 +1,7 @@
 # How Holdfast is built, run and checked. `make help` lists the targets.
 
 # The modules of go.work, in dependency order.
-MODULES := proto services internal proxy consensus-node watch-hub lease-service deploy tests
+MODULES := proto services internal proxy consensus-node watch-hub lease-service cli deploy tests
 # The modules that contain Go files.
 PACKAGED = $(foreach m,$(MODULES),$(if $(shell find $(m) -name '*.go' -print -quit),$(m)))
 PATTERNS = $(foreach m,$(PACKAGED),./$(m)/...)

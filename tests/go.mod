@@ -86,6 +86,7 @@ require (
 	github.com/golang/protobuf v1.5.4 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.31.0 // indirect
+	github.com/holdfastdb/holdfast/cli v0.0.0 // indirect
 	github.com/holdfastdb/holdfast/internal v0.0.0 // indirect
 	github.com/klauspost/compress v1.20.3 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
@@ -114,6 +115,7 @@ require (
 )
 
 replace (
+	github.com/holdfastdb/holdfast/cli => ../cli
 	github.com/holdfastdb/holdfast/consensus-node => ../consensus-node
 	github.com/holdfastdb/holdfast/deploy => ../deploy
 	github.com/holdfastdb/holdfast/internal => ../internal

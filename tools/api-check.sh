@@ -14,7 +14,10 @@ trap 'rm -rf "$work"' EXIT
 describe() {
 	local module
 	mkdir "$2"
-	for module in $modules; do (cd "$1/$module" && "$apidiff" -m -w "$2/$module" "$prefix/$module") || return; done
+	for module in $modules; do
+		[ -d "$1/$module" ] || continue # the module is newer than this release
+		(cd "$1/$module" && "$apidiff" -m -w "$2/$module" "$prefix/$module") || return
+	done
 }
 export -f describe
 
@@ -26,6 +29,7 @@ for released; do
 	rm -rf "$work/api"
 	tools/cached.sh "$work/api" "$key $modules $(git hash-object tools/apidiff/go.sum tools/api-check.sh)" bash -c 'describe "$@"' - "$released"
 	for module in $modules; do
+		[ -e "$work/api/$module" ] || continue
 		# apidiff exits with 0 whatever it finds, and notes each internal package that it skips.
 		"$apidiff" -m -incompatible "$work/api/$module" "$work/current/$module" >"$work/changes" 2>&1 || failed=1
 		if grep -v '^Ignoring internal package' "$work/changes"; then
@@ -38,6 +42,7 @@ done
 # $work/api now describes the latest release.
 export LC_ALL=C
 for module in $modules; do
+	[ -e "$work/api/$module" ] || { echo "$module"; continue; }
 	"$apidiff" -m "$work/api/$module" "$work/current/$module" 2>/dev/null |
 		sed -nE -e "s|^- package $prefix/(.*): added$|\1|p" -e "s|^- (\./)?(.*): added$|$module/\2|p"
 done | sort -u >"$work/new"

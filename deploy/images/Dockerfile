@@ -18,10 +18,11 @@ COPY consensus-node/go.mod /src/consensus-node/
 COPY watch-hub/go.mod /src/watch-hub/
 COPY lease-service/go.mod /src/lease-service/
 COPY proxy/go.mod /src/proxy/
+COPY cli/go.mod /src/cli/
 COPY deploy/go.mod deploy/go.sum /src/deploy/
 # In a release, go.mod requires the published modules. Its copy always uses the directories beside it.
 RUN cp go.mod /src/image.mod && cp go.sum /src/image.sum && \
-    for module in proto services internal consensus-node watch-hub lease-service proxy; do \
+    for module in proto services internal consensus-node watch-hub lease-service proxy cli; do \
     go mod edit -replace github.com/holdfastdb/holdfast/$module=/src/$module || exit; done
 ARG GOPROXY
 RUN go mod download

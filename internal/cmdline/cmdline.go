@@ -113,7 +113,8 @@ func (c *call) warn(format string, args ...any) {
 	fmt.Fprintf(c.stderr, "%s: warning: %s\n", c.program, fmt.Sprintf(format, args...))
 }
 
-func badInput(format string, args ...any) error {
+// BadInput returns the error for invalid flags or arguments.
+func BadInput(format string, args ...any) error {
 	return failure.New(failure.Config, config.Redact(fmt.Sprintf(format, args...))+" (see --help)")
 }
 

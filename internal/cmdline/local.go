@@ -34,7 +34,7 @@ func Arguments(prog process.Program, src config.Source, stderr io.Writer) ([]str
 	case c.given("endpoints") && name == health.Command && hasCtl:
 		return slices.Concat([]string{"ctl", "endpoint", "health"}, args[1:]), nil
 	case c.given("endpoints"):
-		return nil, badInput("%s takes no --endpoints, because it finds the cluster by the server's flags", name)
+		return nil, BadInput("%s takes no --endpoints, because it finds the cluster by the server's flags", name)
 	case c.get("ETCDCTL_ENDPOINTS") != "":
 		c.warn("ETCDCTL_ENDPOINTS is ignored, because %s finds the cluster by the server's flags", name)
 	}

@@ -31,7 +31,7 @@ func (c *call) checkPaths() error {
 			continue
 		}
 		if _, err := os.Stat(w.value); err != nil && LooksLikeURL(w.value) {
-			return badInput("--%s looks like a URL, but must be a local path; start the path with ./ if it is one",
+			return BadInput("--%s looks like a URL, but must be a local path; start the path with ./ if it is one",
 				w.flag.Name)
 		}
 	}

@@ -98,7 +98,7 @@ func (c *call) checkLacking() error {
 	dryRun := c.flags.Lookup("dry-run") == nil && isTrue(c.get("HOLDFAST_DRY_RUN"))
 	switch {
 	case dryRun && c.flags.Lookup("to-user") != nil:
-		return badInput("HOLDFAST_DRY_RUN is set, but this command has no dry run: unset it")
+		return BadInput("HOLDFAST_DRY_RUN is set, but this command has no dry run: unset it")
 	case dryRun && c.passesOn():
 		c.warn("HOLDFAST_DRY_RUN is ignored, because this command has no dry run")
 	}
@@ -179,7 +179,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		return nil
 	}
 	if err := flag.Value.Set(value); err != nil { // the command has its own copy of the flags
-		return badInput("invalid value %q for %s: %v", value, name, err)
+		return BadInput("invalid value %q for %s: %v", value, name, err)
 	}
 	// The ETCDCTL_ variables have rules for combining with other flags, so they carry the value.
 	if c.passesOn() || connectionFlags().Lookup(flag.Name) != nil {
@@ -187,7 +187,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 	}
 	if flag.Value.Type() == "bool" && !slices.Contains(harmlessSwitches, flag.Name) {
 		if isTrue(value) {
-			return badInput("%s is set, but no variable confirms or forces an action: unset it, or pass --%s",
+			return BadInput("%s is set, but no variable confirms or forces an action: unset it, or pass --%s",
 				name, flag.Name)
 		}
 		return nil
@@ -207,7 +207,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 func (c *call) setEtcdctl(flag *pflag.Flag, name, value string) error {
 	other := variableName(etcdctl, flag.Name)
 	if set := c.get(other); set != "" && set != value {
-		return badInput("%s and %s have different values: unset one of them", name, other)
+		return BadInput("%s and %s have different values: unset one of them", name, other)
 	}
 	isOther := func(entry string) bool { return strings.HasPrefix(entry, other+"=") }
 	c.env = append(slices.DeleteFunc(slices.Clone(c.env), isOther), other+"="+value)

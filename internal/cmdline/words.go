@@ -129,7 +129,7 @@ func (c *call) checkValues() error {
 	}
 	for _, w := range c.words {
 		if w.lacksValue {
-			return badInput("flag needs an argument: --%s; write --%[1]s=VALUE if the value starts with a dash",
+			return BadInput("flag needs an argument: --%s; write --%[1]s=VALUE if the value starts with a dash",
 				w.flag.Name)
 		}
 	}

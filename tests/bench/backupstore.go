@@ -43,7 +43,7 @@ type revisionAt struct {
 	at       time.Time
 }
 
-// lastRevisionOffset is the position of a segment's last revision; see deploy/internal/backup/segment/FORMAT.md.
+// lastRevisionOffset is the position of a segment's last revision; see cli/internal/backup/segment/FORMAT.md.
 const lastRevisionOffset = 56
 
 func newBackupStore() (*backupStore, error) {

@@ -43,7 +43,7 @@ func may() map[string][]string {
 	service := []string{"internal", "services", "proto"}
 	everything := []string{
 		"proto", "services", "internal", "proxy", "consensus-node", "watch-hub",
-		"lease-service", "deploy",
+		"lease-service", "cli", "deploy",
 	}
 	return map[string][]string{
 		"proto":          nil,
@@ -53,9 +53,10 @@ func may() map[string][]string {
 		"consensus-node": service,
 		"watch-hub":      service,
 		"lease-service":  service,
+		"cli":            {"internal", "services", "proto", "proxy/app"},
 		"deploy": {
 			"internal", "services", "proto", "proxy/app", "consensus-node/app", "watch-hub/app",
-			"lease-service/app",
+			"lease-service/app", "cli",
 		},
 		"tests": everything,
 	}
@@ -69,6 +70,8 @@ func because(module string) string {
 		return "services is what every service is made of and knows none of them"
 	case "internal":
 		return "the services share the private module, so it depends on none of them"
+	case "cli":
+		return "the commands work on a cluster through its API, however it runs"
 	case "deploy":
 		return "deploy puts services together by their app packages alone"
 	case "tests":
@@ -133,12 +136,12 @@ func TestLibraries(t *testing.T) {
 			only([]string{"consensus-node"}, deptest.Rule{
 				Import: "go.etcd.io/raft", Because: "consensus is the consensus node's business alone",
 			})
-			only([]string{"consensus-node", "deploy/internal/follow", "deploy/internal/backup", "deploy/internal/migrate"}, deptest.Rule{
+			only([]string{"consensus-node", "cli/internal/follow", "cli/internal/backup", "cli/internal/migrate"}, deptest.Rule{
 				Import: "go.etcd.io/bbolt", TestsMay: true,
 				Because: "the consensus node alone is durable; backup and migration work on snapshot files, and tests damage what it stored",
 			})
 			only([]string{
-				"tests", "deploy/embed/embedtest", "deploy/internal/ctl", "proxy/internal/edge/locks", "consensus-node/internal/peers/initialcluster",
+				"tests", "deploy/embed/embedtest", "cli/internal/ctl", "proxy/internal/edge/locks", "consensus-node/internal/peers/initialcluster",
 			}, deptest.Rule{
 				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
 				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election and to register with a discovery service",

@@ -30,13 +30,13 @@ func hostExceptions() map[string]string {
 		// A discovery service is another etcd, which cannot run in a simulation.
 		"consensus-node/internal/peers/initialcluster/service.go": "clientv3.New",
 		// It is part of etcdctl, whose commands all connect in this way and cannot run in a simulation.
-		"deploy/internal/ctl/connection.go": "clientv3.New",
+		"cli/internal/ctl/connection.go": "clientv3.New",
 		// It starts real processes, so it cannot run in a simulation. The port is only a lock.
 		"deploy/internal/dev/ports.go": "net.ListenPacket",
 		// It only staggers the members' commits, which is harmless if their clocks differ.
 		"consensus-node/internal/storage/store/commit.go": dateUse,
 		// The client commands run on the test's own host, whose clock is right.
-		"deploy/internal/": dateUse,
+		"cli/": dateUse,
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/ctl"
+	"github.com/holdfastdb/holdfast/cli/ctl"
 	"github.com/holdfastdb/holdfast/deploy/internal/dev"
 	"github.com/holdfastdb/holdfast/deploy/internal/program"
 	"github.com/holdfastdb/holdfast/services/config"

@@ -22,7 +22,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -94,29 +94,29 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 	case verb == guardCommand:
 		return runGuard(f.Args()[1:])
 	case f.NArg() > 0 && (verb != verbKill && verb != verbStart || dashes >= 0):
-		return subcommand.BadInput("unexpected argument %q: to run a program, put -- before it", verb)
+		return cmdline.BadInput("unexpected argument %q: to run a program, put -- before it", verb)
 	case err != nil:
-		return subcommand.BadInput("%v", err)
+		return cmdline.BadInput("%v", err)
 	case o.wipe && verb != verbStart:
-		return subcommand.BadInput("--wipe is only for dev start")
+		return cmdline.BadInput("--wipe is only for dev start")
 	case f.NArg() > 0 && f.NArg() != 2:
-		return subcommand.BadInput("dev %s takes the name of one member, such as m2", verb)
+		return cmdline.BadInput("dev %s takes the name of one member, such as m2", verb)
 	case f.NArg() > 0:
 		if o.listenAll || f.Changed("members") && o.variable("HOLDFAST_MEMBERS") != strconv.Itoa(o.members) {
-			return subcommand.BadInput("--members and --listen-all are only for a new cluster, not for dev %s", verb)
+			return cmdline.BadInput("--members and --listen-all are only for a new cluster, not for dev %s", verb)
 		}
 		if !f.Changed("endpoints") {
 			o.endpoints = cmp.Or(o.variable(endpointsVariable), address(loopback, clientPortDefault))
 		}
 		return o.ask(ctx, request{Verb: verb, Name: f.Arg(1), Wipe: o.wipe}, stdout)
 	case f.Changed("endpoints"):
-		return subcommand.BadInput("--endpoints is only for dev kill and dev start; a new cluster chooses its ports")
+		return cmdline.BadInput("--endpoints is only for dev kill and dev start; a new cluster chooses its ports")
 	case o.members < 1 || o.members > membersMax:
-		return subcommand.BadInput("--members is %d, but must be from 1 to %d", o.members, membersMax)
+		return cmdline.BadInput("--members is %d, but must be from 1 to %d", o.members, membersMax)
 	case dashes < 0:
 		return o.run(ctx, stdout)
 	case len(o.command) == 0:
-		return subcommand.BadInput("a command must follow --")
+		return cmdline.BadInput("a command must follow --")
 	}
 	return o.run(ctx, stderr)
 }

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"github.com/holdfastdb/holdfast/deploy/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 )
 
 // runGuard is the guard process. Its argument is the descriptor of its socket.
@@ -71,7 +71,7 @@ func inheritedSocket(args []string) (*os.File, error) {
 			return os.NewFile(uintptr(fd), "guard socket"), nil
 		}
 	}
-	return nil, subcommand.BadInput("only holdfast dev itself runs %s", guardCommand)
+	return nil, cmdline.BadInput("only holdfast dev itself runs %s", guardCommand)
 }
 
 // receive returns the orders from the socket. The channel is closed when the socket is.

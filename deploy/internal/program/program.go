@@ -5,16 +5,10 @@ package program
 import (
 	"context"
 	"io"
-	"slices"
 
+	"github.com/holdfastdb/holdfast/cli"
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
-	"github.com/holdfastdb/holdfast/deploy/internal/backup"
-	"github.com/holdfastdb/holdfast/deploy/internal/history/cli"
-	"github.com/holdfastdb/holdfast/deploy/internal/migrate"
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
-	"github.com/holdfastdb/holdfast/deploy/internal/status"
-	"github.com/holdfastdb/holdfast/deploy/internal/top"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
@@ -53,25 +47,7 @@ func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra
 				set.CommonFlags(commonFlags...)
 			}
 		}
-		prog.Commands = commands(prog.Name, extra)
-		return run(ctx, prog, src, stdout, stderr)
+		prog.Commands = cli.Commands(consensus.Commands(prog.Name), extra)
+		return cli.Run(ctx, prog, src, stdout, stderr)
 	})
-}
-
-// commands returns the subcommands, the most common first.
-func commands(program string, extra []process.Command) []process.Command {
-	return slices.Concat([]process.Command{status.Command()}, extra, cli.Commands(),
-		[]process.Command{top.Command(), backup.Command(), migrate.Standby()},
-		migrate.Extend(consensus.Commands(program)))
-}
-
-// run applies the rules that all commands share, and runs the program.
-func run(ctx context.Context, prog process.Program, src config.Source, stdout, stderr io.Writer) error {
-	prog = cmdline.Apply(prog)
-	prog.Commands = cli.WithExitCodes(prog.Commands)
-	var err error
-	if src.Args, err = cmdline.Arguments(prog, src, stderr); err != nil {
-		return err
-	}
-	return prog.Main(ctx, src, stdout, stderr)
 }

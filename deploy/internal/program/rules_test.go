@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/cli"
+	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	"github.com/holdfastdb/holdfast/deploy/internal/dev"
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -18,7 +20,9 @@ import (
 )
 
 // all returns the commands of holdfast, except for ctl, which tests/operator covers.
-func all() []process.Command { return commands("holdfast", []process.Command{dev.Command()}) }
+func all() []process.Command {
+	return cli.Commands(consensus.Commands("holdfast"), []process.Command{dev.Command()})
+}
 
 // outcome is what a command would have run with.
 type outcome struct {
@@ -47,7 +51,7 @@ func try(t *testing.T, env []string, args ...string) (o outcome) {
 	o.err = standalone.Serve(func(prog process.Program) error {
 		prog.Commands = record(all())
 		prog.Finish = func(config.Outcome) error { return failure.New(failure.Config, "a server would start") }
-		return run(t.Context(), prog, config.Source{Args: args, Env: env}, io.Discard, &stderr)
+		return cli.Run(t.Context(), prog, config.Source{Args: args, Env: env}, io.Discard, &stderr)
 	})
 	o.stderr = stderr.String()
 	return o

@@ -1,0 +1,11 @@
+// Package ctl has the subcommand ctl of holdfast. It is not part of package cli, because importing
+// etcdctl changes cobra's settings for the whole process.
+package ctl
+
+import (
+	"github.com/holdfastdb/holdfast/cli/internal/ctl"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+// Command returns the subcommand. Like etcdctl, it exits the process when it fails.
+func Command() process.Command { return ctl.Command() }

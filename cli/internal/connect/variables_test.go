@@ -1,0 +1,77 @@
+package connect_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/host"
+)
+
+// records is a resolver that knows the SRV records of example.test, by service.
+type records struct {
+	host.Resolver
+	of map[string]*net.SRV
+}
+
+func (r records) LookupSRV(_ context.Context, service, _, domain string) (string, []*net.SRV, error) {
+	if domain != "example.test" || r.of[service] == nil {
+		return "", nil, errors.New("no such host")
+	}
+	return "", []*net.SRV{r.of[service]}, nil
+}
+
+func TestVariables(t *testing.T) {
+	system := host.Current()
+	fake := &host.Host{Resolver: records{system.Resolver, map[string]*net.SRV{
+		"etcd-client-ssl": {Target: "tls.", Port: 1}, "etcd-client": {Target: "plain.", Port: 2},
+		"etcd-client-b": {Target: "b.", Port: 3},
+	}}}
+	host.Replace(func() *host.Host { return fake })
+	defer host.Replace(func() *host.Host { return system })
+	const all = "ETCDCTL_ENDPOINTS=http://a:1,b:1 ETCDCTL_CACERT=ca ETCDCTL_USER=u ETCDCTL_PASSWORD=p"
+	for _, c := range []struct{ prefix, env, args, want string }{
+		{"", "ETCDCTL_ENDPOINTS= ETCDCTL_API=3 ETCDCTL_WRITE_OUT=fields", "", "[default:1]|||table"},
+		{"", all + " ETCDCTL_WRITE_OUT=json", "", "[http://a:1 b:1]|ca|up|json"},
+		{"", all, "--endpoints=c:1 --user=v:q", "[c:1]|ca|v:q|"},
+		{"", all, "--endpoints= --password-file=f", "[]|ca|u|"},
+		{"", "ETCDCTL_INSECURE_SKIP_TLS_VERIFY=maybe", "", `invalid value "maybe" for ETCDCTL_INSECURE_SKIP_TLS_VERIFY`},
+		{"", "ETCDCTL_DISCOVERY_SRV=example.invalid", "", "name the cluster with --endpoints"},
+		{"", all + " ETCDCTL_DISCOVERY_SRV=example.test", "", "[https://tls:1 http://plain:2]|ca|"},
+		{"", "ETCDCTL_DISCOVERY_SRV=example.test", "--endpoints=c:1", "[c:1]|"},
+		{"", "", "-d example.test --insecure-discovery=false", "[https://tls:1]|"},
+		{"", "", "-d example.test --discovery-srv-name=b", "[http://b:3]|"},
+		{"", "", "-d example.test --endpoints=c:1", "exclude each other"},
+		{"", "ETCDCTL_DIAL_TIMEOUT=soon", "", `invalid value "soon" for ETCDCTL_DIAL_TIMEOUT`},
+		{"from-", all, "", "[default:1]|||"},
+		{"from-", all, "--from=a:1", "[a:1]|ca|up|"},
+		{"from-", all, "--from=a:1,c:1", "[a:1 c:1]|||"},
+	} {
+		f := pflag.NewFlagSet("test", pflag.ContinueOnError)
+		flags, format := connect.Declare(f, c.prefix, "default:1"), f.String("write-out", "table", "")
+		src := config.Source{Args: strings.Fields(c.args), Env: strings.Fields(c.env)}
+		if err := connect.Parse(t.Context(), f, src); err != nil {
+			require.ErrorContains(t, err, c.want)
+			continue
+		}
+		require.Contains(t, fmt.Sprintf("%v|%s|%s%s|%s", flags.Endpoints, flags.TLS.CAFile, flags.User, flags.Password, *format), c.want, "%+v", c)
+	}
+}
+
+// "backup restore --output" needs no cluster and refuses --endpoints, so it must not be asked for that flag.
+func TestSRVVariableLeavesAnOptionalClusterUnset(t *testing.T) {
+	t.Parallel()
+	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
+	flags := connect.Declare(f, "")
+	env := []string{"ETCDCTL_DISCOVERY_SRV=example.invalid", "ETCDCTL_ENDPOINTS=a:1"}
+	require.NoError(t, connect.Parse(t.Context(), f, config.Source{Env: env}))
+	require.Empty(t, flags.Endpoints, "etcdctl would use the SRV records, which may name another cluster")
+}

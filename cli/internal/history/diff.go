@@ -1,0 +1,108 @@
+package history
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+const diffDetails = `Shows how a key, a prefix or all keys differ between then and now, as a unified diff. JSON is indented, and
+Kubernetes objects are decoded. Exits with 0 if nothing differs, 1 if something does, and 2 after an error.
+
+  holdfast diff --prefix /app/ --since 10m
+  holdfast diff /app/config --since 41 --until 42`
+
+// The exit codes of diff(1).
+const (
+	exitDiffers = 1
+	exitTrouble = 2
+)
+
+var errDiffers = exit{code: exitDiffers}
+
+// withDiffExitCodes makes every error of a command, also one in its flags, exit with exitTrouble.
+func withDiffExitCodes(command process.Command) process.Command {
+	run := command.Run
+	command.Run = func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+		err := run(ctx, src, stdout, stderr)
+		if err == nil || errors.Is(err, errDiffers) {
+			return err
+		}
+		return exit{exitTrouble, err.Error()}
+	}
+	return command
+}
+
+type diffCommand struct {
+	*options
+
+	showSecrets bool
+}
+
+func declareDiff(f *pflag.FlagSet) subcommand.Action {
+	d := &diffCommand{options: declareOptions(f, "Compare the state at `WHEN`. Required.")}
+	f.String("until", "", "Compare it with the state at `WHEN` instead of the current one.")
+	f.BoolVar(&d.showSecrets, "show-secrets", false, "Show the contents of Kubernetes Secrets.")
+	return d.run
+}
+
+func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
+	keys, keysErr := d.keys()
+	since, sinceErr := d.when("since")
+	until, untilErr := d.when("until")
+	if err := cmp.Or(keysErr, sinceErr, untilErr); err != nil {
+		return err
+	} else if !d.set.Changed("since") {
+		return subcommand.BadInput("--since is required: pass %s", history.WhenForms)
+	}
+	withPresent := until == history.When{}
+	return d.open(ctx, c, withPresent, func(s session) error {
+		later := s
+		if withPresent {
+			later.backup = nil
+		}
+		s.explainRevision(ctx, since, keys)
+		return s.view(ctx, since, keys, func(source history.Source, then history.State) error {
+			return later.view(ctx, until, keys, func(_ history.Source, now history.State) error {
+				if !withPresent && now.Point().Revision < then.Point().Revision {
+					return errUntilBeforeSince
+				}
+				if withPresent {
+					if err := s.prove(ctx, source, keys, then.Point()); err != nil {
+						fmt.Fprintf(c.Stderr, "Warning: %v.\n", plain(err))
+					}
+				}
+				return d.write(ctx, c, then, now)
+			})
+		})
+	})
+}
+
+func (d *diffCommand) write(ctx context.Context, c subcommand.Console, then, now history.State) (result error) {
+	out := bufio.NewWriter(c.Stdout)
+	patch := patchWriter{out: out, colour: c.Colour, showSecrets: d.showSecrets, then: then.Point().Revision, now: now.Point().Revision}
+	found := false
+	for difference, err := range history.Compare(then.Scan(ctx), now.Scan(ctx)) {
+		found = true
+		if err == nil && !difference.None() {
+			result, err = errDiffers, patch.write(difference)
+		}
+		if err != nil {
+			return cmp.Or(err, out.Flush())
+		}
+	}
+	if !found {
+		d.hintAtPrefix(c)
+	}
+	return cmp.Or(out.Flush(), result)
+}

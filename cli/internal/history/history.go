@@ -1,0 +1,164 @@
+package history
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/config"
+)
+
+const historyDetails = `Lists the changes of a key, of a prefix or of all keys, newest first.
+Each revision or undo is one line, however many keys it changed. Deleted keys are included.
+
+  holdfast history /app/config
+  holdfast history --prefix /app/ --since 10m`
+
+type historyCommand struct {
+	*options
+
+	limit  int
+	format *config.Choice
+}
+
+func declareHistory(f *pflag.FlagSet) subcommand.Action {
+	const defaultLimit = 20
+	h := &historyCommand{options: declareOptions(f, "List only the changes after `WHEN`."), format: config.NewChoice("table", "json")}
+	f.String("until", "", "List only the changes up to and including `WHEN`. This selects the next page.")
+	f.IntVar(&h.limit, "limit", defaultLimit, "Number of revisions on a page; 0 lists all.")
+	f.VarP(h.format, "write-out", "w", "Output format. json has the keys in base64.")
+	return h.run
+}
+
+func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
+	keys, keysErr := h.keys()
+	since, sinceErr := h.when("since")
+	until, untilErr := h.when("until")
+	if err := cmp.Or(keysErr, sinceErr, untilErr); err != nil {
+		return err
+	} else if h.limit < 0 {
+		return subcommand.BadInput("--limit is %d: must not be negative", h.limit)
+	}
+	return h.open(ctx, c, false, func(s session) (err error) {
+		q := history.Query{Keys: keys}
+		if h.limit > 0 {
+			q.Limit = max(h.limit+1, h.limit) // one more shows whether there is another page
+		}
+		if q.Since, err = s.listAfter(ctx, since, q); err != nil {
+			return err
+		}
+		if q.Until, err = s.revisionAt(ctx, until, q); err != nil {
+			return err
+		} else if q.Until != 0 && q.Until < q.Since {
+			return errUntilBeforeSince
+		}
+		s.explainRevision(ctx, since, keys)
+		source, err := s.source(ctx, until)
+		if err != nil {
+			return err
+		}
+		if err := h.list(ctx, s, source, q); err != nil {
+			return err
+		}
+		return s.noteLaterUndo(ctx, q)
+	})
+}
+
+// noteLaterUndo says if the list lacks revisions because their undo ended after --until.
+func (s session) noteLaterUndo(ctx context.Context, q history.Query) error {
+	if q.Until == 0 || s.backup != nil {
+		return nil
+	}
+	q.Overlapping, q.NeedsTimes, q.Limit = true, true, 1
+	for change, err := range s.cluster.Changes(ctx, q) {
+		if _, cut := errors.AsType[*history.CutError](err); err != nil && !cut {
+			return err
+		}
+		if change.Revision > q.Until {
+			fmt.Fprintf(s.Stderr, "The list omits an %s that was still running at revision %d. "+
+				"To see it, pass --until %d.\n", undoName(change), q.Until, change.Revision)
+		}
+		break
+	}
+	return nil
+}
+
+// listAfter is revisionAt for --since. If the revision at a time is not known, the list has all changes
+// that may be later.
+func (s session) listAfter(ctx context.Context, at history.When, q history.Query) (int64, error) {
+	revision, err := s.revisionAt(ctx, at, q)
+	if cut, ok := errors.AsType[*history.CutError](err); ok {
+		return cut.Oldest - 1, nil // list what is left, and end with the cut
+	}
+	if uncertain, ok := errors.AsType[*history.UncertainError](err); ok {
+		fmt.Fprintf(s.Stderr, "The times of revisions %d to %d are uncertain, so they may be older than --since.\n",
+			uncertain.Lowest+1, uncertain.Highest)
+		return uncertain.Lowest, nil
+	}
+	if unplaced, ok := errors.AsType[*history.UnplacedError](err); ok {
+		fmt.Fprintf(s.Stderr, "The times after revision %d are uncertain, so some may be older than --since.\n",
+			unplaced.Lowest)
+		return unplaced.Lowest, nil
+	}
+	if errors.Is(err, history.ErrBeforeStart) {
+		fmt.Fprintf(s.Stderr, "Listing from the start, because %v.\n", err)
+		return 0, nil
+	}
+	return revision, err
+}
+
+// revisionAt returns the revision at a point, or 0 for the present.
+func (s session) revisionAt(ctx context.Context, at history.When, q history.Query) (revision int64, err error) {
+	if at.Time.IsZero() {
+		return at.Revision, nil
+	}
+	err = s.view(ctx, at, q.Keys, func(_ history.Source, state history.State) error {
+		revision = state.Point().Revision
+		return nil
+	})
+	return revision, err
+}
+
+func (h *historyCommand) list(ctx context.Context, s session, source history.Source, q history.Query) error {
+	var end pageEnd
+	if t, ok := source.(history.Timeline); ok && q.Until == 0 {
+		ends := fmt.Sprintf("ends at revision %d, as of %s", t.Last, history.FormatTime(t.LastTime))
+		if q.Since > t.Last {
+			return fmt.Errorf("revision %d is not in the backup: timeline %d %s", q.Since, t.ID, ends)
+		}
+		defer fmt.Fprintf(s.Stderr, "Timeline %d of the backup %s. Later changes are not listed.\n", t.ID, ends)
+	}
+	out := bufio.NewWriter(s.Stdout)
+	var page listing = &table{out: out, prefix: h.prefix}
+	if h.format.String() == "json" {
+		page = &jsonListing{out: out, prefix: h.prefix}
+	}
+	for change, err := range source.Changes(ctx, q) {
+		if cut, ok := errors.AsType[*history.CutError](err); ok {
+			end.cut = cut
+			break
+		} else if err != nil {
+			return cmp.Or(err, out.Flush())
+		}
+		if end.listed == h.limit && h.limit > 0 {
+			end.next = change.Revision
+			break
+		}
+		if err := page.add(change); err != nil {
+			return err
+		}
+		end.listed++
+	}
+	page.finish(end)
+	err := out.Flush()
+	if end.listed == 0 {
+		h.hintAtPrefix(s.Console)
+	}
+	return err
+}

@@ -1,0 +1,84 @@
+package history
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/access"
+)
+
+// choose is session.find, except that after an unfinished undo of the same keys, "last" still means the
+// revision that this undo has begun to revert.
+func (u *undoCommand) choose(
+	ctx context.Context, p *proposal, ranges access.Ranges, revision int64,
+) (history.Source, []history.Part, error) {
+	if revision != 0 {
+		return p.find(ctx, ranges, revision)
+	}
+	undo, latest, err := p.cluster.Unfinished(ctx, ranges, u.leases())
+	if err != nil {
+		return nil, nil, err
+	}
+	reverts := undo.Undo.GetReverts()
+	if reverts == 0 {
+		return p.find(ctx, ranges, 0)
+	}
+	if latest != undo.Revision {
+		return nil, nil, fmt.Errorf(`nothing was changed: the %s is unfinished, and "last" is now revision %d; `+
+			"repeat that undo with revision %d to finish it, or pass %[2]d", undoName(undo), latest, reverts)
+	}
+	source, parts, err := p.find(ctx, ranges, reverts)
+	if err == nil && !undo.Selects(parts) {
+		return p.find(ctx, ranges, 0)
+	}
+	p.resumes = true
+	p.heading = append(p.heading, fmt.Sprintf("The last change is an unfinished %s. This finishes it.", undoName(undo)))
+	return source, parts, err
+}
+
+// checkLast keeps a second "undo last" from repeating the mistake that the first one has repaired. An
+// undo is taken back only if all its revisions are known and the user has seen what it is.
+func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history.Source, parts []history.Part) error {
+	last := history.Newest(parts)
+	switch {
+	case last.Undo != nil && u.yes:
+		return fmt.Errorf("nothing was changed: the last change is already an %s; "+
+			`only if that undo was a mistake, take it back with %d in place of "last"`, undoName(last), last.Revision)
+	case last.Undo != nil:
+		p.heading = append(p.heading,
+			"Warning: that change is itself an undo. Taking it back repeats what it has undone.")
+		return nil
+	case p.plan.Counts.Writes() == 0:
+		return nil
+	}
+	for _, part := range parts {
+		if resembles, err := part.ResemblesUndo(ctx, source); err != nil {
+			return err
+		} else if resembles {
+			return fmt.Errorf("nothing was changed: the last revision, %d, looks like an undo or a part of one; "+
+				`check "holdfast history" and pass the revision that you mean`, last.Revision)
+		}
+	}
+	return u.checkUnlabelled(ctx, p, source, parts)
+}
+
+// checkUnlabelled handles a last change that may be an undo whose label was lost in a promotion, a
+// restore or a compaction. etcd never has labels, and a refusal there would apply to most changes.
+func (u *undoCommand) checkUnlabelled(
+	ctx context.Context, p *proposal, source history.Source, parts []history.Part,
+) error {
+	for _, part := range parts {
+		if possible, err := part.MayBeUndo(ctx, source); !possible {
+			return err
+		}
+	}
+	revision := history.Newest(parts).Revision
+	doubt := fmt.Sprintf("this cluster has no record of whether revision %d is itself an undo", revision)
+	if u.yes && p.cluster.LabelsUndos() {
+		return fmt.Errorf(`nothing was changed: %s; check "holdfast history" and pass the revision that you mean`,
+			doubt)
+	}
+	p.heading = append(p.heading, "Warning: "+doubt+".")
+	return nil
+}

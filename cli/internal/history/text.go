@@ -1,0 +1,103 @@
+package history
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/holdfastdb/holdfast/internal/history"
+)
+
+// showKey returns a key as it is if it is one printable word, and otherwise as a quoted Go string.
+func showKey(key []byte) string {
+	if quoted := strconv.Quote(string(key)); len(key) == 0 || len(quoted) != len(key)+2 || bytes.ContainsRune(key, ' ') {
+		return quoted
+	}
+	return string(key)
+}
+
+var plainWord = regexp.MustCompile(`^[\w/.:-]+$`)
+
+// shellPrefix returns a prefix as one word for a shell, without an incomplete last character. It reports false
+// if the prefix is empty or not printable.
+func shellPrefix(prefix []byte) (string, bool) {
+	text := strings.ToValidUTF8(string(prefix), "")
+	if text == "" || !bytes.HasPrefix(prefix, []byte(text)) || len(prefix)-len(text) >= utf8.UTFMax ||
+		strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return "", false
+	}
+	if plainWord.MatchString(text) {
+		return text, true
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'", true
+}
+
+// count returns a number with its noun, as in "4,312 keys".
+func count(n int64, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return humanize.Comma(n) + " " + noun
+}
+
+// term is a verb with the number of keys to which it applies.
+type term struct {
+	verb string
+	keys int64
+}
+
+// enumerate returns a phrase such as "created 1 key and deleted 2 keys". It leaves out the terms without keys.
+func enumerate(terms ...term) string {
+	var parts []string
+	for _, t := range terms {
+		if t.keys > 0 {
+			parts = append(parts, t.verb+" "+count(t.keys, "key"))
+		}
+	}
+	if last := len(parts) - 1; last > 0 {
+		return strings.Join(parts[:last], ", ") + " and " + parts[last]
+	}
+	return strings.Join(parts, "")
+}
+
+// describe returns a phrase such as "deleted 4,312 keys under /app/". prefix is the one that was asked for.
+func describe(c history.Change, prefix string) string {
+	terms := []term{{"created", c.Created}, {"updated", c.Updated}, {"deleted", c.Deleted}}
+	for _, t := range terms {
+		if t.keys == 1 && c.Keys() == 1 {
+			return t.verb + " " + showKey(c.Key)
+		}
+	}
+	// What the keys share after their last separator is usually a coincidence, such as the first digits of a number.
+	if under := c.Key[:min(max(bytes.LastIndexAny(c.Key, "/:")+1, len(prefix)), len(c.Key))]; len(under) > 0 {
+		return fmt.Sprintf("%s under %s", enumerate(terms...), showKey(under))
+	}
+	return enumerate(terms...)
+}
+
+// undoName returns a phrase such as "undo of revision 7" for a change that is an undo.
+func undoName(c history.Change) string {
+	if c.Undo.GetReverts() != 0 {
+		return fmt.Sprint("undo of revision ", c.Undo.GetReverts())
+	}
+	return fmt.Sprint("undo back to revision ", c.Undo.GetReturnsTo())
+}
+
+// undoNote returns what follows the description of a change if it is an undo.
+func undoNote(c history.Change) string {
+	switch first := c.Revisions()[0]; {
+	case c.Undo == nil:
+		return ""
+	case c.Undo.GetIncomplete():
+		return fmt.Sprintf(" (part of an %s)", undoName(c))
+	case first != c.Revision:
+		return fmt.Sprintf(" (%s, in revisions %d to %d)", undoName(c), first, c.Revision)
+	}
+	return fmt.Sprintf(" (%s)", undoName(c))
+}

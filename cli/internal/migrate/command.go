@@ -1,0 +1,222 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process"
+)
+
+const (
+	bumpDefault        = 1_000_000_000
+	atomicBytesDefault = 64 << 20
+	// atomicBytesMax keeps a message within the target's 4,096 parts, which are half full on average at worst.
+	atomicBytesMax = 384 << 20
+)
+
+// options holds the flags of all commands.
+type options struct {
+	command      command
+	from, to     *connect.Flags
+	timeout      time.Duration
+	fenceTimeout time.Duration
+	tempDir      string
+	format       string
+	yes, force   bool
+	discardV2    bool
+	// standby is set for the commands of "holdfast standby".
+	standby           bool
+	atomicBytes, bump int64
+	metricsURLs       *config.URLs
+}
+
+// group returns the word before the command's name.
+func (o *options) group() string {
+	if o.standby {
+		return "standby"
+	}
+	return "migrate"
+}
+
+// lasting reports whether the command is a "run", which continues until it is stopped.
+func (o *options) lasting() bool { return o.command.name == "run" }
+
+func (o *options) hasSource() bool { return len(o.from.Endpoints) > 0 }
+
+// command describes one subcommand.
+type command struct {
+	name, summary, help string
+	standby             bool
+	// flags declares the flags that not all commands have.
+	flags func(*pflag.FlagSet, *options)
+	first rule
+}
+
+func commands() []command {
+	return []command{{
+		name: "run", summary: "Copy a running etcd into an empty Holdfast cluster and follow its changes.",
+		help: "The target refuses client writes until the cutover. The command can be stopped and run\n" +
+			"again. After the cutover it renews the leases that clients still renew on the source,\n" +
+			"and exits when none is left or the source no longer responds.",
+		flags: declareCopying, first: runMigration,
+	}, {
+		name: "status", summary: "Show the progress of a live migration and which side accepts writes.",
+		help:  "--from is optional. Exits with 1 if a side does not answer, or if both or neither accept writes.",
+		flags: declareFormat, first: showStatus,
+	}, {
+		name: "cutover", summary: "Fence the source, copy its last changes, compare both sides and open the target.",
+		help: "It works with or without a running \"migrate run\", but only that renews the leases of clients\n" +
+			"that have not moved yet. If it fails, it lifts the fence, or says which command makes one side writable.",
+		flags: declareCutover, first: cutover,
+	}, {
+		name: "abort", summary: "Lift the fence, so that the source accepts writes and the target does not.",
+		help: "It also undoes a finished cutover if no client has written to the target yet, and none of\n" +
+			"the target's leases has run out on the source.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			f.BoolVar(&o.force, "force", false, "Lift the fence without asking the target. Stop the target first, or both may accept writes.")
+		},
+		first: abort,
+	}}
+}
+
+func declareFormat(f *pflag.FlagSet, o *options) {
+	f.StringVarP(&o.format, "write-out", "w", o.format, "Output format: table or json.")
+}
+
+func declareTempDir(f *pflag.FlagSet, o *options) {
+	f.StringVar(&o.tempDir, "temp-dir", "",
+		"Directory for snapshots of the source, each as large as its database. Defaults to the system's.")
+}
+
+func declareCopying(f *pflag.FlagSet, o *options) {
+	declareTempDir(f, o)
+	f.BoolVar(&o.discardV2, "discard-v2-keys", false,
+		"Continue even if the source serves etcd's v2 API, whose keys are not copied.")
+	if o.standby {
+		f.Int64Var(&o.atomicBytes, "atomic-catch-up-bytes", atomicBytesDefault,
+			"Largest catch-up from a snapshot that the standby applies in one step, which needs memory on its members.")
+	}
+}
+
+func declareCutover(f *pflag.FlagSet, o *options) {
+	declareCopying(f, o)
+	f.BoolVarP(&o.yes, "yes", "y", false, "Do not ask for confirmation.")
+	f.DurationVar(&o.fenceTimeout, "fence-timeout", o.fenceTimeout,
+		"Give up and lift the fence if writes have been paused for this long.")
+}
+
+// Extend returns a program's commands with those of this package added to its "migrate" group.
+func Extend(program []process.Command) []process.Command {
+	program = slices.Clone(program)
+	group := &program[slices.IndexFunc(program, func(c process.Command) bool { return c.Use == "migrate" })]
+	for _, c := range commands() {
+		group.Commands = append(slices.Clip(group.Commands), c.command())
+	}
+	return program
+}
+
+// Standby returns the command "holdfast standby".
+func Standby() process.Command {
+	group := process.Command{Use: "standby", Summary: "Keep a second cluster up to date, and make it the primary."}
+	for _, c := range []command{{
+		name: "run", summary: "Copy the primary into an empty cluster, and keep that standby up to date.",
+		help: "The standby serves reads and watches, and refuses writes. The command can be stopped and run again,\n" +
+			"and a second copy waits until the first stops. After a promotion it keeps the old primary fenced.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareCopying(f, o)
+			o.metricsURLs = config.NewURLs(config.Listen)
+			f.Var(o.metricsURLs, "listen-metrics-urls",
+				"http or unix URLs to serve this process's /metrics on. The standby's members report the lag.")
+		},
+		first: runStandby,
+	}, {
+		name: "promote", summary: "Make the standby the primary.",
+		help: "If the primary answers, it is fenced first, and nothing is lost. Otherwise the command needs --force,\n" +
+			"and both sites accept writes until the old primary can be reached and fenced.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareCutover(f, o)
+			f.BoolVar(&o.force, "force", false,
+				"Promote even if the primary does not answer, and lose its last writes. Without --from, do not ask it.")
+			f.Int64Var(&o.bump, "bump-revision", o.bump, "Number of revisions that a forced promotion skips.")
+		},
+		first: promote,
+	}, {
+		name: "lost", summary: "List the writes that only the old primary has after a forced promotion.",
+		help: "Give it the --from and --to of the promotion. It changes nothing.",
+		flags: func(f *pflag.FlagSet, o *options) {
+			declareTempDir(f, o)
+			declareFormat(f, o)
+		},
+		first: listLost,
+	}} {
+		c.standby = true
+		group.Commands = append(group.Commands, c.command())
+	}
+	return group
+}
+
+func (c command) command() process.Command {
+	return process.Command{Use: c.name, Summary: c.summary, Flags: func(f *pflag.FlagSet) { c.declare(f) }, Run: c.main}
+}
+
+func (c command) declare(f *pflag.FlagSet) *options {
+	o := &options{from: connect.Declare(f, "from-"), to: connect.Declare(f, "to-"), fenceTimeout: 30 * time.Second, format: "table"}
+	f.Lookup("from").Usage = "Comma-separated client URLs of the source, which runs etcd 3.4 to 3.7."
+	f.Lookup("to").Usage = "Comma-separated client URLs of the target, which runs Holdfast."
+	o.command, o.standby = c, c.standby
+	o.bump = bumpDefault
+	if c.standby {
+		f.Lookup("from").Usage = "Comma-separated client URLs of the primary (the source), which runs Holdfast or etcd."
+		f.Lookup("to").Usage = "Comma-separated client URLs of the standby (the target), which runs Holdfast."
+	}
+	f.DurationVar(&o.timeout, "command-timeout", 10*time.Second, "Time to wait for a cluster that does not respond. Copying waits without limit.")
+	c.flags(f, o)
+	return o
+}
+
+func (c command) main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+	flags := pflag.NewFlagSet(c.name, pflag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	o := c.declare(flags)
+	switch err := connect.Parse(ctx, flags, src); {
+	case errors.Is(err, pflag.ErrHelp):
+		_, err := fmt.Fprintf(stdout, "Usage: holdfast %s %s --from URLS --to URLS [flags]\n\n%s\n%s\n\n%s",
+			o.group(), c.name, c.summary, c.help, flags.FlagUsages())
+		return err
+	case err != nil:
+		return badInput("%v", err)
+	case flags.NArg() > 0:
+		return badInput("%s %s takes no arguments", o.group(), c.name)
+	case !o.hasSource() && c.name != "status" && (!c.standby || !o.force):
+		return badInput("--from is empty: set it to the client URLs of the source")
+	case len(o.to.Endpoints) == 0 && (c.standby || !o.force):
+		return badInput("--to is empty: set it to the client URLs of the target")
+	case o.timeout <= 0 || o.fenceTimeout <= 0:
+		return badInput("a timeout must be positive")
+	case o.bump <= 0:
+		return badInput("--bump-revision is %d: must be positive", o.bump)
+	case o.atomicBytes < 0 || o.atomicBytes > atomicBytesMax:
+		return badInput("--atomic-catch-up-bytes is %d: must be from 0 to %d", o.atomicBytes, atomicBytesMax)
+	case o.format != "table" && o.format != "json":
+		return badInput("--write-out is %q: must be table or json", o.format)
+	}
+	m, err := newMigrator(ctx, o, stdout, stderr)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	return m.executeWithMetrics(ctx)
+}
+
+func badInput(format string, args ...any) error {
+	return failure.New(failure.Config, fmt.Sprintf(format, args...)+" (see --help)")
+}

@@ -1,0 +1,144 @@
+package migrate
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+)
+
+var (
+	errOldStandby = errors.New("--to runs a release that cannot be a standby: upgrade all of its members")
+	errEmptied    = errors.New("the standby is already promoted, and --from is empty, so it was not fenced")
+	errReplaced   = errors.New("--to is fenced, because another cluster has replaced it: " +
+		"to make it a standby, delete its data")
+)
+
+// runMigration is "migrate run".
+func runMigration(*state) plan {
+	return do(func(s *state) plan {
+		if s.err = s.contactError(); s.err != nil || s.opened() {
+			return keepRunning(s)
+		}
+		return do(keepRunning, checkV2)
+	}, readSource, readTarget)
+}
+
+// runStandby is "standby run". Once the copy has begun, it waits for either side without limit.
+func runStandby(*state) plan { return do(keepRunning, awaitTarget, checkFlags) }
+
+// keepRunning chooses the work of a "run" command for the state of the target.
+func keepRunning(s *state) plan {
+	purpose := s.claim().GetPurpose()
+	following := purpose == migrationv1.Purpose_PURPOSE_FOLLOW
+	switch s.hold(); {
+	case errors.Is(s.err, errDisplaced):
+		s.displaced = s.displaced || s.last != relayLeases
+		return do(keepRunning, cleanUp, awaitTarget)
+	case s.err != nil || s.last == relayLeases:
+		return end(s.err)
+	case s.standby && s.target.GetNowUnixMs() == 0:
+		return end(errOldStandby)
+	case s.standby && s.opened():
+		s.guarded = false
+		return do(guard, startGuard)
+	case !s.standby && s.claim().GetStandby():
+		return refuse(`the target is a standby: use "holdfast standby run"`)
+	case s.retired():
+		return end(errRetired)
+	case s.opened():
+		return do(keepRunning, relayLeases)
+	case !s.standby && following && s.displaced:
+		return refuse(`another "holdfast migrate run" has taken over the target`)
+	case !s.started():
+		return do(copySource, download, claimToFollow)
+	case purpose == migrationv1.Purpose_PURPOSE_CUTOVER || s.standby && following:
+		return do(awaitSource, awaitTurn, readSource)
+	}
+	return do(awaitSource, readSource)
+}
+
+// awaitSource claims the target once the source answers. It reads the target after the wait for the source, during
+// which it can be promoted.
+func awaitSource(s *state) plan {
+	if s.cause = s.contactError(); s.last == awaitTurn {
+		return keepRunning(s)
+	}
+	return do(func(s *state) plan {
+		switch {
+		case s.err != nil:
+		case succeeded(s.seen, s.target.GetState()):
+			s.err = errDisplaced
+		case errors.Is(s.cause, errSilent):
+			return do(awaitSource, readSource)
+		case s.cause != nil:
+			s.err = s.cause
+		default:
+			return do(copySource, checkHistory, claimToFollow)
+		}
+		return keepRunning(s)
+	}, awaitTarget)
+}
+
+// succeeded reports whether the claim in seen is no longer valid in the state now.
+func succeeded(seen, now *migrationv1.State) bool {
+	return now.GetFinished() != nil || now.GetClaim().GetToken() != seen.GetClaim().GetToken()
+}
+
+// copySource copies under a new claim, and decides after a failure on the way there or in the copy.
+func copySource(s *state) plan {
+	switch s.cause = s.err; {
+	case s.last == copyChanges && s.standby && s.interrupted:
+		return do(endWithCause, releaseClaim)
+	case errors.Is(s.err, follow.ErrDiverged):
+		return do(endWithCause, recordRefusal)
+	case s.err != nil:
+		return keepRunning(s)
+	case s.standby && s.target.GetState().GetStepUnixMs() == 0:
+		return end(errOldStandby)
+	}
+	s.hold()
+	return do(copySource, copyChanges)
+}
+
+// guard keeps the old primary of a promoted standby fenced, until the promotion is undone.
+func guard(s *state) plan {
+	if s.err != nil {
+		return end(s.err)
+	}
+	return s.call(fenceOldPrimary, func(s *state) plan {
+		known := s.guarded && s.last != raiseFence
+		switch s.guarded = s.err == nil; {
+		case s.guarded && !known:
+			return do(guard, reportFence, pauseGuard)
+		case s.guarded, errors.Is(s.err, errSilent), errors.Is(s.err, errEmptied):
+			return do(guard, pauseGuard)
+		}
+		return keepRunning(s)
+	})
+}
+
+// fenceOldPrimary raises the fence of the promotion in seen, unless it is in effect. It reads the target after the
+// source, so that neither a long wait nor an abort can make it fence a cluster that has become the primary again. It
+// checks the source again before it fences it, because the fence is also missing if the site has been emptied.
+func fenceOldPrimary(*state) plan {
+	return do(func(s *state) plan {
+		switch listed := slices.Contains(s.alarms, s.own); {
+		case s.err != nil:
+			return end(s.err)
+		case s.claim().GetToken() != s.seen.GetClaim().GetToken():
+			return end(errDisplaced)
+		case s.replaced():
+			return end(errReplaced)
+		case listed && s.fenced:
+			return end(nil)
+		case listed: // etcd before 3.6 can list an alarm that it no longer enforces, and enforces only a new one
+			return do(endWithError, liftOwn, checkOldPrimary, raiseFence)
+		}
+		return do(endWithError, checkOldPrimary, raiseFence)
+	}, checkOldPrimary, readFences, readTarget)
+}
+
+// replaced reports whether the target has a fence itself, so that it is no longer the primary.
+func (s sites) replaced() bool { return slices.ContainsFunc(s.targetAlarms, fence.ofMigration) }

@@ -1,0 +1,214 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/internal/escape"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	proxy "github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+const (
+	// stragglerWaitMax bounds the wait for the other endpoints once one has answered. It exceeds the 2 s
+	// in which a connection attempt fails, plus the 2 s that a proxy waits for a silent member. Twice the time
+	// of the first answer is added, for endpoints that are far away.
+	stragglerWaitMax = 5 * time.Second
+	// attemptsMax bounds the calls to one endpoint. During a rolling upgrade, a load balancer may pick
+	// a proxy that does not serve the call yet.
+	attemptsMax = 8
+	// rechecks is how often rival leaders must be seen again. After a change of leader, the old one may still
+	// claim its term in the first recheck. The read barrier of that recheck then times out or shows it the new term.
+	rechecks = 2
+)
+
+// answer is the result of asking one endpoint. Either overview or err is set.
+type answer struct {
+	endpoint string
+	overview *statusv1.OverviewResponse
+	err      error
+	took     time.Duration
+	// steady is set if the endpoint has shown the same leadership in all rechecks.
+	steady bool
+}
+
+// survey asks all endpoints, and returns the overview to print, with its verdict. It fails if none answers.
+// ctx must have a deadline.
+func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*statusv1.OverviewResponse, error) {
+	var answers, failed []*answer
+	for _, a := range askAll(ctx, via, endpoints) {
+		if a.err != nil {
+			failed = append(failed, a)
+		} else {
+			answers = append(answers, a)
+		}
+	}
+	if answers == nil {
+		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape.Line(problems(failed)))
+	}
+	recheckRivals(ctx, via, answers)
+	slices.SortStableFunc(answers, preference)
+	overview := answers[0].overview
+	overview.Verdict = proxy.Verdict(overview)
+	if sides, unplaced := group(answers); len(sides) > 1 {
+		// One side's own findings could advise replacing the members that hold the only real data.
+		overview.Verdict.Findings = disagreement(sides, unplaced)
+	}
+	if failed = slices.DeleteFunc(failed, func(a *answer) bool { return listedAsStopped(overview, a) }); len(failed) > 0 {
+		overview.Verdict.Findings = append(overview.Verdict.Findings, &statusv1.Finding{
+			Severity: statusv1.Severity_SEVERITY_WARNING, Text: "Not compared with the other endpoints: " + problems(failed),
+		})
+	}
+	return overview, nil
+}
+
+func problems(failed []*answer) string {
+	var texts []string
+	for _, a := range failed {
+		texts = append(texts, fmt.Sprintf("%s: %v", config.DialAddress(a.endpoint), a.err))
+	}
+	slices.Sort(texts)
+	return strings.Join(texts, "; ")
+}
+
+// listedAsStopped reports whether nothing listens at a failed endpoint and the overview already says that it is down.
+// One that is only silent may belong to another cluster.
+func listedAsStopped(overview *statusv1.OverviewResponse, a *answer) bool {
+	return strings.HasSuffix(a.err.Error(), syscall.ECONNREFUSED.Error()) &&
+		slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool {
+			return i.GetHealth() == statusv1.Health_HEALTH_DOWN && config.DialAddress(i.GetAddress()) == config.DialAddress(a.endpoint)
+		})
+}
+
+// askAll asks the endpoints concurrently, and returns their answers in the same order. Once one has answered,
+// the others get three quarters of the remaining time, up to stragglerWaitMax: an endpoint that is cut off from
+// its quorum may never complete a login.
+func askAll(ctx context.Context, via *connect.Dialer, endpoints []string) []*answer {
+	deadline, _ := ctx.Deadline()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers, done := make([]*answer, len(endpoints)), make(chan *answer, len(endpoints))
+	for i, endpoint := range endpoints {
+		a := &answer{endpoint: endpoint}
+		answers[i] = a
+		go func() {
+			began := time.Now()
+			if a.overview, a.err = fetch(ctx, via, endpoint); a.err != nil && errors.Is(ctx.Err(), context.Canceled) {
+				a.err = errors.New("no response in time")
+			}
+			a.took = time.Since(began)
+			done <- a
+		}()
+	}
+	var stragglers *time.Timer
+	for range endpoints {
+		if a := <-done; stragglers == nil && a.err == nil {
+			stragglers = time.AfterFunc(min(time.Until(deadline)*3/4, stragglerWaitMax+2*a.took), cancel)
+		}
+	}
+	if stragglers != nil {
+		stragglers.Stop()
+	}
+	return answers
+}
+
+// recheckRivals asks the endpoints again while they show different leaders of what seems to be one generation, and
+// marks the answers that last as steady. An election does not last, but a cluster and its copy do.
+func recheckRivals(ctx context.Context, via *connect.Dialer, answers []*answer) {
+	for range rechecks {
+		suspects := slices.DeleteFunc(slices.Clone(answers), func(a *answer) bool {
+			return !slices.ContainsFunc(answers, func(b *answer) bool { return rivals(a.overview, b.overview) && !unrelated(a.overview, b.overview) })
+		})
+		lasts := make([]bool, len(suspects))
+		var asking sync.WaitGroup
+		for i, a := range suspects {
+			asking.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, stragglerWaitMax+2*a.took)
+				defer cancel()
+				again, err := fetch(ctx, via, a.endpoint)
+				lasts[i] = err == nil && leadershipOf(again) == leadershipOf(a.overview)
+			})
+		}
+		asking.Wait()
+		answers = nil
+		for i, a := range suspects {
+			if lasts[i] {
+				answers = append(answers, a)
+			}
+		}
+	}
+	for _, a := range answers {
+		a.steady = true
+	}
+}
+
+// preference orders answers from the most to the least informative. An endpoint without a leader may be cut off
+// from the majority, and one of an older release sends no verdict.
+func preference(a, b *answer) int {
+	lacks := func(has bool) int {
+		if has {
+			return 0
+		}
+		return 1
+	}
+	x, y := a.overview, b.overview
+	return cmp.Or(
+		cmp.Compare(lacks(hasLeader(x)), lacks(hasLeader(y))),
+		cmp.Compare(lacks(x.GetVerdict() != nil), lacks(y.GetVerdict() != nil)),
+		cmp.Compare(lacks(leadershipOf(x).member != 0), lacks(leadershipOf(y).member != 0)),
+		cmp.Compare(countDown(x), countDown(y)),
+	)
+}
+
+func fetch(ctx context.Context, via *connect.Dialer, endpoint string) (*statusv1.OverviewResponse, error) {
+	conn, err := via.Dial(endpoint)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close() }() // the result is already known
+	if ctx, err = via.Login(ctx, conn); err != nil {
+		return nil, fmt.Errorf("cannot log in: %w", cluster.Cause(err))
+	}
+	for range attemptsMax {
+		overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{Events: true})
+		switch code := grpcstatus.Code(err); {
+		case err == nil:
+			return overview, nil
+		case code == codes.DeadlineExceeded:
+			return nil, errors.New("no response within --command-timeout")
+		case errors.Is(err, rpctypes.ErrGRPCUserEmpty):
+			return nil, errors.New("auth is enabled: use --user, or --cert and --key")
+		case code != codes.Unimplemented:
+			return nil, cluster.Cause(err)
+		}
+	}
+	return nil, errors.New("not the client port of a Holdfast release that has this command; try `etcdctl endpoint status`")
+}
+
+func hasLeader(overview *statusv1.OverviewResponse) bool {
+	return slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool { return i.GetRole() == statusv1.Role_ROLE_LEADER })
+}
+
+func countDown(overview *statusv1.OverviewResponse) (down int) {
+	for _, i := range overview.GetInstances() {
+		if i.GetHealth() == statusv1.Health_HEALTH_DOWN {
+			down++
+		}
+	}
+	return down
+}
