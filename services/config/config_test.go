@@ -373,3 +373,19 @@ func TestOtherThanTextIsRefused(t *testing.T) {
 	require.ErrorContains(t, err, "is not UTF-8")
 	require.Error(t, config.NewURLs(config.Advertise).Set("http://z%FCrich:2380"))
 }
+
+// etcd accepts every name that its logging library does.
+func TestOtherSpellingsOfLevels(t *testing.T) {
+	spellings := map[string]string{"warning": "warn", "WARNING": "warn", "Warn": "warn", "dpanic": "panic", "": "info"}
+	for spelling, want := range spellings {
+		flag, _, err := parse([]string{"--log-level=" + spelling}, nil, nil)
+		require.NoError(t, err)
+		variable, _, err := parse(nil, []string{"ETCD_LOG_LEVEL=" + spelling}, nil)
+		require.NoError(t, err)
+		file, _, err := parse([]string{"--config-file=f"}, nil, map[string]string{"f": "log-level: '" + spelling + "'"})
+		require.NoError(t, err)
+		for _, got := range []*config.LogLevel{flag.level, variable.level, file.level} {
+			require.Equal(t, want, got.String(), spelling)
+		}
+	}
+}

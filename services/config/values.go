@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,6 +12,8 @@ import (
 type Choice struct {
 	value string
 	of    []string
+	// aliases maps other accepted spellings, in lower case, to choices. The help text omits them.
+	aliases map[string]string
 }
 
 // NewChoice returns a Choice among the given strings. The first is the default.
@@ -18,6 +21,7 @@ func NewChoice(of ...string) *Choice { return &Choice{value: of[0], of: of} }
 
 // Set selects text, in any letter case, or returns an error if it is not one of the choices.
 func (c *Choice) Set(text string) error {
+	text = cmp.Or(c.aliases[strings.ToLower(text)], text)
 	i := slices.IndexFunc(c.of, func(choice string) bool { return strings.EqualFold(choice, text) })
 	if i < 0 {
 		return fmt.Errorf("it must be one of %s", strings.Join(c.of, ", "))
@@ -40,7 +44,9 @@ const (
 
 // NewLogLevel returns a LogLevel that accepts etcd's level names. The default is info.
 func NewLogLevel() *LogLevel {
-	return &LogLevel{NewChoice("info", "debug", "warn", "error", "panic", "fatal")}
+	levels := NewChoice("info", "debug", "warn", "error", "panic", "fatal")
+	levels.aliases = map[string]string{"": "info", "warning": "warn", "dpanic": "panic"}
+	return &LogLevel{levels}
 }
 
 // LogLevel is the value of --log-level.
