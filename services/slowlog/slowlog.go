@@ -55,7 +55,12 @@ func (l *Log) Reserve(
 		l.skipped.Add(1)
 		return nil
 	}
-	line := []any{"method", name, "took", took.String(), "expected_duration", l.threshold.String(), "request_bytes", len(request)}
+	expected := l.threshold.String()
+	line := []any{
+		"method", name, "took", took.String(), "expected_duration", expected,
+		"expected-duration", expected, // etcd's spelling, which log parsers read
+		"request_bytes", len(request),
+	}
 	key, end := keys.First(method, request)
 	if len(key) > 0 {
 		line = append(line, "key", string(key[:min(len(key), keyBytesMax)]))

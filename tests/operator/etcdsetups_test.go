@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -133,5 +134,40 @@ func TestEtcdsLogLinesOfMembership(t *testing.T) {
 		require.Equal(t, 3, code, stderr)
 		require.Contains(t, stderr, removed)
 		require.NotContains(t, stderr, accepted)
+	})
+}
+
+// Log parsers count these lines, and read these fields.
+func TestEtcdsLogLinesOfLeadersCompactionsAndSlowRequests(t *testing.T) {
+	t.Parallel()
+	systems := map[string]starter{"etcd": framework.EtcdCluster, "standalone": framework.StandaloneCluster}
+	inEach(t, systems, func(t *testing.T, start starter) {
+		t.Parallel()
+		c := start(t, framework.Options{Args: []string{"--log-level=info", "--warning-apply-duration=1ns"}})
+		logged := func(pattern string) (count int) {
+			t.Helper()
+			require.Eventually(t, func() bool {
+				count = len(regexp.MustCompile(pattern).FindAllString(c.Output(t), -1))
+				return count >= len(c.Endpoints())
+			}, timeout, poll, pattern)
+			return count
+		}
+		logged(`"msg":"raft.node: [0-9a-f]+ elected leader [0-9a-f]+ at term \d+"`)
+
+		client := c.Client(t)
+		for range 2 {
+			_, err := client.Put(bounded(t), "k", "v")
+			require.NoError(t, err)
+		}
+		_, err := client.Compact(bounded(t), 3)
+		require.NoError(t, err)
+		require.Equal(t, 3, logged(
+			`"msg":"finished scheduled compaction".*"compact-revision":3,"took":"[^"]+s","number-of-keys-compacted":1`))
+		logged(`"msg":"apply request took too long".*"expected-duration":"1ns"`)
+
+		c.Kill(t, "s2", syscall.SIGKILL)
+		c.Kill(t, "s3", syscall.SIGKILL)
+		lost := regexp.MustCompile(`s1 +\| .*"msg":"raft.node: [0-9a-f]+ lost leader [0-9a-f]+ at term \d+"`)
+		require.Eventually(t, func() bool { return lost.MatchString(c.Output(t)) }, timeout, poll)
 	})
 }

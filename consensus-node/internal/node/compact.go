@@ -96,7 +96,14 @@ func (n *Node) compactStep() error {
 		if err := n.publish(); err != nil {
 			return err
 		}
-		n.compacting.step(n.cfg.Observer, began, len(batch.Drop), done || n.machine.Compacted() > before)
+		n.compacting.step(n.cfg.Observer, began, len(batch.Drop))
+		if revision := n.machine.Compacted(); done || revision > before {
+			took, dropped := n.compacting.finish(n.cfg.Observer)
+			if revision > before { // etcd's message and fields, which log parsers read
+				n.cfg.Log.Info("finished scheduled compaction",
+					"compact-revision", revision, "took", took.String(), "number-of-keys-compacted", dropped)
+			}
+		}
 	}
 	n.continueCompaction()
 	return nil

@@ -63,7 +63,7 @@ type Config struct {
 	// for the lines of Slow. TraceOf may be nil.
 	Name    string
 	TraceOf func(*journalv1.Command) context.Context
-	// Log, if set, receives a line for each alarm that is raised or cleared.
+	// Log, if set, receives a line for each alarm that is raised or cleared, and for each finished compaction.
 	Log *slog.Logger
 	// CompactBatch limits the keys and revisions of one compaction step, and CompactSleep is the pause
 	// between steps. 0 means the default; a negative CompactSleep means no pause.

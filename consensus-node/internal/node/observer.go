@@ -83,16 +83,19 @@ type compaction struct {
 	dropped int
 }
 
-// step reports a compaction step's duration and, when done, the totals.
-func (c *compaction) step(observer Observer, began time.Time, dropped int, done bool) {
-	now := time.Now()
-	observer.CompactStep(now.Sub(began))
+// step reports a compaction step's duration.
+func (c *compaction) step(observer Observer, began time.Time, dropped int) {
+	observer.CompactStep(time.Since(began))
 	if c.began.IsZero() {
 		c.began = began
 	}
 	c.dropped += dropped
-	if done {
-		observer.Compacted(now.Sub(c.began), c.dropped)
-		*c = compaction{}
-	}
+}
+
+// finish reports and returns the totals of the steps, and resets them.
+func (c *compaction) finish(observer Observer) (took time.Duration, dropped int) {
+	took, dropped = time.Since(c.began), c.dropped
+	observer.Compacted(took, dropped)
+	*c = compaction{}
+	return took, dropped
 }

@@ -84,3 +84,14 @@ func (l *raftLogger) Fatal(v ...any)            { panic(raftPanic{fmt.Sprint(v..
 func (l *raftLogger) Fatalf(f string, v ...any) { panic(raftPanic{fmt.Sprintf(f, v...)}) }
 func (l *raftLogger) Panic(v ...any)            { panic(raftPanic{fmt.Sprint(v...)}) }
 func (l *raftLogger) Panicf(f string, v ...any) { panic(raftPanic{fmt.Sprintf(f, v...)}) }
+
+// logLeaderChange logs what raft.Node does and raft.RawNode does not. Log parsers for etcd count these lines.
+func logLeaderChange(out *slog.Logger, self, from, to, term uint64) {
+	change := fmt.Sprintf("changed leader from %x to %x", from, to)
+	if from == raft.None {
+		change = fmt.Sprintf("elected leader %x", to)
+	} else if to == raft.None {
+		change = fmt.Sprintf("lost leader %x", from)
+	}
+	out.With("part", "raft").Info(fmt.Sprintf("raft.node: %x %s at term %d", self, change, term))
+}

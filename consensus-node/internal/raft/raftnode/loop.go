@@ -334,6 +334,7 @@ func (l *loop) noteReady(rd *raft.Ready) {
 		l.lastIndex = rd.Entries[k-1].GetIndex()
 	}
 	l.acceptSnapshot(rd.Snapshot)
+	formerLeader := l.leader
 	if rd.SoftState != nil {
 		l.noteLead()
 		if lead := rd.SoftState.Lead; lead != 0 && lead != l.leader {
@@ -353,6 +354,9 @@ func (l *loop) noteReady(rd *raft.Ready) {
 			l.term, l.barrier = term, 0
 		}
 		l.commit = rd.HardState.GetCommit()
+	}
+	if l.leader != formerLeader {
+		logLeaderChange(l.n.cfg.Logger, l.n.cfg.ID, formerLeader, l.leader, l.term)
 	}
 	if l.state != raft.StateLeader {
 		l.barrier = 0
