@@ -16,7 +16,10 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 )
 
-func latestRelease() framework.Release { return framework.Releases()[len(framework.Releases())-1] }
+// lastWithoutAncestors is 0.7, the last release that records no ancestors.
+func lastWithoutAncestors() framework.Release { return framework.Releases()[6] }
+
+func releasesWithAncestors() []framework.Release { return framework.Releases()[7:] }
 
 func forceNewCluster(t *testing.T, c *framework.Cluster, build func(testing.TB, string) string) {
 	t.Helper()
@@ -26,13 +29,17 @@ func forceNewCluster(t *testing.T, c *framework.Cluster, build func(testing.TB, 
 	c.Restart(t, "s1", "--force-new-cluster=true")
 }
 
-// Only the members that the current build restores record their ancestors. The release runs one of each kind.
+// The release restores one member and the current build the others. Their ancestor rows differ if it records none.
 func TestAncestorsLeaveTheHashesEqual(t *testing.T) {
 	t.Parallel()
+	eachOf(t, append(releasesWithAncestors(), lastWithoutAncestors()), ancestorsLeaveTheHashesEqual)
+}
+
+func ancestorsLeaveTheHashesEqual(t *testing.T, release framework.Release) {
 	source := framework.Standalone(t, framework.Options{})
 	forceNewCluster(t, source, framework.Program)
 	fill(t, source.Client(t))
-	snapshot, release := save(t, source), latestRelease()
+	snapshot := save(t, source)
 	c := framework.StandaloneCluster(t, framework.Options{
 		Build: release.Program,
 		Before: func(tb testing.TB, name string, flags []string) {
@@ -72,12 +79,12 @@ func startTimeline(t *testing.T, c *framework.Cluster, bucket string) {
 	require.Zero(t, backup.ExitCode(t))
 }
 
-// The latest release records no ancestors, so the keys must show the origin of a cluster that it has forced. The
-// generation that the first release began has no number.
+// The keys must show the origin of a cluster that was forced without recording its ancestors. After a compaction,
+// only the ancestor rows show it. The generation that the first release began has no number.
 func TestForcedReleasedClusterContinuesItsBackup(t *testing.T) {
 	t.Parallel()
 	first := framework.Releases()[0]
-	eachOf(t, []framework.Release{first, latestRelease()}, func(t *testing.T, release framework.Release) {
+	eachOf(t, append(releasesWithAncestors(), first, lastWithoutAncestors()), func(t *testing.T, release framework.Release) {
 		c, bucket := framework.Standalone(t, framework.Options{Build: release.Program}), t.TempDir()
 		write := func() int64 {
 			put, err := c.Client(t).Put(bounded(t), "key", "value")
@@ -85,16 +92,18 @@ func TestForcedReleasedClusterContinuesItsBackup(t *testing.T) {
 			return put.Header.Revision
 		}
 		write()
+		forcing := release.Program
 		if release == first {
+			forcing = framework.Program
+			restartWith(t, c, "s1", forcing)
+		}
+		startTimeline(t, c, bucket)
+		forceNewCluster(t, c, forcing)
+		revision := write()
+		if release != lastWithoutAncestors() {
 			restartWith(t, c, "s1", framework.Program)
-			startTimeline(t, c, bucket)
-			forceNewCluster(t, c, framework.Program)
-			_, err := c.Client(t).Compact(bounded(t), write(), clientv3.WithCompactPhysical())
+			_, err := c.Client(t).Compact(bounded(t), revision, clientv3.WithCompactPhysical())
 			require.NoError(t, err)
-		} else {
-			startTimeline(t, c, bucket)
-			forceNewCluster(t, c, release.Program)
-			write()
 		}
 		startTimeline(t, c, bucket)
 		listed := must(t, framework.Program(t, "holdfast"), "backup", "list", "--from", bucket)
