@@ -17,19 +17,21 @@ import (
 
 // consoleConfig configures the web console. The zero value turns it off.
 type consoleConfig struct {
-	urls          *config.URLs
-	hosts, jaeger string
-	writes        bool
+	urls, fallbacks *config.URLs
+	hosts, jaeger   string
+	writes          bool
 }
 
 func (c *consoleConfig) declare(set *config.Set) {
-	c.urls = config.NewURLs(config.Listen)
+	c.urls, c.fallbacks = config.NewURLs(config.Listen), config.NewURLs(config.Advertise)
 	set.Group("Console", func(f *pflag.FlagSet) {
 		f.Var(c.urls, "listen-console-urls", "URLs to serve the web console on; https uses the client TLS settings. Off if empty.")
 		f.BoolVar(&c.writes, "console-writes", false,
 			"Let the console create, edit, delete and restore keys and undo revisions, with the permissions of the user who is logged in.")
 		f.StringVar(&c.hosts, "console-hosts", "",
 			"Comma-separated host names under which the console may be opened, besides localhost, IP addresses and those of --advertise-client-urls.")
+		f.Var(c.fallbacks, "console-fallback-urls",
+			"URLs of the cluster's other consoles. The page links to them when this process does not answer.")
 		f.StringVar(&c.jaeger, "console-jaeger-url", "", "URL at which browsers reach Jaeger's UI. The console links slow requests to their traces there.")
 	})
 }
@@ -67,7 +69,7 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 			p.edge.AuditRefusal(ctx, "Console", err)
 			return console.Viewer(rights), err
 		},
-		Watches: &p.consoleWatches, Timing: p.topology.Timing, Writes: c.writes,
+		Watches: &p.consoleWatches, Timing: p.topology.Timing, Writes: c.writes, FallbackURLs: c.fallbacks.Strings(),
 		Refused: func(ctx context.Context, err error) { p.edge.AuditRefusal(ctx, "Console", err) },
 	})
 	p.console = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)

@@ -395,3 +395,17 @@ func logIn(b tab) {
 	b.awaitText("#value pre", "hidden")
 	b.awaitText("nav", "Overview")
 }
+
+func TestThePageOffersAnotherConsoleWhenItsMemberDies(t *testing.T) {
+	first, second := consoleURL(t, "http"), consoleURL(t, "http")
+	c := framework.StandaloneCluster(t, framework.Options{
+		Args:  []string{"--console-fallback-urls", first + "," + second},
+		Extra: map[string][]string{"s1": {"--listen-console-urls", first}, "s2": {"--listen-console-urls", second}},
+	})
+	b := newTab(t)
+	b.run(chromedp.Navigate(first))
+	b.awaitText("#verdict", "work")
+	c.Kill(t, "s1", syscall.SIGKILL)
+	b.awaitText("#error", "does not answer")
+	b.await(`[...document.querySelectorAll("#error a")].map(a => a.href).join() == %q`, second+"/")
+}

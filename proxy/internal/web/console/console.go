@@ -63,6 +63,8 @@ type Config struct {
 	Hosts []string
 	// JaegerURL is the base URL of Jaeger's UI, or empty.
 	JaegerURL string
+	// FallbackURLs are the consoles that the page offers when this one does not answer.
+	FallbackURLs []string
 	// Writes lets the console change keys.
 	Writes bool
 }
@@ -170,5 +172,8 @@ func (c console) login(ctx context.Context, r *http.Request) (any, error) {
 
 func (c console) session(ctx context.Context, _ *http.Request) (any, error) {
 	viewer, err := c.Viewer(ctx)
-	return map[string]any{"auth": viewer.AuthEnabled, "user": viewer.User, "root": viewer.Root, "jaeger": c.JaegerURL, "writes": c.Writes}, err
+	return object{
+		"auth": viewer.AuthEnabled, "user": viewer.User, "root": viewer.Root,
+		"jaeger": c.JaegerURL, "writes": c.Writes, "fallbacks": c.FallbackURLs,
+	}, err
 }

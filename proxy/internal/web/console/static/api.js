@@ -1,18 +1,41 @@
 // @ts-check
 // Calls the console's API. The token lasts until the tab is closed.
 
+import {h} from './dom.js';
+
 /**
  * A Page is one visit of an address. Its signal fires when the user moves on.
  * @typedef {{parameters: URLSearchParams, signal: AbortSignal, session: Session, main: Element}} Page
- * @typedef {{auth: boolean, user: string, root: boolean, jaeger: string, writes: boolean}} Session
+ * @typedef {{auth: boolean, user: string, root: boolean, jaeger: string, writes: boolean, fallbacks?: string[]}} Session
  */
 
 export class LoginNeeded extends Error {}
+class Unreachable extends Error {}
+
+/** @type {string[]} */
+let fallbacks = [];
+
+/**
+ * rememberFallbacks keeps the URLs of the other consoles, for the time when this one cannot be asked.
+ * @param {Session} session
+ */
+export function rememberFallbacks(session) {
+  fallbacks = (session.fallbacks ?? []).filter(url => /^https?:/.test(url) && url !== location.origin);
+}
+
+/**
+ * unreachable replaces the TypeError with which a browser reports a failed connection.
+ * @type {(error: unknown) => never}
+ */
+const unreachable = error => {
+  throw error instanceof TypeError ? new Unreachable(`The console at ${location.host} does not answer`) : error;
+};
 
 /** @type {(path: string, options: RequestInit) => Promise<Response>} */
 export async function request(path, options) {
   const token = sessionStorage.getItem('token');
-  const response = await fetch(`api/${path}`, {...options, headers: {'Content-Type': 'application/json', ...token && {Authorization: token}}});
+  const headers = {'Content-Type': 'application/json', ...token && {Authorization: token}};
+  const response = await fetch(`api/${path}`, {...options, headers}).catch(unreachable);
   if (response.ok) return response;
   const {error} = await response.json().catch(() => ({error: `HTTP status ${response.status}`}));
   throw response.status === 401 ? new LoginNeeded(error) : new Error(error);
@@ -39,7 +62,7 @@ export async function post({signal}, path, body) {
 export async function* lines({signal}, path, query, method = 'GET') {
   const response = await request(`${path}?${new URLSearchParams(query)}`, {signal, method});
   const reader = /** @type {ReadableStream} */ (response.body).pipeThrough(new TextDecoderStream()).getReader();
-  for (let rest = '', part; !(part = await reader.read()).done;) {
+  for (let rest = '', part; !(part = await reader.read().catch(unreachable)).done;) {
     signal.throwIfAborted();
     const complete = (rest + part.value).split('\n');
     rest = complete.pop() ?? '';
@@ -57,6 +80,11 @@ export function report(error) {
   const bar = /** @type {HTMLElement} */ (document.getElementById('error'));
   bar.hidden = !error;
   bar.textContent = error instanceof Error ? error.message : '';
+  if (!(error instanceof Unreachable)) return;
+  const links = fallbacks.flatMap(url => [' ', h('a', {href: url + '/' + location.hash}, url)]);
+  bar.append('. Its process may be down while the rest of the cluster works. ', ...links.length
+    ? ['Open another console:', ...links]
+    : ['Open the console of another member or proxy, or run `holdfast status` with all endpoints.']);
 }
 
 /**

@@ -2,7 +2,7 @@
 // Chooses the page from the address, after a login if one is needed.
 
 import {parse} from './address.js';
-import {LoginNeeded, get, report, request} from './api.js';
+import {LoginNeeded, get, rememberFallbacks, report, request} from './api.js';
 import {card, h} from './dom.js';
 import {create, edit} from './edit.js';
 import {key} from './history.js';
@@ -35,6 +35,7 @@ async function route() {
   try {
     /** @type {import('./api.js').Session} */
     const session = await get({signal}, 'session');
+    rememberFallbacks(session);
     const allowed = new Map([...pages].filter(([, page]) => (session.root || !page.root) && (session.writes || !page.writes)));
     const {page: wanted, parameters} = parse(location.hash);
     const name = allowed.has(wanted) ? wanted : [...allowed.keys()][0];
