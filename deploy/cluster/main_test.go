@@ -47,6 +47,8 @@ func fake() int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+	fmt.Println(`{"time":"now","level":"info","msg":"routine"}` + "\n[1] 2000/01/01 00:00:00 [INF] routine")
+	fmt.Println(`{"time":"now","level":"error","msg":"trouble"}`)
 	server := &http.Server{Addr: addr, ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(
 		func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
@@ -166,12 +168,26 @@ func TestSplitRunsReportsAndStartsAgain(t *testing.T) {
 		"no cluster is running in this data directory")
 }
 
+func TestQuietKeepsRoutineLogsOffTheScreen(t *testing.T) {
+	data := shortDir(t)
+	c := begin(t, "--bin", programs(t), "--data-dir", data, "--free-ports", "--quiet")
+	c.until(t, "holdfast: ready, clients at ")
+	require.NoError(t, c.finish())
+	require.Len(t, regexp.MustCompile(`(?m)^\w+ pid \d+ metrics `).FindAllString(c.read.String(), -1), 10)
+	require.Equal(t, 10, strings.Count(c.read.String(), "trouble"))
+	require.NotContains(t, c.read.String(), "routine")
+	log, err := os.ReadFile(filepath.Join(data, logName))
+	require.NoError(t, err)
+	require.Equal(t, 20, strings.Count(string(log), "routine"))
+}
+
 func TestStandaloneSaysWhatToTry(t *testing.T) {
 	c := begin(t, "standalone", "--bin", programs(t), "--", "--name", "default")
 	c.until(t, "watch greeting\n")
 	require.NoError(t, c.finish())
 	require.Regexp(t, `(?s)^holdfast: ready, clients at http://127.0.0.1:2379\nTry, in another terminal:\n`+
-		`  \S+/etcdctl put greeting hello\n  \S+/etcdctl get greeting\n  \S+/etcdctl watch greeting\nstopped\n$`, c.read.String())
+		`  \S+/holdfast ctl put greeting hello\n  \S+/holdfast ctl get greeting\n`+
+		`  \S+/holdfast ctl watch greeting\nstopped\n$`, c.read.String())
 }
 
 func TestStandaloneEndsWithTheProgramsCode(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 type splitFlags struct {
 	bin, data, host, otlp string
 	shift                 int
-	free                  bool
+	free, quiet           bool
 	startup, grace        time.Duration
 }
 
@@ -34,6 +34,7 @@ func (f *splitFlags) parse(args []string, stderr io.Writer) error {
 	set.StringVar(&f.host, "host", "127.0.0.1", "IP address that all processes listen on.")
 	set.IntVar(&f.shift, "port-shift", 0, "Offset to add to every default port.")
 	set.BoolVar(&f.free, "free-ports", false, "Use free ports instead of the default ports.")
+	set.BoolVar(&f.quiet, "quiet", false, "Write the logs to "+logName+" in the data directory, and print only errors.")
 	set.StringVar(&f.otlp, "otlp-endpoint", "", "host:port of an OTLP/gRPC trace receiver. Tracing is off without it.")
 	set.DurationVar(&f.startup, "startup-timeout", time.Minute, "Time to wait for all processes to become ready.")
 	set.DurationVar(&f.grace, "stop-timeout", 5*time.Second, "Time to wait for each tier of processes to exit before killing it.")
@@ -53,19 +54,20 @@ func (f *splitFlags) ports(ctx context.Context) (runner.PortPlan, error) {
 	return runner.DefaultPorts().Shifted(f.shift)
 }
 
-// consolePort is the web console's default port, the first one after those of runner.DefaultPorts.
-const consolePort = 2400
+// consoleOffset is the distance from a proxy's client port to its console's: 2379 and 2400 for proxy1.
+const consoleOffset = 21
 
-func (f *splitFlags) consoleURL(ctx context.Context) (string, error) {
-	port := consolePort + f.shift
-	if f.free {
-		spare, err := runner.FreePorts(ctx, f.host) // a second block of ports, because the cluster uses all of the first
-		if err != nil {
-			return "", err
+// consoleURLs returns the URLs of the consoles of proxy1 and proxy2.
+func (f *splitFlags) consoleURLs(ctx context.Context) (first, second string, _ error) {
+	ports, err := f.ports(ctx) // with --free-ports a second block, because the cluster uses all of the first
+	url := func(name string) string {
+		port := ports[name].Client
+		if !f.free {
+			port += consoleOffset
 		}
-		port = spare["proxy1"].Client
+		return "http://" + net.JoinHostPort(f.host, strconv.Itoa(port))
 	}
-	return "http://" + net.JoinHostPort(f.host, strconv.Itoa(port)), nil
+	return url("proxy1"), url("proxy2"), err
 }
 
 func socketIn(data string) string { return filepath.Join(data, "runner.sock") }
@@ -80,7 +82,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	if err != nil {
 		return err
 	}
-	console, err := f.consoleURL(ctx)
+	console, secondConsole, err := f.consoleURLs(ctx)
 	if err != nil {
 		return err
 	}
@@ -93,9 +95,21 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	}
 	layout := runner.Split(runner.Config{
 		Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp,
-		Extra: map[string][]string{"proxy1": {"--listen-console-urls", console, "--console-writes"}},
+		Extra: map[string][]string{
+			"proxy1": {"--listen-console-urls", console, "--console-writes", "--console-fallback-urls", secondConsole},
+			"proxy2": {"--listen-console-urls", secondConsole, "--console-writes", "--console-fallback-urls", console},
+		},
 	})
 	fmt.Fprintln(stdout, "holdfast: the console will be at", console)
+	if f.quiet {
+		log, err := os.OpenFile(filepath.Join(f.data, logName), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		if err != nil {
+			return errors.Join(err, socket.Close())
+		}
+		defer func() { _ = log.Close() }()
+		fmt.Fprintln(stdout, "holdfast: the logs are in", log.Name())
+		stdout = quietOutput{log: log, screen: stdout}
+	}
 	return serve(ctx, layout, runner.Options{
 		Output: stdout, Grace: f.grace, Hint: "restart it with `make cluster-start P=%s`",
 	}, f.startup, socket)

@@ -66,13 +66,14 @@ func passOn(from io.Reader, to io.Writer, bin string) {
 }
 
 // whatToTry returns three example commands for a second terminal. It omits --endpoints for
-// etcdctl's default, 127.0.0.1:2379.
+// the default, 127.0.0.1:2379.
 func whatToTry(bin, urls string) string {
-	etcdctl := filepath.Join(bin, "etcdctl")
+	ctl := filepath.Join(bin, "holdfast") + " ctl"
 	if urls != "http://127.0.0.1:2379" {
-		etcdctl += " --endpoints=" + urls
+		ctl += " --endpoints=" + urls
 	}
-	return fmt.Sprintf("Try, in another terminal:\n  %[1]s put greeting hello\n  %[1]s get greeting\n  %[1]s watch greeting\n", etcdctl)
+	return fmt.Sprintf("Try, in another terminal:\n"+
+		"  %[1]s put greeting hello\n  %[1]s get greeting\n  %[1]s watch greeting\n", ctl)
 }
 
 // childExit converts the result of waiting for the child to this command's error. The child's exit
