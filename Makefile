@@ -133,15 +133,15 @@ $(RELEASED_SOURCES): bin/source-%:
 # exec: signals to make's child must reach the runner, not a shell.
 ## run: Run one standalone member on 127.0.0.1:2379 with its data in default.holdfast and the console on port 2400; Ctrl-C stops it
 .PHONY: run
-run: bin/holdfast bin/etcdctl bin/cluster
+run: bin/holdfast bin/cluster
 	@echo 'holdfast: the console will be at http://127.0.0.1:2400'
 	@exec bin/cluster standalone -- --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
 	--listen-console-urls http://127.0.0.1:2400 --console-writes
 
 ## cluster: Run the split system as local processes, with clients on ports 2379 and 22379; Ctrl-C stops it
 .PHONY: cluster
-cluster: build bin/cluster bin/nats-server bin/etcdctl
-	@exec bin/cluster
+cluster: build bin/cluster bin/nats-server
+	@exec bin/cluster --quiet
 
 ## cluster-start: Restart an exited process of a running `make cluster`, for example P=n1
 .PHONY: cluster-start
