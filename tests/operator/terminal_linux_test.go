@@ -19,6 +19,14 @@ import (
 // onTerminal starts holdfast on a new pseudo-terminal, and returns the terminal's keyboard.
 func onTerminal(t *testing.T, args ...string) (*launch.Process, *os.File) {
 	t.Helper()
+	cmd := exec.Command(framework.Program(t, "holdfast"), args...)
+	cmd.Dir = t.TempDir()
+	return startOnTerminal(t, cmd)
+}
+
+// startOnTerminal is onTerminal for any command.
+func startOnTerminal(t *testing.T, cmd *exec.Cmd) (*launch.Process, *os.File) {
+	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
 	t.Cleanup(func() { keyboard.Close() })
@@ -28,8 +36,7 @@ func onTerminal(t *testing.T, args ...string) (*launch.Process, *os.File) {
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
 	defer terminal.Close()
-	cmd := exec.Command(framework.Program(t, "holdfast"), args...)
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr = t.TempDir(), terminal, terminal, terminal
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	return launch.StartReading(t, cmd, timeout, keyboard), keyboard
 }

@@ -33,25 +33,26 @@ func settingNames(env []string) (names []string) {
 }
 
 // addresses returns the ready line of a server, and the lines about the console and the data.
-func (c *cluster) addresses() string {
-	consoles := c.list(func(m member) string { return httpURL(loopback, m.console) })
+func (all members) addresses(dir string) string {
 	return fmt.Sprintf("holdfast: ready, clients at %s\nholdfast: console at %s\nholdfast: data and logs in %s\n",
-		c.endpoints(), strings.ReplaceAll(consoles, ",", " "), c.dir)
+		all.endpoints(), strings.ReplaceAll(all.consoles(), ",", " "), dir)
 }
 
-// announceToCommand prints the addresses, and returns the command's environment.
-func (c *cluster) announceToCommand(env []string) []string {
-	text := c.addresses()
-	if names := settingNames(env); len(names) > 0 {
-		text += "holdfast: the command runs without " + strings.Join(names, ", ") + "\n"
+// commandEnv returns the command's environment.
+func (o *options) commandEnv(all members) []string {
+	return append(slices.DeleteFunc(slices.Clone(o.env), isSetting), endpointsVariable+"="+all.endpoints())
+}
+
+// notesForCommand names the variables that commandEnv removes.
+func (o *options) notesForCommand() string {
+	if names := settingNames(o.env); len(names) > 0 {
+		return "holdfast: the command runs without " + strings.Join(names, ", ") + "\n"
 	}
-	fmt.Fprint(c.out, text)
-	return append(slices.DeleteFunc(slices.Clone(env), isSetting), endpointsVariable+"="+c.endpoints())
+	return ""
 }
 
-// announceToUser prints the addresses, and commands that reach this cluster whatever the user's variables say.
-func (c *cluster) announceToUser(o *options) {
-	text := c.addresses()
+// notesForUser returns commands that reach this cluster whatever the user's variables say.
+func (o *options) notesForUser(all members) (text string) {
 	switch {
 	case o.listenAll:
 		text += "holdfast: listening on all interfaces, without authentication\n"
@@ -62,11 +63,11 @@ func (c *cluster) announceToUser(o *options) {
 	if names := settingNames(o.env); len(names) > 0 {
 		text += "  unset " + strings.Join(names, " ") + "\n"
 	}
-	text += fmt.Sprintf("  export %s=%s\n  %s ctl put greeting hello\n", endpointsVariable, c.endpoints(), program())
-	if len(c.members) > 1 {
+	text += fmt.Sprintf("  export %s=%s\n  %s ctl put greeting hello\n", endpointsVariable, all.endpoints(), program())
+	if len(all) > 1 {
 		text += fmt.Sprintf("  %[1]s dev kill m2\n  %[1]s status\n  %[1]s dev start m2\n", program())
 	}
-	fmt.Fprint(c.out, text+"\nCtrl-C stops the cluster and deletes its data.\n")
+	return text + "\nCtrl-C stops the cluster and deletes its data.\n"
 }
 
 // inContainer reports whether this process is the entry point of a container.

@@ -2,7 +2,6 @@ package dev
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -27,80 +26,145 @@ const startTimeout = 60 * timing.T
 // Other timeouts do not shrink with it; see timing.T.
 const heartbeatMs, electionMs = "25", "250"
 
+// member has the name and the ports of a member.
 type member struct {
-	name                  string
-	client, console, peer int
+	Name                  string
+	Client, Console, Peer int
 }
 
-// cluster is the members of one run. It has either an embedded member or a runner.
+type members []member
+
+// list returns one text for each member, separated by commas.
+func (all members) list(of func(member) string) string {
+	var texts []string
+	for _, m := range all {
+		texts = append(texts, of(m))
+	}
+	return strings.Join(texts, ",")
+}
+
+func (all members) endpoints() string {
+	return all.list(func(m member) string { return httpURL(loopback, m.Client) })
+}
+
+func (all members) consoles() string {
+	return all.list(func(m member) string { return httpURL(loopback, m.Console) })
+}
+
+// cluster is the members of one run, inside the guard. It has either an embedded member or a runner.
 type cluster struct {
-	dir     string
-	out     io.Writer
-	guard   *guard
-	ports   ports
-	members []member
+	order
+	out      io.Writer
+	ports    ports
+	members  members
+	logs     map[string]*os.File // they stay open until the process exits
+	warnings warnings
 
 	embedded *embed.Server
 	runner   *runner.Runner
 	starting sync.Mutex // keeps one `dev start` from wiping a member that another has started
 }
 
-// plan chooses the members' names and ports.
-func (c *cluster) plan(ctx context.Context, o *options) error {
+// run starts the members, calls ready, and returns when ctx is done or an embedded member has stopped.
+// The data is about to be deleted, so members get no time to shut down. An embedded one ends with the process.
+func (c *cluster) run(ctx context.Context, ready func() error) error {
+	if err := c.plan(ctx); err != nil {
+		return err
+	}
+	defer func() {
+		c.warnings.showAll(false)
+		if c.runner != nil {
+			_ = c.runner.Stop(expired(ctx))
+		}
+	}()
+	if err := c.start(ctx); err != nil {
+		return err
+	}
+	var stopped <-chan struct{}
+	if c.embedded != nil {
+		stopped = c.embedded.Done()
+	} else {
+		defer c.serveControl(ctx)()
+	}
+	c.warnings.showAll(c.ForCommand)
+	if ready() != nil {
+		return nil // the dev process has been killed
+	}
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-stopped:
+		return c.embedded.Close()
+	}
+}
+
+// plan chooses the members' names and ports, and opens their logs.
+func (c *cluster) plan(ctx context.Context) error {
 	c.ports.ip = loopback
-	if o.listenAll {
+	if c.ListenAll {
 		c.ports.ip = "0.0.0.0"
 	}
-	if len(o.command) == 0 && !c.ports.claimDefaults(ctx, clientPortDefault) {
+	defaults := !c.ForCommand && c.Port == 0 && c.ports.claim(ctx, clientPortDefault)
+	if !c.ForCommand && c.Port == 0 && !defaults {
 		fmt.Fprintf(c.out, "holdfast: port %d is in use, so this cluster has other ports\n", clientPortDefault)
 	}
-	for i := range o.members {
-		client, clientErr := c.ports.take(ctx, clientPortDefault+i*portStep)
-		console, consoleErr := c.ports.take(ctx, consolePortDefault+i*portStep)
-		peer, peerErr := c.ports.take(ctx, 0)
-		if err := errors.Join(clientErr, consoleErr, peerErr); err != nil {
+	c.members = make(members, c.Members)
+	for i := range c.members {
+		m := &c.members[i]
+		m.Name = fmt.Sprint("m", i+1)
+		switch usual := clientPortDefault + i*portStep; {
+		case c.Port != 0:
+			m.Client = c.Port + i*portStep
+			if err := c.ports.await(ctx, m.Client); err != nil {
+				return err
+			}
+		case defaults && (i == 0 || c.ports.claim(ctx, usual)):
+			m.Client = usual
+		}
+	}
+	usualConsoles := defaults || c.Port != 0 && !c.ForCommand
+	c.logs = map[string]*os.File{}
+	for i := range c.members {
+		m := &c.members[i]
+		if usual := consolePortDefault + i*portStep; usualConsoles && c.ports.claim(ctx, usual) {
+			m.Console = usual
+		}
+		err := c.ports.fill(ctx, &m.Client, &m.Console, &m.Peer)
+		if err != nil {
 			return err
 		}
-		c.members = append(c.members, member{fmt.Sprint("m", i+1), client, console, peer})
+		if c.logs[m.Name], err = os.Create(filepath.Join(c.Dir, m.Name+".log")); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// list returns one text for each member, separated by commas.
-func (c *cluster) list(of func(member) string) string {
-	var texts []string
-	for _, m := range c.members {
-		texts = append(texts, of(m))
-	}
-	return strings.Join(texts, ",")
-}
-
-func (c *cluster) endpoints() string {
-	return c.list(func(m member) string { return httpURL(loopback, m.client) })
-}
-
-func (c *cluster) dataDir(name string) string { return filepath.Join(c.dir, name) }
+func (c *cluster) dataDir(name string) string { return filepath.Join(c.Dir, name) }
 
 // nodeFlags returns the flags of a member's consensus node.
 func (c *cluster) nodeFlags(m member) []string {
 	return []string{
-		"--name=" + m.name,
-		"--data-dir=" + c.dataDir(m.name),
-		"--advertise-client-urls=" + httpURL(loopback, m.client),
-		"--listen-peer-urls=" + httpURL(loopback, m.peer),
-		"--initial-advertise-peer-urls=" + httpURL(loopback, m.peer),
-		"--initial-cluster=" + c.list(func(m member) string { return m.name + "=" + httpURL(loopback, m.peer) }),
-		"--initial-cluster-token=" + filepath.Base(c.dir),
+		"--name=" + m.Name,
+		"--data-dir=" + c.dataDir(m.Name),
+		"--advertise-client-urls=" + httpURL(loopback, m.Client),
+		"--listen-peer-urls=" + httpURL(loopback, m.Peer),
+		"--initial-advertise-peer-urls=" + httpURL(loopback, m.Peer),
+		"--initial-cluster=" + c.members.list(func(m member) string { return m.Name + "=" + httpURL(loopback, m.Peer) }),
+		"--initial-cluster-token=" + filepath.Base(c.Dir),
 		"--unsafe-no-fsync",
 	}
 }
 
-func (c *cluster) flags(m member) []string {
-	return append(c.nodeFlags(m), "--listen-client-urls="+httpURL(c.ports.ip, m.client),
-		"--listen-console-urls="+httpURL(c.ports.ip, m.console), "--console-writes")
+// flags returns all flags of a member. The user's come last, so that they override the others.
+func (c *cluster) flags(m member, more ...string) []string {
+	return slices.Concat(c.nodeFlags(m), []string{
+		"--listen-client-urls=" + httpURL(c.ports.ip, m.Client),
+		"--listen-console-urls=" + httpURL(c.ports.ip, m.Console), "--console-writes",
+	}, more, c.MemberFlags)
 }
 
-// start returns once every member serves clients. The caller must call stop, also after an error.
+// start returns once every member serves clients.
 func (c *cluster) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timing.Model{}.Of(startTimeout))
 	defer cancel()
@@ -108,19 +172,16 @@ func (c *cluster) start(ctx context.Context) error {
 		return c.startProcesses(ctx)
 	}
 	m := c.members[0]
-	log, err := c.openLog(m.name) // it stays open until the process exits
-	if err != nil {
-		return err
-	}
+	var err error
 	c.embedded, err = embed.Start(ctx, embed.Config{
-		DataDir: c.dataDir(m.name), Flags: c.flags(m), Log: log,
-		ClientURL: httpURL(loopback, m.client), PeerURL: httpURL(loopback, m.peer),
+		DataDir: c.dataDir(m.Name), Flags: c.flags(m), Log: c.log(m.Name),
+		ClientURL: httpURL(loopback, m.Client), PeerURL: httpURL(loopback, m.Peer),
 	})
 	return err
 }
 
-func (c *cluster) openLog(name string) (*os.File, error) {
-	return os.OpenFile(filepath.Join(c.dir, name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+func (c *cluster) log(name string) io.Writer {
+	return &memberLog{name: name, file: c.logs[name], warnings: &c.warnings}
 }
 
 func (c *cluster) startProcesses(ctx context.Context) error {
@@ -129,25 +190,23 @@ func (c *cluster) startProcesses(ctx context.Context) error {
 		return err
 	}
 	var tier []runner.Process
+	consoles := c.members.consoles()
 	for _, m := range c.members {
 		if err := bootstrap(c.nodeFlags(m)); err != nil { //nolint:contextcheck // it waits only for the disk
-			return fmt.Errorf("create the data of %s: %w", m.name, err)
+			return fmt.Errorf("create the data of %s: %w", m.Name, err)
 		}
-		url := httpURL(loopback, m.client)
+		url := httpURL(loopback, m.Client)
 		tier = append(tier, runner.Process{
-			Name: m.name, Path: self, Metrics: url + "/metrics", Ready: url + "/readyz",
-			Args: append(c.flags(m), "--auto-membership", "--log-outputs=stdout",
+			Name: m.Name, Path: self, Metrics: url + "/metrics", Ready: url + "/readyz",
+			Args: c.flags(m, "--auto-membership", "--log-outputs=stdout", "--console-fallback-urls="+consoles,
 				"--heartbeat-interval="+heartbeatMs, "--election-timeout="+electionMs),
 		})
 	}
 	hint := fmt.Sprintf("to start it again: %s dev start %%s --endpoints %s",
-		program(), address(loopback, c.members[0].client))
+		c.Program, address(loopback, c.members[0].Client))
 	c.runner = runner.New(runner.Layout{Tiers: [][]runner.Process{tier}}, runner.Options{
 		Output: c.out, Launcher: launcher{c}, Hint: hint,
 	})
-	if err := c.serveControl(context.WithoutCancel(ctx)); err != nil {
-		fmt.Fprintf(c.out, "holdfast: `dev kill` and `dev start` will not work; try a shorter TMPDIR: %v\n", err)
-	}
 	return c.runner.Start(ctx)
 }
 
@@ -174,41 +233,11 @@ func bootstrap(flags []string) error {
 type launcher struct{ *cluster }
 
 func (l launcher) Launch(cmd *exec.Cmd) (runner.Child, error) {
-	log, err := l.openLog(strings.TrimPrefix(cmd.Args[1], "--name="))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = log.Close() }()
-	cmd.Stdout = log
+	cmd.Stdout = l.log(strings.TrimPrefix(cmd.Args[1], "--name="))
 	cmd.Env = slices.DeleteFunc(cmd.Env, func(variable string) bool {
 		return isSetting(variable) || strings.HasPrefix(variable, "NOTIFY_SOCKET=")
 	})
-	cmd.ExtraFiles = []*os.File{l.guard.socket} // the guard deletes the data only when all holders have exited
 	return runner.System{}.Launch(cmd)
-}
-
-// wait returns nil after a signal, or the error of an embedded member that has stopped.
-func (c *cluster) wait(signals <-chan os.Signal) error {
-	var stopped <-chan struct{}
-	if c.embedded != nil {
-		stopped = c.embedded.Done()
-	}
-	select {
-	case <-signals:
-		return nil
-	case <-stopped:
-		return c.embedded.Close()
-	}
-}
-
-// stop ends the members. Their data is about to be deleted, so processes get no time to shut down.
-func (c *cluster) stop(ctx context.Context) {
-	if c.embedded != nil {
-		_ = c.embedded.Close()
-	}
-	if c.runner != nil {
-		_ = c.runner.Stop(expired(ctx))
-	}
 }
 
 // expired returns a context that is done, with which the runner does not wait.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,8 +20,7 @@ import (
 
 const verbKill, verbStart = "kill", "start"
 
-// request is what `dev kill` or `dev start` sends to the dev process. That has a Unix socket for each
-// client port in its private directory, with the port's number as its name.
+// request is what `dev kill` or `dev start` sends to the guard, which has a Unix socket for each client port.
 type request struct {
 	Verb, Name string
 	Wipe       bool
@@ -30,20 +28,27 @@ type request struct {
 
 type reply struct{ Text, Error string }
 
-// serveControl answers requests until the process exits.
-func (c *cluster) serveControl(ctx context.Context) error {
+// serveControl answers requests until stop is called.
+func (c *cluster) serveControl(ctx context.Context) (stop func()) {
+	var listeners []net.Listener
 	for _, m := range c.members {
-		l, err := host.Current().Listen(&net.ListenConfig{}, ctx, "unix", filepath.Join(c.dir, strconv.Itoa(m.client)))
+		l, err := host.Current().Listen(&net.ListenConfig{}, ctx, "unix", controlAddress(strconv.Itoa(m.Client)))
 		if err != nil {
-			return err
+			fmt.Fprintf(c.out, "holdfast: `dev kill` and `dev start` will not work: %v\n", err)
+			break
 		}
+		listeners = append(listeners, l)
 		go func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 				go c.answer(ctx, conn)
 			}
 		}()
 	}
-	return nil
+	return func() {
+		for _, l := range listeners {
+			_ = l.Close()
+		}
+	}
 }
 
 func (c *cluster) answer(ctx context.Context, conn net.Conn) {
@@ -54,7 +59,10 @@ func (c *cluster) answer(ctx context.Context, conn net.Conn) {
 	if json.NewDecoder(conn).Decode(&r) != nil {
 		return
 	}
-	text, err := c.control(ctx, r)
+	text, err := "", errors.New("that cluster belongs to another user")
+	if mayControl(conn) {
+		text, err = c.control(ctx, r)
+	}
 	result := reply{Text: text}
 	if err != nil {
 		result = reply{Error: err.Error()}
@@ -98,19 +106,16 @@ func (c *cluster) control(ctx context.Context, r request) (string, error) {
 	return fmt.Sprintf("%s pid %d is ready", name, pid), err
 }
 
-// dialControl connects to the dev process of the cluster that has the endpoint.
+// dialControl connects to the guard of the cluster that has the endpoint.
 func dialControl(ctx context.Context, endpoint string) (net.Conn, error) {
 	name, port, _ := net.SplitHostPort(config.DialAddress(endpoint))
-	entries, _ := os.ReadDir(tempParent()) // an unreadable directory has no cluster
-	for _, entry := range entries {
-		if strings.HasPrefix(entry.Name(), dirPrefix) && (name == loopback || name == "localhost") {
-			if conn, err := host.Current().Dial(ctx, "unix", filepath.Join(tempParent(), entry.Name(), port)); err == nil {
-				return conn, nil
-			}
+	if name == loopback || name == "localhost" {
+		if conn, err := host.Current().Dial(ctx, "unix", controlAddress(port)); err == nil {
+			return conn, nil
 		}
 	}
-	return nil, fmt.Errorf("no `holdfast dev` with several members and data in %s serves %q: "+
-		"set --endpoints to an address that it has printed", tempParent(), config.Redact(endpoint))
+	return nil, fmt.Errorf("no `holdfast dev` with several members serves %q: "+
+		"set --endpoints to an address that it has printed", config.Redact(endpoint))
 }
 
 // ask runs `dev kill` or `dev start`. The first endpoint identifies the cluster.

@@ -1,8 +1,13 @@
 // Package dev is `holdfast dev`: a throwaway cluster for a laptop or for CI.
 //
-// A single member runs inside the dev process. Several members are its child processes, which Linux
-// kills if it dies. A further child, the guard, runs the user's command and cleans up after a
-// SIGKILL of the dev process. No member reads a HOLDFAST_ or ETCD_ variable.
+// The dev process starts a second process, the guard, which runs the cluster: a single member inside
+// itself, or several as its children. The guard has its own session, and deletes the data once the dev
+// process has exited. No member reads a HOLDFAST_ or ETCD_ variable.
+//
+// With a command, the dev process replaces itself with it, as env does. So the command has the pid, the
+// process group, the descriptors and the exit status that its caller expects, and nothing forwards signals.
+// Go's runtime leaves two differences: it opens /dev/null for a closed standard stream, and it keeps a signal
+// ignored only if that is SIGHUP, SIGINT or one of job control.
 package dev
 
 import (
@@ -11,14 +16,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
-	"os/signal"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/pflag"
 
@@ -27,10 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-const (
-	membersMax = 7
-	dirPrefix  = "holdfast-dev-"
-)
+const membersMax = 7
 
 const help = `Usage: holdfast dev [flags] [-- COMMAND...]
 
@@ -42,8 +40,9 @@ Run a throwaway cluster on 127.0.0.1, with temporary data and the web console.
   holdfast dev kill m2             Kill one of them, as kill -9 does
   holdfast dev start m2 [--wipe]   Start it again, with or without its data
 
-The command gets free ports, and no HOLDFAST_, ETCD_ or ETCDCTL_ variable that could lead it to
-another cluster. The data is not synced to disk, and is deleted at the end.`
+The command runs as with env. It gets free ports, and no HOLDFAST_, ETCD_ or ETCDCTL_ variable that
+could lead it to another cluster. The members' warnings go to its standard error. The data is not
+synced to disk, and is deleted at the end.`
 
 // Command returns the command.
 func Command() process.Command {
@@ -57,10 +56,12 @@ func Command() process.Command {
 
 // options describe one run.
 type options struct {
-	members   int
-	listenAll bool
-	command   []string // empty: run until a signal arrives
-	env       []string
+	members     int
+	port        portValue
+	listenAll   bool
+	memberFlags []string
+	command     []string // empty: run until a signal arrives
+	env         []string
 
 	// For kill and start.
 	endpoints string
@@ -69,6 +70,9 @@ type options struct {
 
 func (o *options) declare(f *pflag.FlagSet) {
 	f.IntVar(&o.members, "members", 1, fmt.Sprintf("Number of members, from 1 to %d.", membersMax))
+	f.Var(&o.port, "port", "Client port of m1; that of each further member is 100 higher. Fails if one is in use.")
+	f.StringArrayVar(&o.memberFlags, "member-flag", nil,
+		"A flag for every member, as in --member-flag=--max-txn-ops=1024. May be repeated.")
 	f.BoolVar(&o.listenAll, "listen-all", false,
 		"Serve clients and the console on all interfaces, without authentication. A container needs this.")
 	f.StringVar(&o.endpoints, "endpoints", "",
@@ -92,7 +96,7 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 		_, err := fmt.Fprintf(stdout, "%s\n\n%s", help, f.FlagUsagesWrapped(columns))
 		return err
 	case verb == guardCommand:
-		return runGuard(f.Args()[1:])
+		return runGuard(ctx, stderr)
 	case f.NArg() > 0 && (verb != verbKill && verb != verbStart || dashes >= 0):
 		return cmdline.BadInput("unexpected argument %q: to run a program, put -- before it", verb)
 	case err != nil:
@@ -102,23 +106,34 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 	case f.NArg() > 0 && f.NArg() != 2:
 		return cmdline.BadInput("dev %s takes the name of one member, such as m2", verb)
 	case f.NArg() > 0:
-		if o.listenAll || f.Changed("members") && o.variable("HOLDFAST_MEMBERS") != strconv.Itoa(o.members) {
-			return cmdline.BadInput("--members and --listen-all are only for a new cluster, not for dev %s", verb)
+		if o.listenAll || o.given(f, "members") || o.given(f, "port") || o.given(f, "member-flag") {
+			return cmdline.BadInput(
+				"--members, --port, --member-flag and --listen-all are only for a new cluster, not for dev %s", verb)
 		}
 		if !f.Changed("endpoints") {
 			o.endpoints = cmp.Or(o.variable(endpointsVariable), address(loopback, clientPortDefault))
 		}
 		return o.ask(ctx, request{Verb: verb, Name: f.Arg(1), Wipe: o.wipe}, stdout)
 	case f.Changed("endpoints"):
-		return cmdline.BadInput("--endpoints is only for dev kill and dev start; a new cluster chooses its ports")
+		return cmdline.BadInput("--endpoints is only for dev kill and dev start; a new cluster takes --port")
 	case o.members < 1 || o.members > membersMax:
 		return cmdline.BadInput("--members is %d, but must be from 1 to %d", o.members, membersMax)
-	case dashes < 0:
-		return o.run(ctx, stdout)
-	case len(o.command) == 0:
+	case int(o.port)+(o.members-1)*portStep > portMax:
+		return cmdline.BadInput("--port %d is too high for %d members, whose ports are %d apart",
+			o.port, o.members, portStep)
+	case dashes >= 0 && len(o.command) == 0:
 		return cmdline.BadInput("a command must follow --")
 	}
-	return o.run(ctx, stderr)
+	if err := checkMemberFlags(o.memberFlags); err != nil {
+		return err
+	}
+	return o.run(ctx)
+}
+
+// given reports whether a flag is set, and its variable is not. The variables for a new cluster may still be
+// set when dev kill runs.
+func (o *options) given(f *pflag.FlagSet, name string) bool {
+	return f.Changed(name) && o.variable("HOLDFAST_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))) == ""
 }
 
 func (o *options) variable(name string) string {
@@ -130,83 +145,41 @@ func (o *options) variable(name string) string {
 	return ""
 }
 
-// run runs a cluster, and the command if there is one. Its own messages go to out.
-func (o *options) run(ctx context.Context, out io.Writer) (err error) {
-	var path string
-	if len(o.command) > 0 {
-		if path, err = findProgram(o.command[0]); err != nil {
-			return err
+// ownFlag matches the flags that place a member, which dev sets itself. Others could lead it to real data.
+var ownFlag = regexp.MustCompile(`^--?(name|(data|wal)-dir|config-file|listen-(client|peer|console)-urls|` +
+	`(initial-)?advertise-\w+-urls|initial-cluster(-\w+)?|discovery(-[\w-]+)?)(=|$)`)
+
+func checkMemberFlags(flags []string) error {
+	for _, flag := range flags {
+		name, _, _ := strings.Cut(flag, "=")
+		switch {
+		case !strings.HasPrefix(flag, "-"):
+			return cmdline.BadInput("--member-flag takes one whole flag, as in --member-flag=--max-txn-ops=1024")
+		case ownFlag.MatchString(flag):
+			return cmdline.BadInput("--member-flag cannot set %s, because dev chooses the members' names, "+
+				"directories and addresses: use --port, --listen-all or TMPDIR", name)
 		}
 	}
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a closed output must not end the cluster
-	signals := make(chan os.Signal, 8)
-	notify(signals)
-
-	guard, err := startGuard()
-	if err != nil {
-		return err
-	}
-	defer guard.release()
-	dir, err := makeDir()
-	if err != nil {
-		return err
-	}
-	guard.send(order{Remove: dir})
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-
-	c := &cluster{dir: dir, out: out, guard: guard}
-	defer c.stop(ctx)
-	if err := c.plan(ctx, o); err != nil {
-		return err
-	}
-	err = c.start(ctx)
-	if ctx.Err() != nil || len(signals) > 0 {
-		return o.interrupted(signals)
-	}
-	if err != nil {
-		return err
-	}
-	if len(o.command) > 0 {
-		return guard.run(order{Path: path, Args: o.command, Env: c.announceToCommand(o.env)}, signals)
-	}
-	c.announceToUser(o)
-	return c.wait(signals)
+	return nil
 }
 
-// notify relays the signals that end a program. SIGHUP stays ignored under nohup.
-func notify(signals chan<- os.Signal) {
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
-	if !signal.Ignored(syscall.SIGHUP) {
-		signal.Notify(signals, syscall.SIGHUP)
-	}
-}
+// portValue is the value of --port. 0 lets dev choose.
+type portValue int
 
-// interrupted returns the result of a run that a signal has ended before the cluster was ready. A
-// command that never ran must not appear to have succeeded.
-func (o *options) interrupted(signals <-chan os.Signal) error {
-	if len(o.command) == 0 {
+// Set implements pflag.Value.
+func (p *portValue) Set(text string) error {
+	if strings.HasPrefix(text, "tcp://") { // Kubernetes sets HOLDFAST_PORT to this for a Service named holdfast
 		return nil
 	}
-	s := os.Interrupt // stands for a signal that came before notify
-	if len(signals) > 0 {
-		s = <-signals
-	}
-	return exitError{Code: signalCodeBase + number(s)}
-}
-
-// makeDir creates the temporary directory and returns its absolute path.
-func makeDir() (string, error) {
-	dir, err := os.MkdirTemp(tempParent(), dirPrefix)
+	port, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
-		return "", fmt.Errorf("cannot create the data directory; set TMPDIR to a writable directory: %w", err)
+		return fmt.Errorf("must be a number from 0 to %d", portMax)
 	}
-	return filepath.Abs(dir)
+	*p = portValue(port)
+	return nil
 }
 
-// tempParent returns TMPDIR or /tmp. Holdfast's image has neither, but a writable working directory.
-func tempParent() string {
-	if _, err := os.Stat(os.TempDir()); errors.Is(err, fs.ErrNotExist) && os.Getenv("TMPDIR") == "" {
-		return "."
-	}
-	return os.TempDir()
-}
+func (p *portValue) String() string { return strconv.Itoa(int(*p)) }
+
+// Type implements pflag.Value.
+func (*portValue) Type() string { return "int" }

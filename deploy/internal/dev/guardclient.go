@@ -1,7 +1,7 @@
 package dev
 
 import (
-	"encoding/gob"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -9,32 +9,47 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
-// guardCommand is the hidden argument with which `holdfast dev` becomes the guard.
-const guardCommand = "__guard"
+const (
+	// guardCommand is the hidden argument with which `holdfast dev` becomes the guard, and guardSocket is
+	// the guard's descriptor for its connection to the dev process.
+	guardCommand = "__guard"
+	guardSocket  = 3
 
-// order is a message to the guard. It has a directory, a command or a signal.
+	shell = "/bin/sh"
+	// guardScript starts the guard in the background, so that it is no child of the command, which may wait
+	// for all its children. The script also deletes the data if the guard is killed.
+	guardScript = `{ "$1" dev ` + guardCommand + `; command -p rm -rf -- "$2"; } &`
+)
+
+// order describes a cluster to the guard.
 type order struct {
-	// Remove is the directory to delete at the end.
-	Remove string
-	// Path, Args and Env describe the command, and Group is its process group.
-	Path      string
-	Args, Env []string
-	Group     int
-	// Signal is for the command.
-	Signal int
+	// PID is the dev process, whose exit ends the cluster.
+	PID int
+	// Dir is the directory for the data and the logs.
+	Dir string
+	// ForCommand is set if the dev process will become a command.
+	ForCommand bool
+
+	Members     int
+	Port        int
+	ListenAll   bool
+	MemberFlags []string
+	// Program is the name under which hints refer to holdfast.
+	Program string
 }
 
-// signalCodeBase plus the number of a signal is a shell's exit code for a program that the signal has ended.
-const signalCodeBase = 128
+// report is a message from the guard: the members once they are ready, or why the cluster has ended.
+type report struct {
+	Members members
+	Failure *exitError
+}
 
-// exitError sets the exit code of the process. It is also the guard's report of how the command has ended.
+// exitError sets the exit code of the process.
 type exitError struct {
 	Code int
-	Text string // empty if the command has run
+	Text string
 }
 
 func (e exitError) Error() string   { return e.Text }
@@ -42,95 +57,88 @@ func (e exitError) ExitStatus() int { return e.Code }
 
 // guard is the dev process's handle on the guard process; see runGuard.
 type guard struct {
-	process *exec.Cmd
-	socket  *os.File
-	orders  *gob.Encoder
+	orders *json.Encoder
+	// reports is closed when the guard has exited.
+	reports chan report
 }
 
-// startGuard must run before any other child is started. The caller must call release.
-func startGuard() (*guard, error) {
-	self, err := ownProgram()
+// startGuard starts a guard that writes its messages to out.
+func startGuard(o order, out *os.File) (*guard, error) {
+	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
-		return nil, fmt.Errorf("start the guard process: %w", err)
+		return nil, err
 	}
-	// The guard inherits its end under the same number. ExtraFiles would replace a descriptor that the
-	// user passes to the command, such as that of make's job server.
 	syscall.CloseOnExec(ends[0])
-	defer func() { _ = syscall.Close(ends[1]) }()
-	adoptOrphans()
-	g := &guard{socket: os.NewFile(uintptr(ends[0]), "guard socket"), process: &exec.Cmd{
-		Path: self, Args: []string{"holdfast-guard", "dev", guardCommand, strconv.Itoa(ends[1])},
-		Env:   slices.DeleteFunc(os.Environ(), isSetting), // the dev process has given the warnings about them
-		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		SysProcAttr: &syscall.SysProcAttr{Setpgid: true}, // it must survive a SIGKILL of the whole job
-	}}
-	g.orders = gob.NewEncoder(g.socket)
-	if err := g.process.Start(); err != nil {
-		return nil, errors.Join(fmt.Errorf("start the guard process: %w", err), g.socket.Close())
+	ours, theirs := os.NewFile(uintptr(ends[0]), "guard socket"), os.NewFile(uintptr(ends[1]), "guard socket")
+	defer func() { _ = theirs.Close() }()
+
+	cmd := &exec.Cmd{
+		Path: shell, Args: []string{"sh", "-c", guardScript, "sh", self, o.Dir},
+		Env:    slices.DeleteFunc(os.Environ(), isSetting), // the dev process has given the warnings about them
+		Stderr: out, ExtraFiles: onlyFile(theirs),
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // signals for the job or from the terminal must not reach it
 	}
+	if _, missing := os.Stat(shell); missing == nil {
+		err = cmd.Run()
+	} else { // as in Holdfast's image
+		cmd.Path, cmd.Args = self, []string{self, "dev", guardCommand}
+		err = cmd.Start()
+	}
+	if err != nil {
+		return nil, errors.Join(err, ours.Close())
+	}
+
+	g := &guard{orders: json.NewEncoder(ours), reports: make(chan report)}
+	_ = g.orders.Encode(o) // if the guard has died, reports is closed
+	go func() {
+		defer close(g.reports)
+		for decoder := json.NewDecoder(ours); ; {
+			var r report
+			if decoder.Decode(&r) != nil {
+				return
+			}
+			g.reports <- r
+		}
+	}()
 	return g, nil
 }
 
-// send ignores the error from a guard that has been killed, which run and release notice.
-func (g *guard) send(o order) { _ = g.orders.Encode(o) }
+// onlyFile returns the ExtraFiles with which a child gets file as descriptor 3, and no higher one. A child
+// that kept a descriptor which the user passes to the command would hold its lock or keep its pipe open.
+func onlyFile(file *os.File) []*os.File {
+	highest := guardSocket
+	entries, _ := os.ReadDir("/dev/fd")
+	for _, entry := range entries {
+		fd, _ := strconv.Atoi(entry.Name())
+		highest = max(highest, fd)
+	}
+	return append([]*os.File{file}, make([]*os.File, highest-guardSocket)...) // nil closes a descriptor
+}
 
-// run runs the command and passes signals on to it. It returns an exitError unless the exit code is 0.
-func (g *guard) run(command order, signals <-chan os.Signal) error {
-	command.Group = syscall.Getpgrp()
-	g.send(command)
-	result := make(chan error, 1)
-	go func() {
-		var exit exitError
-		switch err := gob.NewDecoder(g.socket).Decode(&exit); {
-		case err != nil:
-			result <- fmt.Errorf("the guard process, which runs the command, has died: %w", err)
-		case exit.Code != 0:
-			result <- exit
-		default:
-			result <- nil
+// next returns the members once they are ready, or the error that has ended the cluster. If a signal
+// comes first, it returns that.
+func (g *guard) next(signals <-chan os.Signal) (members, os.Signal, error) {
+	select {
+	case s := <-signals:
+		return nil, s, nil
+	case r, open := <-g.reports:
+		switch {
+		case !open:
+			return nil, nil, fmt.Errorf("the process that runs the cluster (holdfast dev %s) has died", guardCommand)
+		case r.Failure != nil:
+			return nil, nil, *r.Failure
 		}
-	}()
-	for {
-		select {
-		case err := <-result:
-			return err
-		case s := <-signals:
-			if !fromKeyboard(s) {
-				g.send(order{Signal: number(s)})
-			}
-		}
+		return r.Members, nil, nil
 	}
 }
 
-// fromKeyboard reports whether the terminal has probably sent s, and therefore also to the command.
-// Many programs skip their cleanup at a second Ctrl-C.
-func fromKeyboard(s os.Signal) bool {
-	if s != syscall.SIGINT && s != syscall.SIGQUIT {
-		return false
+// stop returns once the members and the guard have exited.
+func (g *guard) stop() {
+	_ = g.orders.Encode(true) // fails only if the guard has exited
+	for range g.reports {     // until the channel is closed
 	}
-	terminal, err := os.Open("/dev/tty")
-	if err != nil {
-		return false
-	}
-	defer func() { _ = terminal.Close() }()
-	foreground, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
-	return err == nil && foreground == syscall.Getpgrp()
-}
-
-func number(s os.Signal) int {
-	n, _ := s.(syscall.Signal) // the only kind on Unix
-	return int(n)
-}
-
-// release ends the guard. If that was killed, this process has adopted its children, and kills them.
-func (g *guard) release() {
-	_ = syscall.Shutdown(int(g.socket.Fd()), syscall.SHUT_WR)
-	if g.process.Wait() != nil {
-		killChildren()
-	}
-	_ = g.socket.Close()
 }

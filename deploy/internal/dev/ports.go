@@ -6,15 +6,19 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const (
 	loopback = "127.0.0.1"
 	// The first member prefers these ports, and each further member those that are portStep higher.
 	clientPortDefault, consolePortDefault, portStep = 2379, 2400, 100
+
+	portMax = 65535
 )
 
 func address(ip string, port int) string { return net.JoinHostPort(ip, strconv.Itoa(port)) }
@@ -23,43 +27,64 @@ func httpURL(ip string, port int) string { return "http://" + address(ip, port) 
 
 // ports hands out ports that no other dev cluster takes, even while a member is down.
 type ports struct {
-	ip    string
-	spare []int
-	claim io.Closer // set if this cluster may use the default ports; it stays open until the process exits
+	ip     string
+	spare  []int
+	claims map[int]io.Closer // they stay open until the process exits
 }
 
-// claimDefaults reports whether port is free, and if so keeps other dev clusters off the default
-// ports. The lock is the UDP port of the same number, which the kernel releases with the process.
-func (p *ports) claimDefaults(ctx context.Context, port int) bool {
-	claim, err := net.ListenPacket("udp", address(loopback, port)) //nolint:noctx // binding does not block
+// claim reports whether port is free, and if so keeps other dev clusters off it. The lock is the UDP
+// port of the same number, which the kernel releases with the process.
+func (p *ports) claim(ctx context.Context, port int) bool {
+	lock, err := net.ListenPacket("udp", address(loopback, port)) //nolint:noctx // binding does not block
 	if err != nil {
 		return false
 	}
 	if !p.isFree(ctx, port) {
-		_ = claim.Close()
+		_ = lock.Close()
 		return false
 	}
-	p.claim = claim
+	if p.claims == nil {
+		p.claims = map[int]io.Closer{}
+	}
+	p.claims[port] = lock
 	return true
 }
 
-// take returns the preferred port if it is free and the defaults are claimed, and otherwise any free port.
-func (p *ports) take(ctx context.Context, preferred int) (int, error) {
-	if p.claim != nil && preferred != 0 && p.isFree(ctx, preferred) {
-		return preferred, nil
-	}
-	if len(p.spare) == 0 {
-		plan, err := runner.FreePorts(ctx, p.ip)
-		if err != nil {
-			return 0, fmt.Errorf("find free ports: %w", err)
-		}
-		for _, process := range plan {
-			p.spare = append(p.spare, process.Metrics, max(process.Client, process.Peer))
+// await claims a port that the user has chosen. The cluster of the previous command may still be stopping.
+func (p *ports) await(ctx context.Context, port int) error {
+	const interval = 20 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, timing.Model{}.Of(2*timing.T))
+	defer cancel()
+	for !p.claim(ctx, port) {
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return fmt.Errorf("port %d is in use, or this user may not listen on it: choose another --port", port)
 		}
 	}
-	port := p.spare[0]
-	p.spare = p.spare[1:]
-	return port, nil
+	return nil
+}
+
+// fill replaces each port that is 0 with a free one.
+func (p *ports) fill(ctx context.Context, ports ...*int) error {
+	for _, port := range ports {
+		for *port == 0 {
+			if len(p.spare) == 0 {
+				plan, err := runner.FreePorts(ctx, p.ip)
+				if err != nil {
+					return fmt.Errorf("find free ports: %w", err)
+				}
+				for _, process := range plan {
+					p.spare = append(p.spare, process.Metrics, max(process.Client, process.Peer))
+				}
+			}
+			if p.claims[p.spare[0]] == nil {
+				*port = p.spare[0]
+			}
+			p.spare = p.spare[1:]
+		}
+	}
+	return nil
 }
 
 // isFree also dials the port, because macOS lets a loopback listener hide one on all interfaces.

@@ -3,16 +3,37 @@
 package dev
 
 import (
+	"errors"
+	"fmt"
+	"net"
 	"os"
-	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// Only Linux lets a process adopt orphans. Elsewhere the guard kills just the command itself.
+func restoreThread() {}
 
-func ownProgram() (string, error) { return os.Executable() }
+// awaitExit returns when a process has exited, even if its parent has not yet waited for it.
+func awaitExit(pid int) {
+	queue, err := unix.Kqueue()
+	if err != nil {
+		return
+	}
+	defer func() { _ = unix.Close(queue) }()
+	exit := []unix.Kevent_t{{Fflags: unix.NOTE_EXIT}}
+	unix.SetKevent(&exit[0], pid, unix.EVFILT_PROC, unix.EV_ADD)
+	for {
+		if _, err := unix.Kevent(queue, exit, make([]unix.Kevent_t, 1), nil); !errors.Is(err, unix.EINTR) {
+			return
+		}
+	}
+}
 
-func adoptOrphans() {}
+// controlAddress returns the control socket of the cluster that has a client port. It must not depend on
+// TMPDIR, which the command may change.
+func controlAddress(port string) string {
+	return fmt.Sprintf("/tmp/%s%d-%s.sock", dirPrefix, os.Geteuid(), port)
+}
 
-func prepareCommand(*syscall.SysProcAttr) {}
-
-func children() []int { return nil }
+// mayControl leaves the decision to the permissions of the socket's file.
+func mayControl(net.Conn) bool { return true }

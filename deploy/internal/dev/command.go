@@ -1,0 +1,74 @@
+package dev
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// The exit codes of env and of a shell.
+const (
+	codeCannotRun = 126
+	codeNotFound  = 127
+	// codeSignalBase plus the number of a signal stands for a program that the signal has ended.
+	codeSignalBase = 128
+)
+
+// restoreCoreLimit undoes the change that every Holdfast program makes to its limit for core files.
+var restoreCoreLimit = func() func() { //nolint:gochecknoglobals // it must read the limit before main runs
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_CORE, &limit) != nil {
+		return func() {}
+	}
+	return func() { _ = syscall.Setrlimit(syscall.RLIMIT_CORE, &limit) }
+}()
+
+// become replaces this process with the command, by the rules of execvp(3). It returns only if the
+// command cannot start.
+func become(command, env []string) error {
+	runtime.LockOSThread() // the command gets the settings of the thread that starts it
+	restoreThread()
+	restoreCoreLimit()
+	reason := error(syscall.ENOENT)
+	for _, path := range candidates(command[0]) {
+		err := syscall.Exec(path, command, env)
+		if errors.Is(err, syscall.ENOEXEC) { // a script without #!
+			err = syscall.Exec(shell, slices.Concat([]string{shell, path}, command[1:]), env)
+		}
+		if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) && path != command[0] {
+			continue
+		}
+		reason = err
+		if !errors.Is(err, syscall.EACCES) {
+			break
+		}
+	}
+	failed := exitError{Code: codeCannotRun, Text: fmt.Sprintf("cannot run %q: %v", command[0], reason)}
+	if errors.Is(reason, syscall.ENOENT) {
+		failed.Code = codeNotFound
+	}
+	return failed
+}
+
+// candidates returns the paths at which to look for a program, in order.
+func candidates(name string) (paths []string) {
+	if name == "" || strings.Contains(name, "/") {
+		return []string{name}
+	}
+	dirs, set := os.LookupEnv("PATH")
+	if !set {
+		dirs = "/bin:/usr/bin"
+	}
+	for dir := range strings.SplitSeq(dirs, string(filepath.ListSeparator)) {
+		if dir == "" {
+			dir = "."
+		}
+		paths = append(paths, dir+"/"+name)
+	}
+	return paths
+}
