@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 
@@ -121,7 +120,7 @@ func (d Dir) checkEtcdVisit(logIsWhole bool, log *slog.Logger) error {
 
 // lastEtcdIndex returns the highest Raft index in etcd's WAL, or 0 if it has no entries.
 func lastEtcdIndex(walDir string) (uint64, error) {
-	log, err := etcdwal.Read(walDir, math.MaxUint64)
+	log, err := etcdwal.Read(walDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	} else if err != nil {

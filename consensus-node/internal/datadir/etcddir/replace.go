@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
@@ -106,8 +108,12 @@ func (r *replacement) checkSpace() error {
 		return err
 	}
 	dataBytes := vfs.AllocatedBytes(r.source.path)
-	for _, entry := range r.source.entries {
+	err = r.source.log.ForEach(r.source.index+1, func(entry *raftpb.Entry) error {
 		dataBytes += int64(len(entry.GetData()))
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	// A replay imports the database twice. The second reserve is for the first segment of the log.
 	needed := 2*dataBytes + 2*space.Reserve(volume)

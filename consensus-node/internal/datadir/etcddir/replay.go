@@ -29,39 +29,42 @@ type replay struct {
 // run implements restore.Origin.Replay.
 func (r *replay) run(ctx context.Context, machine *apply.Machine, database node.Store) (restore.Tail, error) {
 	r.machine, r.store = machine, database
-	for _, entry := range r.entries {
-		if entry.GetIndex() > r.log.HardState.GetCommit() && !r.soleVoter() {
-			break
-		}
+	var uncommitted []*raftpb.Entry // etcd limits how far its log can be ahead of the commit index
+	err := r.log.ForEach(r.index+1, func(entry *raftpb.Entry) error {
 		if err := ctx.Err(); err != nil {
-			return restore.Tail{}, err
+			return err
+		}
+		if len(uncommitted) > 0 || entry.GetIndex() > r.log.HardState.GetCommit() && !r.soleVoter() {
+			uncommitted = append(uncommitted, entry)
+			return nil
 		}
 		if err := r.apply(entry); err != nil {
-			return restore.Tail{}, r.entryError(entry, err)
+			return r.entryError(entry, err)
 		}
 		r.applied++
+		return nil
+	})
+	if err != nil {
+		return restore.Tail{}, classify(err, "the WAL of "+r.dir+" cannot be read")
 	}
 	state := machine.View()
 	if err := r.checkMembers(state.Members); err != nil {
 		return restore.Tail{}, err
 	}
-	tail := restore.Tail{HardState: r.hardState(state.Index)}
-	for _, entry := range r.entries[r.applied:] {
-		converted, err := r.uncommitted(entry, state)
-		if err != nil {
+	for i, entry := range uncommitted {
+		if uncommitted[i], err = r.uncommitted(entry, state); err != nil {
 			return restore.Tail{}, r.entryError(entry, err)
 		}
-		tail.Entries = append(tail.Entries, converted)
 	}
-	return tail, nil
+	return restore.Tail{Entries: uncommitted, HardState: r.hardState(state.Index)}, nil
 }
 
 // hardState returns etcd's term and vote. etcd writes entries before their hard state, so after a
 // crash the last entry can have a later term, in which the member has not voted.
 func (r *replay) hardState(commit uint64) *raftpb.HardState {
 	term, vote, last := r.log.HardState.GetTerm(), r.log.HardState.GetVote(), r.term
-	if len(r.entries) > 0 {
-		last = r.entries[len(r.entries)-1].GetTerm()
+	if r.last > r.index {
+		_, last = r.log.Last()
 	}
 	if last > term {
 		term, vote = last, 0

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,7 +55,7 @@ func (p InPlace) Pending() bool {
 	}
 	// etcdutl writes one entry of term 1 for each member, and a snapshot record that covers them. An
 	// election raises the term.
-	log, err := etcdwal.Read(p.etcdWAL(), math.MaxUint64)
+	log, err := etcdwal.Read(p.etcdWAL())
 	return err == nil && log.HighestIndex > 0 && log.HardState.GetTerm() == 1 && log.LastSnapshot().Index == log.HighestIndex
 }
 

@@ -9,8 +9,6 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
@@ -36,9 +34,8 @@ type source struct {
 	path     string // of database
 	database *store.Foreign
 	log      *etcdwal.Log
-	// index and term identify the last entry in the database, and entries are those that follow.
-	index, term uint64
-	entries     []*raftpb.Entry
+	// index and term identify the last entry in the database, and last is the last index in it or the WAL.
+	index, term, last uint64
 	// version is the cluster version in the database, or "". members is the membership at index.
 	version string
 	members *member.List
@@ -60,7 +57,7 @@ func openSource(dir, walDir string) (*source, error) {
 		err = s.selectEntries()
 	}
 	if err == nil {
-		err = s.readMembers(walDir)
+		err = s.readMembers()
 	}
 	if err != nil {
 		s.close()
@@ -100,7 +97,7 @@ func (s *source) openDatabase(name string) error {
 }
 
 func (s *source) readLog(walDir string) (err error) {
-	s.log, err = etcdwal.Read(walDir, s.index)
+	s.log, err = etcdwal.Read(walDir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return refuse("%s holds no WAL, and the database alone may lack acknowledged writes: if etcd ran with --wal-dir, set --from-wal-dir to it", walDir)
@@ -126,14 +123,9 @@ func (s *source) selectEntries() error {
 	if s.term, found = s.log.Term(s.index); !found {
 		return s.unreadable(fmt.Errorf("the database is at entry %d, which the WAL does not have", s.index))
 	}
-	s.entries = s.log.From(s.index + 1)
-	next := s.index + 1
-	for _, entry := range s.entries {
-		if entry.GetIndex() == next {
-			next++
-		}
-	}
-	if next <= max(s.index+uint64(len(s.entries)), s.log.HardState.GetCommit()) {
+	last, _ := s.log.Last()
+	s.last = max(s.index, last)
+	if next := s.log.FirstMissing(s.index + 1); next <= max(s.last, s.log.HardState.GetCommit()) {
 		return s.unreadable(fmt.Errorf("entry %d is in neither the database nor the WAL", next))
 	}
 	return nil
@@ -141,7 +133,7 @@ func (s *source) selectEntries() error {
 
 // readMembers takes the membership from where etcd would. Before 3.6 that is the v2 store, and the
 // database's copy can be stale: a restore by 3.4 leaves the old cluster's members in it.
-func (s *source) readMembers(walDir string) error {
+func (s *source) readMembers() error {
 	var members []member.Member
 	var removed []uint64
 	version, err := s.database.Get(member.ClusterBucket, member.VersionKey)
@@ -161,7 +153,7 @@ func (s *source) readMembers(walDir string) error {
 	// A restore by 3.4 also keeps the old cluster's version, but its snapshot record has no members.
 	snapshot := s.log.LastSnapshot()
 	if s.version == "3.4.0" || s.version == "3.5.0" || len(snapshot.Members) == 0 && (snapshot.Index > 0 || s.version < "3.6") {
-		if s.v2, err = s.readV2Store(walDir); err != nil {
+		if s.v2, err = s.readV2Store(); err != nil {
 			return s.unreadable(err)
 		}
 		s.members = s.v2.members
@@ -177,7 +169,7 @@ func (s *source) convert(ctx context.Context, target, logDir string) (Result, er
 	restored, err := restore.Continue(ctx, plan, s.database, restore.Origin{
 		ClusterID: s.log.ClusterID, Index: s.index + indexShift, Term: s.term, Removed: s.members.Removed(), Replay: r.run,
 	})
-	result := Result{Result: restored, Applied: r.applied, Uncommitted: len(s.entries) - r.applied}
+	result := Result{Result: restored, Applied: r.applied, Uncommitted: int(s.last-s.index) - r.applied}
 	if s.v2 != nil {
 		result.DiscardedV2Keys = len(s.v2.keys)
 	}

@@ -5,16 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 )
 
@@ -37,40 +36,27 @@ type v2Store struct {
 	keys map[string]uint64
 }
 
-// v2Node is a key or a directory in a snapshot file.
-type v2Node struct {
-	Path, Value string
-	ExpireTime  time.Time
-	Children    map[string]*v2Node // nil for a key
-}
-
 // readV2Store rebuilds the v2 store as etcd does at its start: from the newest usable snapshot
 // file, and the entries that follow it.
-func (s *source) readV2Store(walDir string) (*v2Store, error) {
+func (s *source) readV2Store() (*v2Store, error) {
 	v, from, snapshotErr := s.newestV2Store()
-	log, err := etcdwal.Read(walDir, from+1)
-	if err != nil {
-		return nil, err
-	}
-	next := from + 1
-	for _, entry := range log.Entries {
-		if entry.GetIndex() != next {
-			break
-		}
-		if r, isV2 := parseV2Request(entry.GetData()); isV2 && entry.GetType() == raftpb.EntryNormal {
-			v.changeKeys(r, next, next <= max(s.index, log.HardState.GetCommit()))
-		}
-		if next <= s.index {
-			if err := v.changeMembers(entry, s.members); err != nil {
-				return nil, fmt.Errorf("entry %d: %w", next, err)
-			}
-		}
-		next++
-	}
-	if next <= s.index+uint64(len(s.entries)) {
+	if next := s.log.FirstMissing(from + 1); next <= s.last {
 		return nil, cmp.Or(snapshotErr, fmt.Errorf("entry %d is in neither a snapshot file nor the WAL", next))
 	}
-	return v, nil
+	err := s.log.ForEach(from+1, func(entry *raftpb.Entry) error {
+		index := entry.GetIndex()
+		if r, isV2 := parseV2Request(entry.GetData()); isV2 && entry.GetType() == raftpb.EntryNormal {
+			v.changeKeys(r, index, index <= max(s.index, s.log.HardState.GetCommit()))
+		}
+		if index > s.index {
+			return nil
+		}
+		if err := v.changeMembers(entry, s.members); err != nil {
+			return fmt.Errorf("entry %d: %w", index, err)
+		}
+		return nil
+	})
+	return v, err
 }
 
 // newestV2Store returns the store in the newest usable snapshot file and its index, or an empty
@@ -80,10 +66,10 @@ func (s *source) newestV2Store() (v *v2Store, index uint64, skipped error) {
 		if snapshot.Index == 0 || snapshot.Index > s.log.LastSnapshot().Index {
 			continue
 		}
-		data, err := snapshot.ReadStore(snapDirOf(s.dir))
-		if err == nil {
-			v, err = parseV2Store(data)
-		}
+		err := snapshot.ReadStore(snapDirOf(s.dir), func(store io.Reader) (err error) {
+			v, err = parseV2Store(store)
+			return err
+		})
 		if err == nil {
 			return v, snapshot.Index, skipped
 		}
@@ -92,21 +78,20 @@ func (s *source) newestV2Store() (v *v2Store, index uint64, skipped error) {
 	return &v2Store{members: &member.List{}, keys: map[string]uint64{}}, 0, skipped
 }
 
-func parseV2Store(data []byte) (*v2Store, error) {
-	var saved struct{ Root *v2Node }
-	if err := json.Unmarshal(data, &saved); err != nil {
+func parseV2Store(store io.Reader) (*v2Store, error) {
+	rows, err := readV2Keys(store)
+	if err != nil {
 		return nil, fmt.Errorf("the v2 store in a snapshot file: %w", err)
 	}
-	v, rows := &v2Store{keys: map[string]uint64{}}, map[string]*v2Node{}
-	saved.Root.collect(rows)
+	v := &v2Store{keys: map[string]uint64{}}
 	var members []member.Member
 	var removed []uint64
 	for key, node := range rows {
 		var err error
 		switch dir := path.Dir(key); {
 		case strings.HasPrefix(key, v2Keys+"/"):
-			if v.keys[key] = never; !node.ExpireTime.IsZero() {
-				v.keys[key] = uint64(node.ExpireTime.UnixNano())
+			if v.keys[key] = never; !node.expireTime.IsZero() {
+				v.keys[key] = uint64(node.expireTime.UnixNano())
 			}
 		case dir == v2Removed:
 			var id uint64
@@ -114,9 +99,9 @@ func parseV2Store(data []byte) (*v2Store, error) {
 			removed = append(removed, id)
 		case path.Dir(dir) == v2Members && path.Base(key) == "raftAttributes":
 			var m member.Member
-			m, err = member.ParseRow([]byte(path.Base(dir)), []byte(node.Value))
+			m, err = member.ParseRow([]byte(path.Base(dir)), []byte(node.value))
 			if published := rows[dir+"/attributes"]; published != nil && err == nil {
-				err = json.Unmarshal([]byte(published.Value), &m)
+				err = json.Unmarshal([]byte(published.value), &m)
 			}
 			members = append(members, m)
 		}
@@ -129,19 +114,6 @@ func parseV2Store(data []byte) (*v2Store, error) {
 	}
 	v.members = member.NewList(members, removed, member.Version{})
 	return v, nil
-}
-
-// collect adds the keys at and below n to rows.
-func (n *v2Node) collect(rows map[string]*v2Node) {
-	if n == nil {
-		return
-	}
-	if n.Children == nil {
-		rows[n.Path] = n
-	}
-	for _, child := range n.Children {
-		child.collect(rows)
-	}
 }
 
 // changeMembers applies an entry that the database contains. A change that is rejected here was

@@ -1,12 +1,11 @@
 package etcdwal
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
-
-	"google.golang.org/protobuf/encoding/protowire"
+	"path/filepath"
 )
 
 // Record types.
@@ -31,15 +30,37 @@ const (
 )
 
 var (
-	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
 	errChecksum   = errors.New("checksum mismatch")
 	errIncomplete = errors.New("it extends past the end of the file")
 	errNoLength   = errors.New("its length is 0, but data follows")
 )
 
 type record struct {
-	kind    uint64
+	kind uint64
+	// payload is valid only during the call that receives the record.
 	payload []byte
+}
+
+// readRecords calls visit with each record of the WAL in dir. It wraps an error of visit in ErrDamaged.
+func readRecords(dir string, visit func(record) error) error {
+	names, err := Segments(dir)
+	if err != nil {
+		return err
+	}
+	d := decoder{visit: visit}
+	for i, name := range names {
+		path := filepath.Join(dir, name)
+		err := readFile(path, func(f *file) error {
+			if err := d.segment(f, i == len(names)-1); err != nil {
+				return fmt.Errorf("%w: %s: %w", ErrDamaged, path, err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // decoder splits consecutive segments into records and verifies their checksums.
@@ -49,20 +70,23 @@ type decoder struct {
 }
 
 // segment visits the records of one segment. Only the last segment may end in a torn write.
-func (d *decoder) segment(data []byte, last bool) error {
-	for offset := 0; !zeros(data[offset:]); {
-		body, next, err := frame(data, offset)
-		var r record
+func (d *decoder) segment(f *file, last bool) error {
+	for offset := int64(0); !f.zeros(span{offset, f.size}); {
+		body, next, err := frame(f, offset)
+		var kind uint64
+		var payload span
 		if err == nil {
-			r, err = d.record(body)
+			kind, payload, err = d.verify(f, body)
 		}
-		if err != nil && last && d.torn(data, offset, next) {
+		if err != nil && last && d.torn(f, offset, next) {
 			return nil
 		}
-		if err == nil && (r.kind != recordChecksum || len(r.payload) > 0) {
-			err = d.visit(r)
+		if err == nil && (kind != recordChecksum || payload.size() > 0) {
+			if data := f.load(payload); f.err == nil {
+				err = d.visit(record{kind, data})
+			}
 		}
-		if err != nil {
+		if err = cmp.Or(err, f.err); err != nil {
 			return fmt.Errorf("the record at offset %d: %w", offset, err)
 		}
 		offset = next
@@ -71,58 +95,58 @@ func (d *decoder) segment(data []byte, last bool) error {
 }
 
 // frame returns the record of the frame at offset, and the offset of the next frame. That is beyond
-// the data if the frame is incomplete.
-func frame(data []byte, offset int) (body []byte, next int, err error) {
+// the file if the frame is incomplete.
+func frame(f *file, offset int64) (body span, next int64, err error) {
 	start := offset + lengthBytes
-	if start > len(data) {
-		return nil, start, errIncomplete
+	if start > f.size {
+		return span{}, start, errIncomplete
 	}
-	length := binary.LittleEndian.Uint64(data[offset:]) & lengthMask
+	length := int64(binary.LittleEndian.Uint64(f.load(span{offset, start})) & lengthMask)
 	switch {
 	case length == 0:
-		return nil, start, errNoLength
-	case length > uint64(len(data)-start):
-		return nil, len(data) + 1, errIncomplete
+		return span{}, start, errNoLength
+	case length > f.size-start:
+		return span{}, f.size + 1, errIncomplete
 	}
-	end := start + int(length)
-	return data[start:end], min(len(data), roundUp(end, lengthBytes)), nil
+	end := start + length
+	return span{start, end}, min(f.size, roundUp(end, lengthBytes)), nil
 }
 
-func roundUp(n, unit int) int { return (n + unit - 1) / unit * unit }
+func roundUp(n, unit int64) int64 { return (n + unit - 1) / unit * unit }
 
-// torn reports whether the invalid frame in data[offset:next] is part of an interrupted write. As in
+// torn reports whether the invalid frame from offset to next is part of an interrupted write. As in
 // etcd, the file must end within the frame, or the frame's part of some sector must be zeros. Unlike
 // etcd, it reports false if the file shows that the frame was once complete, because ignoring the
 // rest would then lose acknowledged writes.
-func (d *decoder) torn(data []byte, offset, next int) bool {
-	start := min(offset+lengthBytes, len(data))
-	noLength := zeros(data[offset:start])
-	missing := noLength || next > len(data)
+func (d *decoder) torn(f *file, offset, next int64) bool {
+	start := min(offset+lengthBytes, f.size)
+	noLength := f.zeros(span{offset, start})
+	missing := noLength || next > f.size
 	for at := start; at < next && !missing; at = roundUp(at+1, sectorBytes) {
-		missing = zeros(data[at:min(next, roundUp(at+1, sectorBytes))])
+		missing = f.zeros(span{at, min(next, roundUp(at+1, sectorBytes))})
 	}
 	// A crash separates a valid record from its length only if a sector ends between them.
-	wrongLength := d.startsWithRecord(data[start:]) && (!noLength || start%sectorBytes != 0)
-	return missing && !wrongLength && !synced(data, start)
+	wrongLength := d.recordBeginsAt(f, start) && (!noLength || start%sectorBytes != 0)
+	return missing && !wrongLength && !synced(f, start)
 }
 
-func (d *decoder) startsWithRecord(data []byte) bool {
-	size := 0
+// recordBeginsAt reports whether the bytes at start are the next record, whatever the frame's length says.
+func (d *decoder) recordBeginsAt(f *file, start int64) bool {
+	end := start
 	for range fieldsMax {
-		_, _, n := protowire.ConsumeField(data[size:])
-		size += max(n, 0)
+		_, _, end = f.field(span{end, f.size})
 	}
-	r, err := (&decoder{sum: d.sum}).record(data[:size])
-	return err == nil && r.kind != 0
+	kind, _, err := (&decoder{sum: d.sum}).verify(f, span{start, end})
+	return err == nil && kind != 0
 }
 
 // synced reports whether the frames from offset on show that etcd synced the file. It does so after
 // each write of entries, which ends with the hard state, and before it writes anything else.
-func synced(data []byte, offset int) bool {
+func synced(f *file, offset int64) bool {
 	var kinds [2]uint64 // of the last two records
-	for offset < len(data) {
-		body, next, err := frame(data, offset)
-		values, invalid := parseFields(body)
+	for offset < f.size {
+		body, next, err := frame(f, offset)
+		values, invalid := f.fields(body)
 		kind := values[kindField].number
 		switch {
 		case err != nil || invalid != nil || kind == 0:
@@ -136,57 +160,20 @@ func synced(data []byte, offset int) bool {
 	return false
 }
 
-// record parses one record and advances the running checksum if the record is valid.
-func (d *decoder) record(data []byte) (record, error) {
-	values, err := parseFields(data)
+// verify parses one record and advances the running checksum if the record is valid.
+func (d *decoder) verify(f *file, body span) (kind uint64, payload span, _ error) {
+	values, err := f.fields(body)
 	if err != nil {
-		return record{}, err
+		return 0, span{}, err
 	}
-	r, stored := record{kind: values[kindField].number, payload: values[payloadField].bytes}, uint32(values[sumField].number)
-	sum := crc32.Update(d.sum, castagnoli, r.payload)
-	if r.kind == recordChecksum && d.sum == 0 { // etcd has purged the earlier segments
+	kind, payload = values[kindField].number, values[payloadField].bytes
+	sum, stored := f.checksum(d.sum, payload), uint32(values[sumField].number)
+	if kind == recordChecksum && d.sum == 0 && payload.size() == 0 { // etcd has purged the earlier segments
 		sum = stored
 	}
 	if sum != stored {
-		return record{}, errChecksum
+		return 0, span{}, errChecksum
 	}
 	d.sum = sum
-	return r, nil
-}
-
-// fieldsMax is the highest field number in a record or a snapshot record.
-const fieldsMax = 3
-
-type field struct {
-	number uint64
-	bytes  []byte
-}
-
-// parseFields returns the fields of a protobuf message by number, up to fieldsMax.
-func parseFields(data []byte) (values [fieldsMax + 1]field, err error) {
-	for len(data) > 0 {
-		number, kind, size := protowire.ConsumeField(data)
-		if size < 0 {
-			return values, protowire.ParseError(size)
-		}
-		_, _, tagSize := protowire.ConsumeTag(data)
-		switch value := data[tagSize:size]; {
-		case number > fieldsMax:
-		case kind == protowire.VarintType:
-			values[number].number, _ = protowire.ConsumeVarint(value)
-		case kind == protowire.BytesType:
-			values[number].bytes, _ = protowire.ConsumeBytes(value)
-		}
-		data = data[size:]
-	}
-	return values, nil
-}
-
-func zeros(data []byte) bool {
-	for _, b := range data {
-		if b != 0 {
-			return false
-		}
-	}
-	return true
+	return kind, payload, nil
 }

@@ -15,7 +15,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -27,23 +26,23 @@ import (
 // ErrDamaged is wrapped by errors for a WAL that is corrupt or incomplete.
 var ErrDamaged = errors.New("the WAL is damaged")
 
-// Log is the content of a WAL.
+// Log describes a WAL. Its entries stay in the files, and ForEach reads them one at a time.
 type Log struct {
 	ClusterID, MemberID uint64
 	// HardState is the last one written. Its commit index can lag, because etcd does not sync it.
 	HardState *raftpb.HardState
 	// Snapshots are the snapshot records, in the order of writing.
 	Snapshots []Snapshot
-	// Entries are in ascending order, without those that a later leader overwrote. There is a gap
-	// where the member received a snapshot.
-	Entries []*raftpb.Entry
 	// Reconfigured are the member IDs in all membership changes, including those that a later leader
-	// overwrote and those below the index given to Read.
+	// overwrote.
 	Reconfigured []uint64
-	// HighestIndex is the highest index of any entry in the files, including those that Entries omits.
+	// HighestIndex is the highest index of any entry in the files, including overwritten ones.
 	HighestIndex uint64
 
-	from uint64
+	dir string
+	// runs are the entries that were not overwritten, in ascending order. entryRecords counts all entries.
+	runs         []run
+	entryRecords uint64
 }
 
 // Snapshot records that a database covered the log up to Index.
@@ -53,24 +52,13 @@ type Snapshot struct {
 	Members []uint64
 }
 
-// Read returns the WAL in dir, omitting the entries below index from. It ignores a last write that
-// a crash tore, because etcd never acknowledged it. The error matches fs.ErrNotExist if dir
-// has no segments, and ErrDamaged for any other invalid record.
-func Read(dir string, from uint64) (*Log, error) {
-	names, err := Segments(dir)
-	if err != nil {
+// Read verifies and describes the WAL in dir. It ignores a last write that a crash tore, because
+// etcd never acknowledged it. The error matches fs.ErrNotExist if dir has no segments, and
+// ErrDamaged for any other invalid record.
+func Read(dir string) (*Log, error) {
+	log := &Log{HardState: &raftpb.HardState{}, dir: dir}
+	if err := readRecords(dir, log.add); err != nil {
 		return nil, err
-	}
-	log := &Log{HardState: &raftpb.HardState{}, from: from}
-	records := decoder{visit: log.add}
-	for i, name := range names {
-		data, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			return nil, err
-		}
-		if err := records.segment(data, i == len(names)-1); err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, filepath.Join(dir, name), err)
-		}
 	}
 	if log.MemberID == 0 {
 		return nil, fmt.Errorf("%w: %s has no member ID", ErrDamaged, dir)
@@ -103,10 +91,7 @@ func (l *Log) Term(index uint64) (uint64, bool) {
 			return snapshot.Term, true
 		}
 	}
-	if rest := l.From(index); len(rest) > 0 && rest[0].GetIndex() == index {
-		return rest[0].GetTerm(), true
-	}
-	return 0, false
+	return l.entryTerm(index)
 }
 
 // LastSnapshot returns the newest snapshot record that the commit index has reached. etcd ignores a
@@ -119,17 +104,6 @@ func (l *Log) LastSnapshot() (last Snapshot) {
 	}
 	return last
 }
-
-// From returns the entries at or above index.
-func (l *Log) From(index uint64) []*raftpb.Entry {
-	at := len(l.Entries)
-	for at > 0 && l.Entries[at-1].GetIndex() >= index {
-		at--
-	}
-	return l.Entries[at:]
-}
-
-func (l *Log) truncate(index uint64) { l.Entries = l.Entries[:len(l.Entries)-len(l.From(index))] }
 
 // errWrongType reports a corrupt record type, which the checksum does not cover.
 var errWrongType = errors.New("the payload does not match the record's type")
@@ -185,28 +159,24 @@ func (l *Log) addEntry(payload []byte) error {
 		}
 		l.Reconfigured = append(l.Reconfigured, change.GetNodeId())
 	}
-	l.truncate(entry.GetIndex())
-	if entry.GetIndex() >= l.from {
-		l.Entries = append(l.Entries, entry)
-	}
+	l.appendEntry(entry.GetIndex(), entry.GetTerm())
 	return nil
 }
 
 func (l *Log) addSnapshot(payload []byte) error {
 	const indexField, termField, membersField = 1, 2, 3
-	values, err := parseFields(payload)
+	message := inMemory(payload)
+	values, err := message.fields(span{0, message.size})
 	if err != nil {
 		return err
 	}
 	conf := &raftpb.ConfState{}
-	if err := proto.Unmarshal(values[membersField].bytes, conf); err != nil {
+	if err := proto.Unmarshal(message.load(values[membersField].bytes), conf); err != nil {
 		return err
 	}
 	snapshot := Snapshot{Index: values[indexField].number, Term: values[termField].number, Members: slices.Concat(conf.GetVoters(), conf.GetLearners())}
 	// A snapshot is committed, so an entry that conflicts with it never will be, nor any after it.
-	if slices.ContainsFunc(l.From(snapshot.Index), func(e *raftpb.Entry) bool {
-		return e.GetIndex() == snapshot.Index && e.GetTerm() != snapshot.Term
-	}) {
+	if term, found := l.entryTerm(snapshot.Index); found && term != snapshot.Term {
 		l.truncate(snapshot.Index)
 	}
 	l.Snapshots = append(l.Snapshots, snapshot)

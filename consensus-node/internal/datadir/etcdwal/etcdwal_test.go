@@ -2,15 +2,18 @@ package etcdwal_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal/etcdwaltest"
@@ -19,14 +22,15 @@ import (
 // read returns the entries of a WAL as "index/term".
 func read(dir string, w *etcdwaltest.WAL, from uint64) (entries []string, err error) {
 	w.Write(dir)
-	log, err := etcdwal.Read(dir, from)
+	log, err := etcdwal.Read(dir)
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range log.Entries {
+	err = log.ForEach(from, func(e *raftpb.Entry) error {
 		entries = append(entries, fmt.Sprintf("%d/%d", e.GetIndex(), e.GetTerm()))
-	}
-	return entries, nil
+		return nil
+	})
+	return entries, err
 }
 
 func TestEntries(t *testing.T) {
@@ -42,6 +46,10 @@ func TestEntries(t *testing.T) {
 		"first segment purged":     {purged, 0, []string{"4/1"}},
 		"overwritten":              {three().Entry(2, 2, nil), 0, []string{"1/1", "2/2"}},
 		"overwritten from below":   {three().Entry(2, 2, nil), 3, nil},
+		"written again":            {three().Entry(2, 1, nil).Entry(3, 1, nil), 0, []string{"1/1", "2/1", "3/1"}},
+		"overwritten twice":        {three().Entry(3, 2, nil).Entry(2, 3, nil), 0, []string{"1/1", "2/3"}},
+		"received snapshot":        {three().Snapshot(8, 2).Entry(9, 2, nil), 3, []string{"3/1", "9/2"}},
+		"larger than the buffer":   {three().Entry(4, 1, value(300_000)).Entry(5, 1, nil), 4, []string{"4/1", "5/1"}},
 		"own snapshot":             {three().Snapshot(2, 1), 2, []string{"2/1", "3/1"}},
 		"snapshot of another term": {three().Snapshot(2, 2), 2, nil},
 	} {
@@ -52,7 +60,7 @@ func TestEntries(t *testing.T) {
 }
 
 func TestNoSegments(t *testing.T) {
-	_, err := etcdwal.Read(t.TempDir(), 0)
+	_, err := etcdwal.Read(t.TempDir())
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
@@ -91,7 +99,7 @@ func TestTornWriteIsIgnored(t *testing.T) {
 		w.Entry(2, 1, value(3000)).Entry(3, 1, nil).State(1, 1)
 		for name, data := range tears(w.Segments[0], offset) {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "0.wal"), data, 0o600))
-			log, err := etcdwal.Read(dir, 0)
+			log, err := etcdwal.Read(dir)
 			require.NoError(t, err, "%s, offset %d", name, offset)
 			require.EqualValues(t, 1, log.HighestIndex, name)
 		}
@@ -121,5 +129,27 @@ func TestFlippedBitNeverLosesAnEntry(t *testing.T) {
 			require.Equal(t, []string{"1/1", "2/1"}, got, "byte %d, bit %d", bit/8, bit%8)
 		}
 		w.Segments[0][bit/8] ^= 1 << (bit % 8)
+	}
+}
+
+// etcd preallocates each segment, and a corrupt length can cover all of it.
+func TestAllocationsDoNotDependOnTheFile(t *testing.T) {
+	const segmentBytes = 64_000_000
+	w := etcdwaltest.New(t).Entry(1, 1, nil).State(1, 1)
+	valid := w.Segments[0]
+	longFrame := binary.LittleEndian.AppendUint64(slices.Clone(valid), segmentBytes/2)
+	const entryWithPayload = "\x08\x02\x1a"
+	longPayload := binary.AppendUvarint(append(slices.Clone(longFrame), entryWithPayload...), segmentBytes/2-7)
+	for name, data := range map[string][]byte{"valid": valid, "long frame": longFrame, "long payload": longPayload} {
+		path := filepath.Join(t.TempDir(), "0.wal")
+		require.NoError(t, os.WriteFile(path, data, 0o600))
+		require.NoError(t, os.Truncate(path, segmentBytes))
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		log, err := etcdwal.Read(filepath.Dir(path))
+		runtime.ReadMemStats(&after)
+		require.NoError(t, err, name)
+		require.EqualValues(t, 1, log.HighestIndex, name)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20), name)
 	}
 }
