@@ -81,7 +81,7 @@ func (d Dir) Check(name string) error {
 	if _, err := d.logFS().List(d.LogDir()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return failure.Wrap(failure.Config, "the raft log in "+cmp.Or(d.WALDir, d.Path)+remedy, err)
 	}
-	if err := d.checkWALDir(); err != nil {
+	if err := cmp.Or(d.checkEtcdutlLog(), d.checkWALDir()); err != nil {
 		return err
 	}
 	if err := restore.CheckNotInterrupted(d.Path); err != nil || d.HasLog() {
@@ -136,7 +136,10 @@ func (d Dir) openError(part string, err error) error {
 	case errors.Is(err, fs.ErrPermission):
 		return failure.Wrap(failure.Config, fmt.Sprintf("the %s in %s cannot be opened: fix the permissions or choose another --data-dir", part, d.Path), err)
 	case errors.Is(err, store.ErrForeign):
-		return refuse(`the database in %s was not written by Holdfast: save a snapshot from the running etcd and use "holdfast snapshot restore"`, d.Path)
+		return refuse("the database in %s was not written by Holdfast, but the log in %s was: if etcdutl has restored "+
+			"the database, that log is from before the restore, so move its files elsewhere and put those of %s in "+
+			`their place; otherwise save a snapshot from the running etcd and use "holdfast snapshot restore"`,
+			d.Path, d.LogDir(), logElsewhere)
 	case errors.Is(err, store.ErrCorrupt):
 		return failure.Wrap(failure.Storage, "refusing to start", fmt.Errorf("%w; %s", err, rebuildHint))
 	case errors.As(err, &damage):

@@ -107,6 +107,9 @@ func (d *Disk) openStore(options store.Options) (err error) {
 	if err := d.dir.checkEtcdVisit(d.State.Snapshot.Index == 0, options.Logger); err != nil {
 		return err
 	}
+	if err := d.checkRestoredLog(); err != nil {
+		return err
+	}
 	if d.Store, err = store.Open(d.dir.DatabasePath(), options); err == nil {
 		d.dir.pin(d.dir.DatabasePath()) // only now: opening it for writing can give it another identity on an overlay
 		err = d.Store.Damage()
@@ -144,10 +147,12 @@ func (d *Disk) adoptSnapshot() error {
 	return raftnode.RemoveIncoming(snapDir)
 }
 
+// bootstrapTerm is the term of a new or restored member until its first election.
+const bootstrapTerm = 1
+
 // BeforeFirstElection reports whether the member had written the first entries of a new cluster when
 // Open returned, or was about to, and had seen no later term. It can be true after a restore too.
 func (d *Disk) BeforeFirstElection() bool {
-	const bootstrapTerm = 1
 	return len(d.Bootstrap) > 0 || d.State.HardState.GetTerm() == bootstrapTerm
 }
 

@@ -58,6 +58,9 @@ func (d Dir) checkWALDir() error {
 	if d.WALDir == "" || sameDir(own, d.WALDir) || !wal.Exists(d.logFS(), own) {
 		return nil
 	}
+	if _, restored := d.readRestored(); restored && d.HasLog() {
+		return d.errOldLog(own)
+	}
 	return refuse("--wal-dir is %s, but this member's raft log is in %s: remove the flag, or move the log's files to an empty --wal-dir",
 		d.WALDir, own)
 }

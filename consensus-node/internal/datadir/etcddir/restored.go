@@ -53,10 +53,28 @@ func (p InPlace) Pending() bool {
 	if !slices.Equal(segments, []string{firstSegment}) || !exists(snapDirOf(p.Dir)) || wal.Exists(vfs.OS{}, p.logDir()) || wal.Exists(vfs.OS{}, logDirOf(p.Dir)) {
 		return false
 	}
-	// etcdutl writes one entry of term 1 for each member, and a snapshot record that covers them. An
-	// election raises the term.
 	log, err := etcdwal.Read(p.etcdWAL())
-	return err == nil && log.HighestIndex > 0 && log.HardState.GetTerm() == 1 && log.LastSnapshot().Index == log.HighestIndex
+	return err == nil && writtenByEtcdutl(log)
+}
+
+// writtenByEtcdutl reports whether a WAL is as a restore leaves it: one entry of term 1 for each member,
+// and a snapshot record that covers them. An election raises the term.
+func writtenByEtcdutl(log *etcdwal.Log) bool {
+	return log.HighestIndex > 0 && log.HardState.GetTerm() == 1 && log.LastSnapshot().Index == log.HighestIndex
+}
+
+// JustRestored reports whether a data directory has the database and the WAL that etcdutl wrote
+// without --wal-dir, whatever else it has.
+func JustRestored(dir string) bool {
+	s := &source{dir: dir}
+	if segments, _ := etcdwal.Segments(walDirOf(dir)); !slices.Equal(segments, []string{firstSegment}) {
+		return false
+	}
+	if s.readLog(walDirOf(dir)) != nil || !writtenByEtcdutl(s.log) || s.openDatabase("db") != nil {
+		return false
+	}
+	defer s.close()
+	return s.index == s.log.HighestIndex
 }
 
 // Convert turns a Pending directory into a Holdfast data directory. It changes none of etcd's files

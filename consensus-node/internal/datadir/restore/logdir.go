@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -44,4 +46,22 @@ func (p Plan) etcdWALDir(half string) string {
 		return filepath.Join(half, "wal")
 	}
 	return p.logDir(half)
+}
+
+// logRecordName is the file in the member directory with the incarnation of a log in Plan.LogDir, in
+// decimal. The logs of two restores are otherwise alike.
+const logRecordName = "restored-log"
+
+func (p Plan) recordLog(half string, log wal.Metadata) error {
+	if p.LogDir == "" {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(half, logRecordName), strconv.AppendUint(nil, log.Incarnation, 10), 0o600)
+}
+
+// WroteOtherLog reports whether the restore of a data directory is known to have written another log than this one.
+func WroteOtherLog(dir string, log wal.Metadata) bool {
+	text, _ := os.ReadFile(filepath.Join(dir, "member", logRecordName))
+	incarnation, err := strconv.ParseUint(string(text), 10, 64)
+	return err == nil && incarnation != log.Incarnation
 }

@@ -192,7 +192,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	if err != nil {
 		return Result{}, err
 	}
-	if err = createLog(p, p.logDir(half), c, tail); err == nil {
+	if err = createLog(p, half, c, tail); err == nil {
 		err = etcdwal.WritePlaceholder(p.etcdWALDir(half))
 	}
 	if err != nil {
@@ -258,10 +258,13 @@ func damaged(p Plan, err error) error {
 	return failure.Wrap(failure.Config, "snapshot "+p.Snapshot+" is damaged, save it again", err)
 }
 
+// replayBytesMax limits the replayed changes that wait in memory for a commit.
+const replayBytesMax = 8 << 20
+
 // load loads the database as a node does at startup, replays the origin's log if there is one, and
 // returns the resulting state and the quota that it needs.
 func load(ctx context.Context, p Plan, database string) (view *apply.View, tail Tail, quotaNeeded int64, err error) {
-	s, err := store.Open(database, store.Options{})
+	s, err := store.Open(database, store.Options{CommitBytes: replayBytesMax / 2, MaxPendingBytes: replayBytesMax})
 	if err != nil {
 		return nil, Tail{}, 0, written(p, err)
 	}
@@ -277,10 +280,12 @@ func load(ctx context.Context, p Plan, database string) (view *apply.View, tail 
 }
 
 // createLog creates a log that starts at the database's consistent index and continues with tail.
-func createLog(p Plan, dir string, c *conversion, tail Tail) error {
-	log, err := wal.Create(vfs.OS{}, dir, wal.Metadata{
-		ClusterID: c.clusterID(), NodeID: p.Self, Incarnation: uint64(host.Now().UnixNano()),
-	}, p.Log)
+func createLog(p Plan, half string, c *conversion, tail Tail) error {
+	metadata := wal.Metadata{ClusterID: c.clusterID(), NodeID: p.Self, Incarnation: uint64(host.Now().UnixNano())}
+	if err := p.recordLog(half, metadata); err != nil {
+		return err
+	}
+	log, err := wal.Create(vfs.OS{}, p.logDir(half), metadata, p.Log)
 	if err != nil {
 		return err
 	}
