@@ -67,7 +67,8 @@ func (d Dir) disowned(cause string) error {
 		"this member once with --force-new-cluster. To return with its earlier data, put that in place of these "+
 		`files. To return without, run "etcdctl member remove" and "etcdctl member add" on the running cluster, `+
 		"give this member the printed settings, including --initial-cluster-state=existing, and only then move "+
-		"these files away and start it", cause, paths)
+		"these files away and start it. If it has never lost its data, stop the members of that cluster, "+
+		"delete %s and start it", cause, paths, d.disownedPath())
 }
 
 func (d Dir) rejection(cause string) error {

@@ -3,7 +3,6 @@ package peers
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"google.golang.org/grpc"
 
@@ -11,18 +10,6 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
-
-// side is a member's answer to Inspect, with its member list.
-type side struct {
-	*peerv1.InspectResponse
-	members []member.Member
-	// token is the --initial-cluster-token with which the member runs, or "" if it is unknown.
-	token string
-}
-
-func sideOf(described *peerv1.InspectResponse, topology *consensusv1.Topology) side {
-	return side{InspectResponse: described, members: MembersOf(topology)}
-}
 
 // MembersOf returns the member list of a topology.
 func MembersOf(topology *consensusv1.Topology) (members []member.Member) {
@@ -34,33 +21,9 @@ func MembersOf(topology *consensusv1.Topology) (members []member.Member) {
 	return members
 }
 
-// claimed returns the ID that the process stray has in the list of cluster, if it is a member of that cluster
-// which has lost its data and begun a generation of its own. Otherwise it returns 0. The two must be of
-// different generations.
-func claimed(cluster, stray side) uint64 {
-	own := slices.IndexFunc(stray.members, func(m member.Member) bool { return m.ID == stray.GetMemberId() })
-	switch {
-	case own < 0, stray.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY, stray.GetGeneration() == 0:
-		return 0
-	case cluster.GetPredecessor() == stray.GetGeneration(): // the cluster got its data from the stray's
-		return 0
-	case len(stray.members) >= len(cluster.members): // it may be a deliberate successor; two never stop each other
-		return 0
-	}
-	self, sameCluster := stray.members[own], cluster.GetClusterId() == stray.GetClusterId()
-	// The stray's IDs derive from its token. A restore can give the cluster other IDs than its members' flags do.
-	sameToken := sameCluster || cluster.token != "" && member.InitialID(self.PeerURLs, cluster.token) == self.ID
-	for _, m := range cluster.members {
-		// URLs are compared as text, because a stale name can resolve to any address.
-		atAddress := slices.ContainsFunc(m.PeerURLs, func(url string) bool { return slices.Contains(self.PeerURLs, url) })
-		// A cluster that was started empty around the stray has no claim to it. An added member has no name yet.
-		sameName := m.Name == self.Name && (m.HasRun() || cluster.GetOrigin() == peerv1.Origin_ORIGIN_RESTORED) ||
-			sameCluster && (m.Name == self.Name || m.Name == "")
-		if atAddress && sameName && (sameToken || m.ID == self.ID) {
-			return m.ID
-		}
-	}
-	return 0
+func (p *Prober) ownSide() side {
+	described, list := p.Reconciler.Describe(), p.Reconciler.Tracker.Views.Members()
+	return side{InspectResponse: described, members: list.Members(), changes: list.Changes(), token: p.Token}
 }
 
 // settleClaim stops whichever of this member and another generation's member at url is claimed by the other's
@@ -92,12 +55,17 @@ func (c Client) claim(ctx context.Context, url string, claim *peerv1.Claim) {
 	})
 }
 
-// Claimed makes Run stop this member, if the claim is about its generation and that has started empty. Data that
-// an earlier release began is exempt, because it may have been in use beside the other cluster for any time.
+// Claimed makes Run stop this member, if the claim is about its generation and its own data agrees. It
+// checks that itself, because a leader of release 0.8 also claims members that have lost nothing. Data that
+// 0.7 or an earlier release began is exempt, because it may have been in use beside the other cluster for any time.
 func (p *Prober) Claimed(claim *peerv1.Claim) {
-	own := p.Reconciler.Describe()
-	if own.GetOrigin() != peerv1.Origin_ORIGIN_EMPTY || own.GetGeneration() == 0 ||
-		own.GetGeneration() != claim.GetGeneration() || !p.Reconciler.Tracker.Dir.Founded() {
+	t := p.Reconciler.Tracker
+	// While the log is replayed, the member list and the revision are those of an earlier time.
+	if state := t.Views.State(); state == nil || state.Index < t.Disk.State.HardState.GetCommit() {
+		return
+	}
+	own := p.ownSide()
+	if own.GetGeneration() != claim.GetGeneration() || !mayGiveWay(own, claim.GetLeader()) || !t.Dir.Founded() {
 		return
 	}
 	select {

@@ -19,7 +19,8 @@ type Findings struct {
 	// Conflict describes a fork: another cluster or generation that clients may take for this one.
 	Conflict string
 	// Outnumbered means that forks with a leader run on at least as many of the listed peers as this
-	// member's generation. Of two clusters that take writes, at least one is outnumbered.
+	// member's generation, or that one of them has removed this member. Of two clusters that take writes,
+	// at least one is outnumbered.
 	Outnumbered bool
 	// Stranger is a warning about an address at which an unrelated cluster answers.
 	Stranger string
@@ -50,6 +51,9 @@ type answer struct {
 	theirs *peerv1.InspectResponse
 	// incomplete is set if a process that was asked neither answered nor refused the connection.
 	incomplete bool
+	// removedUs means that their cluster has removed the members of this one; see beganAgain. defers means
+	// the reverse, and that they report themselves as outnumbered, which release 0.8 may not.
+	removedUs, defers bool
 }
 
 func (p *Prober) ask(ctx context.Context, to target) answer {
@@ -72,7 +76,10 @@ func (p *Prober) ask(ctx context.Context, to target) answer {
 	if err != nil {
 		return answer{incomplete: true}
 	}
-	p.settleClaim(ctx, to.url, side{own, list.Members(), p.Token}, sideOf(theirs, topology))
+	ownSide, theirSide := p.ownSide(), sideOf(theirs, topology)
+	p.settleClaim(ctx, to.url, ownSide, theirSide)
+	got.removedUs = beganAgain(ownSide, theirSide)
+	got.defers = beganAgain(theirSide, ownSide) && topology.GetOutnumbered()
 	if got.theirs, got.relation = theirs, unrelated; !isFork(ctx, to, self, own, theirs, topology) {
 		return got
 	}
@@ -138,6 +145,7 @@ func beganFromTheirs(own, theirs *peerv1.InspectResponse) bool {
 
 func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings) {
 	led := map[uint64]bool{} // the members of forks that have a leader
+	removed, contested := false, false
 	for _, url := range slices.Sorted(maps.Keys(table)) {
 		if o := table[url]; o.relation == fork {
 			if f.Conflict == "" {
@@ -145,6 +153,7 @@ func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings)
 			}
 			if o.theirs.GetLeader() != 0 {
 				led[o.theirs.GetMemberId()] = true
+				removed, contested = removed || o.removedUs, contested || !o.defers
 			}
 		} else if o.relation == unrelated {
 			f.Stranger = cmp.Or(f.Stranger, o.warning())
@@ -156,7 +165,7 @@ func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings)
 			own++
 		}
 	}
-	f.Outnumbered = len(led) > 0 && len(led) >= own
+	f.Outnumbered = removed || contested && len(led) >= own
 	return f
 }
 
