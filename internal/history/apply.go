@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 
@@ -67,7 +68,12 @@ func (p *Plan) Grouped(ctx context.Context, o Outcome) bool {
 
 // Apply makes the plan's writes, one transaction at a time so that other clients are not held up. The outcome
 // is valid after an error too, although the last transaction may then have taken effect without being counted.
+//
+// It returns ErrNoMatch, wrapped, for a plan to which no key was added.
 func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error) {
+	if p.compared == 0 {
+		return Outcome{}, fmt.Errorf("%w the revision and the prefix", ErrNoMatch)
+	}
 	w := &writer{cluster: p.cluster, options: options, opsMax: txnOpsMax, task: silent{}, planned: p.Counts.Writes()}
 	if p.label.GetReverts() != 0 || p.label.GetReturnsTo() != 0 {
 		w.label = p.label

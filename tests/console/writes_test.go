@@ -206,6 +206,7 @@ func TestUndo(t *testing.T) {
 		require.Equal(t, []string{"/t/deleted=1", "/t/updated=1"}, w.values(t, "/t/"))
 		require.Equal(t, "restored 0, deleted 0, unchanged 3, skipped []", w.undo(t, http.MethodPost, revision))
 		w.undo(t, http.MethodPost, revision+1)
+		require.Contains(t, w.undo(t, http.MethodPost, fmt.Sprint(revision, "&prefix=", id("/typo/"))), "no key matches")
 		require.Equal(t, before, w.values(t, "/t/"))
 	})
 

@@ -68,8 +68,57 @@ func TestKeysThatAreLeftOutAreReported(t *testing.T) {
 		require.Contains(t, s.run(success, "backup", "restore", "--from", bucket, "--prefix=/app/"),
 			fmt.Sprintf("skip %q (it has or had a lease)\nskip %q (it has a new lease)\n", lock, "/app/moved"))
 
-		require.Contains(t, s.run(success, "backup", "restore", "--from", bucket, "--prefix=/typo/"), "no key matches")
-		require.Contains(t, s.run(success, "undo", "--prefix=/typo/", "--since=2", "--yes"), "No key matches")
 		require.Contains(t, s.run(success, "undo", "--prefix=/app/", "--since", s.revision()), "already in that state")
+	})
+}
+
+func TestAnUndoOfKeysThatNeverExistedFails(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		bucket := t.TempDir()
+		s.backUp(bucket, func() {
+			s.put("/app/a", "1")
+			s.put("/app/a", "2")
+		})
+		want := s.contents()
+		for _, mode := range []string{"--yes", "--dry-run"} {
+			for _, s := range []store{s.with(mode), s.with(mode, "--from", bucket)} {
+				require.Contains(t, s.run(failed, "undo", "--prefix=/ap/", "--since=2"), "no key matches")
+				require.Contains(t, s.run(failed, "undo", "/app/", "--since=2"), "use --prefix")
+				s.run(failed, "undo", "3", "--prefix=/ap/")
+				s.run(failed, "undo", "last", "--prefix=/ap/")
+			}
+			restore := s.with(mode, "--from", bucket, "--prefix=/ap/")
+			for _, flags := range [][]string{nil, {"--to-prefix=/copy/"}, {"--to-prefix=/app/", "--delete-extra"}} {
+				require.Contains(t, restore.with(flags...).run(failed, "backup", "restore"), "no key matches")
+			}
+		}
+		s.compact(s.revision())
+		s.run(failed, "undo", "--prefix=/ap/", "--since=3", "--yes")
+		require.Equal(t, want, s.contents())
+	})
+}
+
+// The keys exist neither at the revision nor after the first run, like those of a mistyped prefix.
+func TestAnUndoThatOnlyDeletesCanBeRepeated(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := standalone(t)
+		bucket := t.TempDir()
+		s.backUp(bucket, func() {
+			s.put("/other", "1")
+			s.put("/app/new", "1")
+		})
+		undo := s.with("--since=2", "--yes")
+		require.Contains(t, undo.run(success, "undo", "--prefix=/app/"), "Changed 1 key")
+		require.Contains(t, undo.run(success, "undo", "--prefix=/app/"), "already in that state")
+		undo.run(success, "undo", "/app/new")
+
+		s.put("/later", "1") // only the cluster knows this key
+		for range 2 {
+			undo.run(success, "undo", "/later", "--from", bucket)
+			s.run(success, "backup", "restore", "--from", bucket, "--prefix=/later")
+		}
+		s.compact(s.put("/other", "2")) // now only the backup knows /app/new
+		s.run(success, "backup", "restore", "--from", bucket, "--prefix=/app/", "--revision=2", "--delete-extra")
 	})
 }

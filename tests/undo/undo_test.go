@@ -84,8 +84,8 @@ func TestOneKey(t *testing.T) {
 		s.do(clientv3.OpPut("/app/a", "new"), clientv3.OpPut("/app/ab", "new"))
 		require.Contains(t, s.run(success, "undo", "/app/a", "--since", then, "--yes"), fmt.Sprintf("Returning /app/a to revision %d.", then))
 		require.Equal(t, map[string]string{"/app/a": "old", "/app/ab": "new"}, s.contents())
-		for _, command := range []string{"history", "diff", "undo"} {
-			require.Contains(t, s.run(success, command, "/app/", "--since", then), "use --prefix", command)
+		for command, code := range map[string]int{"history": success, "diff": success, "undo": failed} {
+			require.Contains(t, s.run(code, command, "/app/", "--since", then), "use --prefix", command)
 			require.NotContains(t, s.run(success, command, "/app/a", "--since", then), "use --prefix", command)
 		}
 	})

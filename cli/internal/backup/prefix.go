@@ -29,6 +29,10 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if r.includeLeased {
 		options.Leases = history.IncludeLeases
 	}
+	matched := false
+	options.Inspect = func(_ history.Action, d history.Difference) {
+		matched = matched || d.Then != nil || r.toPrefix == "" // the keys under --to-prefix say nothing about --prefix
+	}
 	cluster := client.History(c.Logger, r.timeout)
 	plan := history.NewPlan(cluster, options)
 	defer plan.Close()
@@ -43,7 +47,21 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if err != nil {
 		return err
 	}
-	unproved := r.prove(ctx, cluster, replayer, result)
+	source := replay.Source{Replayer: replayer, Timeline: result.Timeline, TempDir: *r.tempDir}
+	timeline, err := source.Open(ctx, history.When{Revision: result.Revision})
+	if err == nil && !matched {
+		err = cluster.CheckExisted(ctx, history.Prefix(r.prefix), timeline, result.Revision)
+	}
+	unproved := err
+	switch {
+	case err == nil:
+		unproved = r.prove(ctx, cluster, timeline, result.Revision)
+	case errors.Is(err, history.ErrNoMatch):
+		return fmt.Errorf("nothing was changed: %w --prefix %q, at revision %d or since",
+			err, r.prefix, result.Revision)
+	case !matched:
+		return err
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -53,7 +71,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	} else {
 		warnUnproved(c.Stderr, unproved)
 		err = r.confirm(ctx, c, result.ClusterID, now.ClusterID, plan.Counts[history.Delete], unproved)
-		if err == nil {
+		if err == nil && plan.Counts.Writes() > 0 {
 			err = apply(ctx, plan)
 		}
 	}
@@ -63,9 +81,6 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	if err := listSkipped(c.Stdout, plan); err != nil {
 		return err
 	}
-	if plan.Counts == (history.Counts{}) {
-		fmt.Fprintf(c.Stderr, "Warning: no key matches --prefix %q, in the backup or in the cluster.\n", r.prefix)
-	}
 	err = r.summarize(c.Stdout, result, plan.Counts)
 	if !r.dryRun && plan.Counts.Writes() > 0 {
 		client.ReportChanged(c.Stderr)
@@ -74,19 +89,13 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 }
 
 // prove returns an error unless the restored point belongs to the cluster's history, by the rules of "undo".
-func (r *restoreFlags) prove(ctx context.Context, cluster *history.Cluster, replayer *replay.Replayer,
-	result replay.Result,
+func (r *restoreFlags) prove(ctx context.Context, cluster *history.Cluster, timeline history.Timeline, revision int64,
 ) error {
-	source := replay.Source{Replayer: replayer, Timeline: result.Timeline, TempDir: *r.tempDir}
-	timeline, err := source.Open(ctx, history.When{Revision: result.Revision})
-	if err != nil {
-		return err
-	}
 	keys := history.Prefix(cmp.Or(r.toPrefix, r.prefix))
-	if err := cluster.Prove(ctx, timeline, keys, result.Revision); err != nil {
+	if err := cluster.Prove(ctx, timeline, keys, revision); err != nil {
 		return err
 	}
-	return cluster.ProveTime(ctx, timeline, keys, history.Point{Revision: result.Revision, Time: r.target.Time})
+	return cluster.ProveTime(ctx, timeline, keys, history.Point{Revision: revision, Time: r.target.Time})
 }
 
 // warnUnproved names the difference between the histories. It is no error, because copying a prefix into another

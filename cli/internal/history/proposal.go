@@ -112,8 +112,6 @@ func (p *proposal) preview(all bool) error {
 	case counts.Writes() > 0:
 		fmt.Fprintf(out, "The undo %s %s.\n", verb, enumerate(term{"restore", counts[history.Recreate]}, term{"revert", counts[history.Revert]},
 			term{"delete", counts[history.Delete]}, term{"skip", counts.Skips()}))
-	case counts == history.Counts{}:
-		fmt.Fprintln(out, "No key matches, either then or now. Check the key or --prefix.")
 	case counts.Skips() == 0:
 		fmt.Fprintln(out, "There is nothing to undo: the keys are already in that state.")
 	}

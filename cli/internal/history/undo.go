@@ -117,7 +117,14 @@ func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys access.
 			return err
 		}
 		if p.plan.Counts == (history.Counts{}) {
-			u.hintAtPrefix(p.Console)
+			switch err := p.cluster.CheckExisted(ctx, keys, source, p.needs); {
+			case errors.Is(err, history.ErrNoMatch):
+				u.hintAtPrefix(p.Console)
+				return fmt.Errorf("nothing was changed: %w %s, at revision %d or since; check the key or --prefix",
+					err, showKey([]byte(name)), p.needs)
+			case err != nil:
+				return err
+			}
 		}
 		switch {
 		case since.WholeSecond:
