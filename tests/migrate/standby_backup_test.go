@@ -3,6 +3,8 @@ package migrate
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,17 +14,22 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
+const takeover = time.Second
+
+func backUpInto(t *testing.T, bucket string, site *side, flags ...string) *process {
+	t.Helper()
+	return startProgram(t, "holdfast", append([]string{
+		"backup", "run", "--endpoints", site.Endpoints()[0], "--to", bucket,
+		"--flush-interval=50ms", "--snapshot-interval=500ms", fmt.Sprint("--takeover-timeout=", takeover),
+	}, flags...)...)
+}
+
 // handOverBucket promotes a standby while both sites run a backup into one bucket.
 func handOverBucket(t *testing.T, m *migration, force bool) {
 	t.Helper()
-	const takeover = time.Second
 	bucket := t.TempDir()
-	backUp := func(site *side) *process {
-		return startProgram(t, "holdfast", "backup", "run", "--endpoints", site.Endpoints()[0], "--to", bucket,
-			"--flush-interval=50ms", "--snapshot-interval=500ms", fmt.Sprint("--takeover-timeout=", takeover))
-	}
 	m.source.put(t, "key", "old", 0)
-	old := backUp(m.source)
+	old := backUpInto(t, bucket, m.source)
 	old.Await(t, "stored a snapshot")
 	m.runStandby(t)
 	if force {
@@ -32,7 +39,7 @@ func handOverBucket(t *testing.T, m *migration, force bool) {
 	}
 	revision := m.target.put(t, "key", "new", 0)
 	m.target.compact(t, revision) // no value is left that both sites have had
-	promoted := backUp(m.target)
+	promoted := backUpInto(t, bucket, m.target)
 	promoted.Await(t, "stored a snapshot")
 	old.Await(t, "standing by")
 
@@ -42,6 +49,97 @@ func handOverBucket(t *testing.T, m *migration, force bool) {
 	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket, "--timeline=2",
 		"--output", filepath.Join(t.TempDir(), "db"))
 	require.Contains(t, restore.succeeds(t), fmt.Sprint("Restored revision ", revision, " "))
+}
+
+// takeBucketBack stops the primary's backup until that of its standby has taken the bucket, and starts it again.
+func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *process), flags ...string) {
+	t.Helper()
+	bucket := t.TempDir()
+	m.source.put(t, "shared", "", 0)
+	first := backUpInto(t, bucket, m.source)
+	first.Await(t, "stored a snapshot")
+	standbyRun := m.runStandby(t)
+	standby := backUpInto(t, bucket, m.target, flags...)
+	first.stop(t)
+	standby.Await(t, "stored a snapshot")
+	meanwhile(standbyRun)
+
+	primary := backUpInto(t, bucket, m.source)
+	primary.Await(t, "stored a snapshot")
+	standby.Await(t, "standing by")
+	revision := m.source.put(t, "key", "last", 0)
+	standby.stop(t)
+	primary.stop(t)
+	require.NotContains(t, primary.Output(), "standing by")
+	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket, "--timeline=3",
+		"--output", filepath.Join(t.TempDir(), "db"))
+	require.Contains(t, restore.succeeds(t), fmt.Sprint("Restored revision ", revision, " "))
+}
+
+func TestThePrimarysBackupGetsTheBucketBackFromAStandby(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, "idle", func(t *testing.T) {
+		takeBucketBack(t, between(member(t), member(t)), func(*process) {})
+	})
+	sim.Run(t, "the standby is stale, and retention has deleted the primary's timeline", func(t *testing.T) {
+		m := between(member(t), member(t))
+		takeBucketBack(t, m, func(standbyRun *process) {
+			standbyRun.stop(t)
+			m.source.deletePrefix(t, "shared")
+			m.source.put(t, "key", "1", 0)
+			m.source.compact(t, m.source.put(t, "key", "2", 0))
+			time.Sleep(3 * takeover)
+		}, "--retention=1s")
+	})
+	t.Run("etcd", func(t *testing.T) {
+		t.Parallel()
+		takeBucketBack(t, between(startEtcd(t, framework.Options{}), member(t)), func(*process) {})
+	})
+}
+
+// The primary's backup keeps running, but loses the bucket while it cannot reach its cluster.
+func TestAPassiveBackupOfThePrimaryGetsTheBucketBack(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket := between(member(t), member(t)), t.TempDir()
+		m.source.put(t, "key", "old", 0)
+		primary := backUpInto(t, bucket, m.source)
+		primary.Await(t, "stored a snapshot")
+		m.runStandby(t)
+		standby := backUpInto(t, bucket, m.target)
+		m.source.Kill(t, "s1", syscall.SIGKILL)
+		standby.Await(t, "stored a snapshot")
+		m.source.Start(t, "s1")
+		standby.Await(t, "standing by")
+		await(t, "a new timeline", func() bool { return strings.Count(primary.Output(), "started a timeline") == 2 })
+	})
+}
+
+// The old primary still runs and is not fenced. Another cluster has the same configuration.
+func TestOnlyThePrimaryOfAnUnpromotedStandbyDisplacesItsBackup(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket := between(member(t), member(t)), t.TempDir()
+		m.source.put(t, "key", "old", 0)
+		standbyRun := m.runStandby(t)
+		standby := backUpInto(t, bucket, m.target)
+		standby.Await(t, "stored a snapshot")
+		requireWaits := func(site *side) {
+			other := backUpInto(t, bucket, site)
+			other.Await(t, "waiting until no instance writes")
+			time.Sleep(3 * takeover) // the time in which it must not take over
+			other.stop(t)
+			require.NotContains(t, other.Output(), "started a timeline")
+		}
+		staging := member(t)
+		staging.put(t, "key", "old", 0)
+		requireWaits(staging)
+
+		standbyRun.stop(t)
+		startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+		m.source.put(t, "key", "split", 0)
+		time.Sleep(takeover) // the standby's backup stores a segment
+		requireWaits(m.source)
+		require.NotContains(t, standby.Output(), "standing by")
+	})
 }
 
 func TestTheBackupOfAFencedPrimaryGivesWay(t *testing.T) {

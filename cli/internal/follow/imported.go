@@ -20,6 +20,8 @@ type Import struct {
 	// Complete is a time before which an active import has every revision of the other cluster. It is
 	// the start of 1970 if that is unknown.
 	Complete time.Time
+	// Source is the other cluster while the import is active, and otherwise zero.
+	Source Identity
 }
 
 // Active reports whether the source still copies another cluster.
@@ -42,7 +44,10 @@ func (s *Source) Import(ctx context.Context) (Import, error) {
 	if state == nil || state.GetFinished() != nil {
 		return Import{Last: state.GetFinished().GetRevision()}, err
 	}
-	return Import{Last: math.MaxInt64, Complete: time.UnixMilli(state.GetProgress().GetCurrentUnixMs())}, nil
+	return Import{
+		Last: math.MaxInt64, Complete: time.UnixMilli(state.GetProgress().GetCurrentUnixMs()),
+		Source: Identity{state.GetSourceClusterId(), state.GetClaim().GetSourceGeneration()},
+	}, nil
 }
 
 // readImport updates m.imported after a read of the changelog, unless the consumer needs no times. An
@@ -63,7 +68,7 @@ func (m *merger) deliverProgress(r Record, before Import) error {
 	if copying && before.Complete.After(m.complete) {
 		m.complete = before.Complete
 	}
-	r.Fenced = m.fenced
+	r.Fenced, r.CopyOf = m.fenced, m.imported.Source
 	return m.emitTimed(r, !copying && !m.fenced)
 }
 

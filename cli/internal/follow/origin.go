@@ -43,6 +43,12 @@ func (s State) GenerationNumber() uint64 {
 	return *s.Generation
 }
 
+// Identity names a cluster. Generation is 0 if it has no number.
+type Identity struct{ ClusterID, Generation uint64 }
+
+// Identity returns the cluster that the state is from.
+func (s State) Identity() Identity { return Identity{s.ClusterID, s.GenerationNumber()} }
+
 // ReadGeneration returns the generation that a snapshot file stores, or 0.
 func ReadGeneration(file *os.File) (generation uint64, _ error) {
 	err := ViewDatabase(file, func(tx *bbolt.Tx) (err error) {

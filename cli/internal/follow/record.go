@@ -51,6 +51,8 @@ type Record struct {
 	// Fenced, in a progress record, is set if the source is fenced. Another cluster may have continued its history
 	// since Earliest.
 	Fenced bool
+	// CopyOf, in a progress record, is Import.Source.
+	CopyOf Identity
 }
 
 // Complete returns a time before which every change precedes the record.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
-	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -102,12 +101,5 @@ func (e *Exporter) holdsSource(ctx context.Context) bool {
 		return false
 	}
 	end, err := e.Archive.End(ctx, newestOf(snapshots).Sequence)
-	if err == nil {
-		_, err = e.check(ctx, end)
-	}
-	if err != nil && !errors.Is(err, follow.ErrCompacted) {
-		return false
-	}
-	generation, err := e.Source.Generation(ctx)
-	return err == nil && follow.State{Generation: generation}.GenerationNumber() == end.GenerationNumber()
+	return err == nil && e.hasHistory(ctx, end)
 }

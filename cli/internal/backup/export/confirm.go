@@ -52,6 +52,16 @@ func (e *Exporter) check(ctx context.Context, state follow.State) (int64, error)
 	return e.Source.Check(ctx, state)
 }
 
+// hasHistory reports whether the source is known to have the cluster ID and generation of the end of a segment, and its
+// revision unless that is compacted.
+func (e *Exporter) hasHistory(ctx context.Context, end follow.State) bool {
+	if _, err := e.check(ctx, end); err != nil && !errors.Is(err, follow.ErrCompacted) {
+		return false
+	}
+	generation, err := e.Source.Generation(ctx)
+	return err == nil && follow.State{Generation: generation}.GenerationNumber() == end.GenerationNumber()
+}
+
 // confirmContents compares a new snapshot of the source with the backup as of a stored segment.
 func (e *Exporter) confirmContents(ctx context.Context, last segment.Header) error {
 	return connect.Retry(ctx, e.Logger, "compare the source with the backup", func() error {
@@ -112,27 +122,13 @@ func (s *session) checkOwner(ctx context.Context, first *follow.Snapshot) error 
 		return nil
 	}
 	replayer := &replay.Replayer{Archive: s.Archive, Logger: s.Logger, Reporter: s.Reporter}
-	var owner uint64
-	var superseded error
-	err = s.retry(ctx, "compare the backup with a snapshot", false, func(ctx context.Context) (err error) {
-		owner, err = replayer.UnrelatedOwner(ctx, first, origin, s.Source.TempDir)
-		if errors.Is(err, replay.ErrSuperseded) {
-			superseded, err = err, nil
-		}
-		return err
-	})
-	const advice = "check --endpoints, or pass another bucket or prefix as --to"
-	switch {
-	case superseded != nil:
-		return fmt.Errorf("%w: %s", superseded, advice)
-	case err != nil || owner == 0:
-		return err
-	case owner == first.ClusterID:
-		return fmt.Errorf("the bucket holds the backup of another cluster with the same ID %x, or of this one before "+
-			"it was emptied, and nothing shows that this one was restored or copied from it: %s", owner, advice)
+	takeover := replay.Takeover{Snapshot: first, Origin: origin, TempDir: s.Source.TempDir}
+	if at.displaces {
+		takeover.StandbyTimeline = at.header.Timeline
 	}
-	return fmt.Errorf("the bucket holds the backup of cluster %x, and nothing shows that cluster %x was restored or "+
-		"copied from it: %s", owner, first.ClusterID, advice)
+	return s.retry(ctx, "compare the backup with a snapshot", false, func(ctx context.Context) error {
+		return replayer.CheckOwner(ctx, takeover)
+	})
 }
 
 // errUnreadable means that a missing or damaged object prevents a comparison.

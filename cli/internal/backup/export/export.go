@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
+	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
@@ -73,7 +74,7 @@ var errMustWait = errors.New("another instance may be writing to the bucket")
 // lead appends segments as the active instance until an error occurs. It starts a new timeline when the
 // source's history no longer continues the stored one, but only after a segment of its own or after segment
 // number quiet, at which the log has stopped growing. A clone or a mistyped bucket therefore does not
-// displace a running backup.
+// displace a running backup. Only the backup of the source's own standby is displaced at once.
 func (e *Exporter) lead(ctx context.Context, writer, quiet uint64) error {
 	head, err := e.Source.Head(ctx)
 	if err != nil {
@@ -84,6 +85,10 @@ func (e *Exporter) lead(ctx context.Context, writer, quiet uint64) error {
 		return err
 	}
 	located, problem := at.header.Sequence, "the backup cannot continue its timeline"
+	at.displaces = at.broken == 0 && e.writtenByStandby(ctx, located)
+	if at.displaces {
+		at.broken, err = segment.Diverged, errStandbyWrites
+	}
 	if at.broken == 0 {
 		if head.GetClusterId() != at.header.ClusterID {
 			problem = "the bucket holds the backup of another cluster"
@@ -97,7 +102,7 @@ func (e *Exporter) lead(ctx context.Context, writer, quiet uint64) error {
 	for {
 		if at.broken != 0 && at.broken != segment.First {
 			logger := e.Logger.With("timeline", at.header.Timeline, "last_revision", at.header.LastRevision, "reason", at.broken.String(), "error", err)
-			if at.header.Sequence == located && located != quiet {
+			if at.header.Sequence == located && located != quiet && !at.displaces {
 				logger.WarnContext(ctx, problem+"; waiting until no instance writes to the bucket")
 				return errMustWait
 			}
@@ -143,7 +148,8 @@ func (e *Exporter) retry(ctx context.Context, action string, starting bool, atte
 	for retries := 0; ; retries++ {
 		err := attempt(ctx)
 		if err == nil || ctx.Err() != nil || starting && errors.Is(err, bucket.ErrRefused) ||
-			errors.Is(err, archive.ErrTaken) || errors.Is(err, segment.ErrKey) || errors.Is(err, segment.ErrVersion) {
+			errors.Is(err, archive.ErrTaken) || errors.Is(err, replay.ErrNotOwner) ||
+			errors.Is(err, segment.ErrKey) || errors.Is(err, segment.ErrVersion) {
 			return err
 		}
 		warnings.Do(func() { e.Logger.WarnContext(ctx, "cannot "+action+"; retrying", "error", err) })

@@ -2,6 +2,7 @@ package export
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,8 @@ type segmentLog struct {
 	sinceState int
 	// polled is the time of the last progress record that a segment has covered.
 	polled time.Time
+	// copyOf is the cluster that the source was last seen to be copying, or zero.
+	copyOf follow.Identity
 	// compactionTimeout limits readCompaction.
 	compactionTimeout connect.AdaptiveTimeout
 	// stateDue asks for a segment with a state, even if nothing has changed.
@@ -101,13 +104,21 @@ func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot, imported 
 	} else if fenced {
 		complete = time.Unix(0, 0) // the time of the fence is unknown
 	}
-	last := l.at.header
-	l.at.state = from.State
-	return l.store(ctx, &segment.Segment{State: &from.State, Header: segment.Header{
-		Sequence: last.Sequence + 1, StateSequence: last.Sequence + 1, Timeline: last.Timeline + 1, Reason: l.at.broken,
-		ClusterID: from.ClusterID, Writer: last.Writer, AfterRevision: from.Revision, LastRevision: from.Revision,
-		Index: from.Index, Time: complete.UnixNano(),
-	}}, 0)
+	l.at.state, l.copyOf = from.State, imported.Source
+	for {
+		last := l.at.header
+		err := l.store(ctx, &segment.Segment{State: &from.State, Header: segment.Header{
+			Sequence: last.Sequence + 1, StateSequence: last.Sequence + 1, Timeline: last.Timeline + 1,
+			Reason: l.at.broken, ClusterID: from.ClusterID, Writer: last.Writer, AfterRevision: from.Revision,
+			LastRevision: from.Revision, Index: from.Index, Time: complete.UnixNano(),
+		}}, 0)
+		if !l.at.displaces || !errors.Is(err, archive.ErrTaken) {
+			return err
+		}
+		if err := l.skipStandbySegments(ctx, from.Identity()); err != nil {
+			return err
+		}
+	}
 }
 
 // append stores the changes as the next segment.
@@ -120,7 +131,7 @@ func (l *segmentLog) append(ctx context.Context, c changes) error {
 	if c.progress.Kind == follow.KindProgress {
 		s.Index = c.progress.Index
 		s.Time = max(s.Time, c.progress.Complete().UnixNano())
-		l.polled = c.progress.Time
+		l.polled, l.copyOf = c.progress.Time, c.progress.CopyOf
 	}
 	for _, r := range c.records {
 		s.LastRevision = r.Revision
@@ -151,7 +162,7 @@ func (l *segmentLog) readCompaction(ctx context.Context, last int64) {
 
 func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes int) error {
 	s.Generation, s.CompactRevision, s.TakeoverTimeout = l.at.state.Generation, l.at.state.CompactRevision, l.TakeoverTimeout
-	s.Compresses = l.Source.Compresses()
+	s.Compresses, s.CopyOf = l.Source.Compresses(), l.copyOf
 	data, err := s.Encode(l.Archive.Keys)
 	if err != nil {
 		return err
@@ -171,7 +182,7 @@ func (l *segmentLog) store(ctx context.Context, s *segment.Segment, changedBytes
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.at.header, l.at.sum, l.at.broken = s.Header, segment.SumOf(data), 0
-	l.at.own = true
+	l.at.own, l.at.displaces = true, false
 	l.sinceSnapshot += int64(changedBytes)
 	return nil
 }

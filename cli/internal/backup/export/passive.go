@@ -26,7 +26,8 @@ type passive struct {
 }
 
 // awaitTakeover returns the last segment once the log has not grown for the takeover timeout. A fenced source
-// never takes over, because the bucket may have passed to the cluster that has replaced it.
+// never takes over, because the bucket may have passed to the cluster that has replaced it. It returns 0 without
+// waiting any longer if the log is being written by the backup of the source's standby.
 func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 	const checksPerTimeout = 10
 	e.Metrics.active.Set(0)
@@ -36,6 +37,7 @@ func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 		if err := clock.Pause(ctx, e.TakeoverTimeout/checksPerTimeout); err != nil {
 			return 0, err
 		}
+		known := last
 		err := e.retry(ctx, "read the bucket", false, func(ctx context.Context) error {
 			latest, err := s.observe(ctx, last)
 			if err != nil || latest > last {
@@ -43,7 +45,7 @@ func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 			}
 			return err
 		})
-		if err != nil {
+		if err != nil || last > known && e.writtenByStandby(ctx, last) {
 			return 0, err
 		}
 	}

@@ -24,11 +24,16 @@ import (
 // fakeHead is cluster 1 at a revision.
 type fakeHead struct {
 	pb.UnimplementedKVServer
+	pb.UnimplementedMaintenanceServer
 	revision atomic.Int64
 }
 
 func (h *fakeHead) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
 	return &pb.RangeResponse{Header: &pb.ResponseHeader{ClusterId: 1, Revision: h.revision.Load()}}, nil
+}
+
+func (*fakeHead) Alarm(context.Context, *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	return &pb.AlarmResponse{}, nil
 }
 
 func newPassive(t *testing.T, head *fakeHead) *passive {
@@ -37,6 +42,7 @@ func newPassive(t *testing.T, head *fakeHead) *passive {
 	require.NoError(t, err)
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, head)
+	pb.RegisterMaintenanceServer(server, head)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	logger := slog.New(slog.DiscardHandler)

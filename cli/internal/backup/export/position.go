@@ -19,6 +19,8 @@ type position struct {
 	broken segment.Reason
 	// own is set if this instance has stored the last segment.
 	own bool
+	// displaces is set if the last segment is from a standby of the source, whose backup may still be writing.
+	displaces bool
 	// snapshot is the newest one, which may belong to an earlier timeline.
 	snapshot archive.Snapshot
 }

@@ -60,7 +60,7 @@ func (r *Replayer) CompareSnapshot(ctx context.Context, c Comparison) error {
 		}
 	}
 	switch {
-	case compacted && !source.descendsFrom(keys, c.Revision):
+	case compacted && source.relationTo(keys, c.Revision) == contradicting:
 		return fmt.Errorf("%w: it has keys from before revision %d that differ from the backup's", follow.ErrDiverged, c.Revision+1)
 	case !compacted && keys.hash != source.hash:
 		return fmt.Errorf("%w: at revision %d its keys have the hash %016x, and those of the backup %016x", follow.ErrDiverged, c.Revision, source.hash, keys.hash)

@@ -68,14 +68,31 @@ func (k *keyspace) setAll(events []*mvccpb.Event) {
 	}
 }
 
-// descendsFrom reports whether each of the keys can follow from the key space at an earlier revision.
-func (k *keyspace) descendsFrom(earlier *keyspace, revision int64) bool {
+// relation says how well keys agree with those at an earlier revision. Each value implies those from compatible on.
+type relation int
+
+const (
+	contradicting relation = iota // a key cannot follow from the earlier ones
+	compatible                    // each key can
+	sharing                       // one key is identical
+	equal                         // all keys are identical, and there is one
+)
+
+// relationTo compares the keys with those at an earlier revision.
+func (k *keyspace) relationTo(earlier *keyspace, revision int64) relation {
+	found := compatible
 	for id, now := range k.keys {
 		if !history.CanFollow(earlier.keys[id], revision, now, max(revision, now.Modified)) {
-			return false
+			return contradicting
+		}
+		if earlier.keys[id] == now {
+			found = sharing
 		}
 	}
-	return true
+	if found == sharing && k.hash == earlier.hash {
+		return equal
+	}
+	return found
 }
 
 // advance applies a revision. It returns an error if an event does not follow from the earlier ones.

@@ -19,6 +19,7 @@ const (
 	noteEarliest
 	noteCompactRevision
 	noteCompresses
+	noteCopyOf
 )
 
 func (w *writer) note(kind int64, numbers ...int64) {
@@ -42,6 +43,9 @@ func (s *Segment) encodeNotes() []byte {
 	}
 	if s.Compresses {
 		w.note(noteCompresses)
+	}
+	if s.CopyOf.ClusterID != 0 {
+		w.note(noteCopyOf, int64(s.CopyOf.ClusterID), int64(s.CopyOf.Generation))
 	}
 	for i, r := range s.Records {
 		if !r.Earliest.IsZero() {
@@ -74,6 +78,9 @@ func (s *Segment) parseNotes(payload []byte) error {
 			s.CompactRevision = value.number()
 		case noteCompresses:
 			s.Compresses = true
+		case noteCopyOf:
+			s.CopyOf.ClusterID = uint64(value.number())
+			s.CopyOf.Generation = uint64(value.number())
 		case noteEarliest:
 			if i := value.number(); i >= 0 && i < int64(len(s.Records)) {
 				s.Records[i].Earliest = time.Unix(0, value.number())

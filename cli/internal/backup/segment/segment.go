@@ -103,6 +103,8 @@ type Segment struct {
 	CompactRevision int64
 	// Compresses is set if the source was known to compress its values when the segment was written.
 	Compresses bool
+	// CopyOf is the cluster that the source was copying, as a standby or the target of a migration, or zero.
+	CopyOf follow.Identity
 	// TakeoverTimeout is the writer's setting. It is 0 if the writer's release did not store it, and that
 	// release did not store Record.Earliest either.
 	TakeoverTimeout time.Duration
