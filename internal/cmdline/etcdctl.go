@@ -8,11 +8,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// DeclareEtcdctl declares the global flags of etcdctl, except for --debug. Only their names and types are of use.
+// DeclareEtcdctl declares the global flags of ctl, except for --debug. Only their names and types are of use.
 func DeclareEtcdctl(f *pflag.FlagSet) {
 	declareConnection(f)
 	f.StringP("write-out", "w", "", "Output format: simple, table, json, fields or protobuf.")
 	f.Bool("hex", false, "Print keys and values in hexadecimal.")
+	f.String("password-file", "", "Read --password from this `file`, which keeps it out of the process list.")
 }
 
 func declareConnection(f *pflag.FlagSet) {
@@ -49,7 +50,6 @@ func globalFlags() *pflag.FlagSet {
 	f := pflag.NewFlagSet("global", pflag.ContinueOnError)
 	DeclareEtcdctl(f)
 	f.Bool("debug", false, "")
-	f.String("password-file", "", "")
 	return f
 }
 

@@ -35,8 +35,11 @@ func Arguments(prog process.Program, src config.Source, stderr io.Writer) ([]str
 		return slices.Concat([]string{"ctl", "endpoint", "health"}, args[1:]), nil
 	case c.given("endpoints"):
 		return nil, BadInput("%s takes no --endpoints, because it finds the cluster by the server's flags", name)
-	case c.get("ETCDCTL_ENDPOINTS") != "":
-		c.warn("ETCDCTL_ENDPOINTS is ignored, because %s finds the cluster by the server's flags", name)
+	}
+	for _, variable := range []string{"ETCDCTL_ENDPOINTS", "HOLDFAST_ENDPOINTS"} {
+		if c.get(variable) != "" {
+			c.warn("%s is ignored, because %s finds the cluster by the server's flags", variable, name)
+		}
 	}
 	// The server's parser decides about the values of its own flags.
 	for i, w := range c.words {

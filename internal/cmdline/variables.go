@@ -102,9 +102,6 @@ func (c *call) checkLacking() error {
 	case dryRun && c.passesOn():
 		c.warn("HOLDFAST_DRY_RUN is ignored, because this command has no dry run")
 	}
-	if c.passesOn() && c.get("HOLDFAST_PASSWORD_FILE") != "" {
-		c.warn("HOLDFAST_PASSWORD_FILE is ignored, because this command has no --password-file")
-	}
 	return nil
 }
 
@@ -127,12 +124,15 @@ func (c *call) passwordGiven(flag string) string {
 	return ""
 }
 
+// unknownVariable is the warning of package config.
+const unknownVariable = "environment variable %s is unknown and ignored"
+
 func (c *call) warnUnknown(name string, similar *pflag.Flag) {
 	hint := ""
 	if similar != nil {
 		hint = "; the variable of --" + similar.Name + " is " + variableName(ours, similar.Name)
 	}
-	c.warn("environment variable %s is unknown and ignored%s", name, hint)
+	c.warn(unknownVariable+"%s", name, hint)
 }
 
 // isServers reports whether the program's server, or etcd, reads a variable.
@@ -157,7 +157,13 @@ func (t *tree) isKnown(prefix, name, flag string) bool {
 		others := []string{"api", "watch-key", "watch-range-end"}
 		return slices.Contains(others, flag) || globalFlags().Lookup(flag) != nil && flag != "password-file"
 	}
-	return prefix == ours && anyHas(t.commands, flag)
+	return prefix == ours && anyHas(t.commands, flag) || knownToServers(name)
+}
+
+// knownToServers reports whether a server would recognize a variable, also as one of another program.
+func knownToServers(name string) bool {
+	outcome, _ := config.NewSet("").Parse(config.Source{Env: []string{name + "=1"}}) // only a known one can be invalid
+	return !slices.Contains(outcome.Warnings, fmt.Sprintf(unknownVariable, name))
 }
 
 func anyHas(commands []process.Command, flag string) bool {
@@ -182,8 +188,12 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		return BadInput("invalid value %q for %s: %v", value, name, err)
 	}
 	// The ETCDCTL_ variables have rules for combining with other flags, so they carry the value.
-	if c.passesOn() || connectionFlags().Lookup(flag.Name) != nil {
+	if c.passesOn() && flag.Name != "password-file" || connectionFlags().Lookup(flag.Name) != nil {
 		return c.setEtcdctl(flag, name, value)
+	}
+	if c.passesOn() && !c.given("user") && c.get("HOLDFAST_USER")+c.get("ETCDCTL_USER") == "" {
+		c.warn("%s is ignored because no user is given", name)
+		return nil
 	}
 	if flag.Value.Type() == "bool" && !slices.Contains(harmlessSwitches, flag.Name) {
 		if isTrue(value) {

@@ -39,6 +39,9 @@ func (p *parser) fromEnv(vars map[string]string, args []setting) []setting {
 				continue
 			}
 			settings = append(settings, setting{flag, vars[name], "environment variable " + name})
+		case toolingVariable.MatchString(name):
+		case isForeign(name):
+			p.warn("environment variable %s is ignored: it is meant for another program or command", name)
 		default:
 			p.warn("environment variable %s is unknown and ignored", name)
 		}

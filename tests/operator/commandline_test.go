@@ -6,12 +6,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
@@ -158,6 +160,86 @@ func TestCommandsAskForThePasswordAndExplainItsFile(t *testing.T) {
 	_, err = root.UserChangePassword(bounded(t), "root", "ends with a space ")
 	require.NoError(t, err)
 	s.run(0, withFile("ends with a space \n"))
+}
+
+func TestCtlReadsAPasswordFile(t *testing.T) {
+	t.Parallel()
+	c := framework.Standalone(t, framework.Options{})
+	harness.EnableAuth(t, c.Client(t), "secret")
+	s := shell{t: t, dir: t.TempDir(), env: []string{"ETCDCTL_ENDPOINTS=" + c.Endpoints()[0]}}
+	for name, text := range map[string]string{"plain": "secret\n", "edited": "\ufeffsecret \r\n", "empty": "\n"} {
+		require.NoError(t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
+	}
+	for _, line := range []string{
+		"ctl put k v --user root --password-file plain", "--user root --password-file=edited ctl get k",
+		"ctl --password-file plain defrag --user root", "ctl alarm disarm --user root --password-file plain",
+	} {
+		_, stderr := s.run(0, line)
+		require.Empty(t, stderr, line)
+	}
+	s.fails("ctl get k --user root --password-file empty", "the password file empty is empty")
+	s.fails("ctl get k --user root --password-file missing", "cannot read --password-file")
+	s.fails("ctl get k --password-file plain", "needs --user")
+	s.fails("ctl get k --user root --password secret --password-file plain", "excludes --password")
+
+	s.env = append(s.env, "ETCDCTL_USER=root", "ETCDCTL_PASSWORD=old", "HOLDFAST_PASSWORD_FILE=plain")
+	stdout, stderr := s.run(0, "ctl lock l -- /usr/bin/env PASSED=--password-file")
+	require.Empty(t, stderr)
+	require.Contains(t, stdout, "PASSED=--password-file")
+	require.NotContains(t, stdout, "secret")
+}
+
+// documentedVariables returns the variables that the manual and the Compose files name.
+func documentedVariables(t *testing.T) (names []string) {
+	t.Helper()
+	const patterns = "docs/*.md README.md CONTRIBUTING.md docker-compose* deploy/*/compose.yml"
+	for pattern := range strings.FieldsSeq(patterns) {
+		files, err := filepath.Glob(filepath.Join("../..", pattern))
+		require.NoError(t, err)
+		require.NotEmpty(t, files, pattern)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			require.NoError(t, err)
+			names = append(names, regexp.MustCompile(`\b(HOLDFAST|ETCD)(_[A-Z0-9]+)+\b`).FindAllString(string(text), -1)...)
+		}
+	}
+	slices.Sort(names)
+	placeholders := []string{"ETCD_PREFIX", "HOLDFAST_SOME_FLAG"}
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return slices.Contains(placeholders, name) })
+}
+
+// One shell may have the variables of Compose, of every program and of every command. Package program checks that all
+// commands treat them alike.
+func TestNoDocumentedVariableIsCalledUnknown(t *testing.T) {
+	t.Parallel()
+	const advice = "add it to services/config/foreign.go"
+	names := documentedVariables(t)
+	require.Subset(t, names, []string{"HOLDFAST_TAG", "HOLDFAST_CONSENSUS_ENDPOINTS", "HOLDFAST_ENCRYPTION_KEY_FILE"})
+	var env, foreign []string
+	for _, name := range names {
+		env = append(env, name+"=0")
+		if name != "ETCD_CONFIG_FILE" {
+			outcome, _ := config.NewSet("another program").Parse(config.Source{Env: []string{name + "=0"}})
+			require.NotContains(t, strings.Join(outcome.Warnings, "\n"), "unknown", advice)
+		}
+		if slices.Contains([]string{"HOLDFAST_TAG", "HOLDFAST_GO_IMAGE", "HOLDFAST_YES"}, name) {
+			foreign = append(foreign, name+"=0")
+		}
+	}
+	run := func(env []string, program string, args ...string) string {
+		cmd := exec.CommandContext(bounded(t), framework.Program(t, program), args...)
+		cmd.Env = env
+		output, _ := cmd.CombinedOutput()
+		return string(output)
+	}
+	for _, program := range []string{"holdfast", "consensus-node"} {
+		output := run(env, program, "snapshot", "status", "missing.db")
+		require.Contains(t, output, "missing.db")
+		require.NotContains(t, output, "is unknown", advice)
+	}
+	socket := "unix://" + filepath.Join(t.TempDir(), "none")
+	require.Regexp(t, `^etcdctl version`, run(foreign, "holdfast", "ctl", "version", "--endpoints", socket))
+	require.NotContains(t, run(foreign, "holdfast", "health", "--listen-client-urls", socket), "warning")
 }
 
 func TestABackupObeysItsVariablesAndChangesNameTheCluster(t *testing.T) {

@@ -140,7 +140,7 @@ func (c *Flags) Dialer(ctx context.Context, logger *slog.Logger) (*Dialer, error
 		return nil, failure.New(failure.Config, fmt.Sprintf("--%[1]spassword-file needs --%[1]suser and excludes --%[1]spassword", c.prefix))
 	case c.PasswordFile != "":
 		var err error
-		if d.password.known, err = readPassword(c.PasswordFile); err != nil {
+		if d.password.known, err = ReadPassword(c.PasswordFile); err != nil {
 			return nil, failure.Wrap(failure.Config, "cannot read --"+c.prefix+"password-file", err)
 		}
 	case c.Password == "":

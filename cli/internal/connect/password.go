@@ -39,9 +39,9 @@ func withFirst(list []string, text string) []string {
 	return append([]string{text}, others...)
 }
 
-// readPassword returns the one or two passwords that a file can mean: its text without the final line breaks, and
+// ReadPassword returns the one or two passwords that a file can mean: its text without the final line breaks, and
 // without the byte order mark and the space that an editor may have added. A password can contain those too.
-func readPassword(file string) ([]string, error) {
+func ReadPassword(file string) ([]string, error) {
 	data, err := os.ReadFile(file)
 	exact, plain := strings.TrimRight(string(data), "\r\n"), strings.TrimSpace(textfile.Decode(data))
 	switch {
@@ -63,7 +63,7 @@ func (p *password) candidates() []string {
 	if !p.rotates() {
 		return list
 	}
-	current, err := readPassword(p.file)
+	current, err := ReadPassword(p.file)
 	if err != nil || current[0] == "" { // the file may be half replaced
 		return list
 	}

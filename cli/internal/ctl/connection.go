@@ -34,7 +34,7 @@ type connection struct {
 }
 
 // parse adds etcdctl's connection flags to f, and reads them. It returns false unless the settings are valid and the
-// arguments are the words of command, which may be abbreviated.
+// arguments are the words of command, which may be abbreviated. Without those words, any command will do.
 func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...string) bool {
 	spec := &clientv3.ConfigSpec{}
 	f.SetOutput(io.Discard)
@@ -42,7 +42,10 @@ func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...strin
 	user, password := f.String("user", "", ""), f.String("password", "", "")
 	domain, service := f.StringP("discovery-srv", "d", "", ""), f.String("discovery-srv-name", "", "")
 	insecureDiscovery := f.Bool("insecure-discovery", true, "")
-	if f.Parse(src.Args) != nil || !slices.EqualFunc(command, f.Args(), strings.HasPrefix) || !applyVariables(f, src.Env) {
+	if f.Parse(src.Args) != nil || !applyVariables(f, src.Env) {
+		return false
+	}
+	if command != nil && !slices.EqualFunc(command, f.Args(), strings.HasPrefix) {
 		return false
 	}
 	if spec.Auth.Token == "" {

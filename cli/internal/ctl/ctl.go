@@ -1,6 +1,6 @@
 // Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
 // without a --command-timeout has an implementation of its own. `alarm disarm` first looks for a fence,
-// and `endpoint hashkv --cluster` first checks that it would reach each member.
+// and `endpoint hashkv --cluster` first checks that it would reach each member. It also adds --password-file.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
 // streams, and exits. Only package command may import this one.
@@ -46,6 +46,11 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env)); err != nil {
 		return err
 	}
+	src, err := usePasswordFile(src)
+	if err != nil {
+		return err
+	}
+	os.Args = append(os.Args[:1], src.Args...)
 	go noteRefused(context.WithoutCancel(ctx), src, os.Stderr)
 	if d := parseDefrag(src); d != nil {
 		return d.run(ctx, stdout, stderr)

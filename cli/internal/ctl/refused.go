@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/host"
@@ -47,9 +45,7 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 
 // endpoints returns the addresses that etcdctl uses, or nil if it looks them up in DNS.
 func endpoints(src config.Source) []string {
-	flags := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
-	flags.ParseErrorsAllowlist.UnknownFlags = true
-	flags.SetOutput(io.Discard)
+	flags := newLenientFlags()
 	addresses := flags.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "")
 	domain := flags.StringP("discovery-srv", "d", "", "")
 	if flags.Parse(src.Args) != nil || *domain != "" {

@@ -163,6 +163,18 @@ func TestVariablesThatAreMeantForOthersGetNoWarning(t *testing.T) {
 	require.Empty(t, try(t, []string{"ETCD_ENDPOINTS=a:1"}, "status", "--endpoints=a:1").stderr, "a script's own")
 }
 
+func TestVariablesOfComposeAndOfOtherProgramsGetNoWarning(t *testing.T) {
+	env := strings.Fields("HOLDFAST_TAG=dev HOLDFAST_GO_IMAGE=go HOLDFAST_CERTS_DIR=d HOLDFAST_CONSENSUS_ENDPOINTS=a:1")
+	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
+		require.Empty(t, try(t, env, path...).stderr)
+		flags.VisitAll(func(flag *pflag.Flag) {
+			name := config.EnvName(flag.Name)
+			server, _ := config.NewSet("proxy").Parse(config.Source{Env: []string{name + "=1"}})
+			require.NotContains(t, strings.Join(server.Warnings, ""), "unknown", "add it to services/config/foreign.go")
+		})
+	})
+}
+
 func TestSnapshotStatusSaysThatItIgnoresEtcdctlsFormat(t *testing.T) {
 	o := try(t, []string{"ETCDCTL_WRITE_OUT=json"}, "snapshot", "status", "f")
 	require.Equal(t, []string{"f"}, o.args)

@@ -1,0 +1,91 @@
+package ctl
+
+import (
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
+)
+
+// usePasswordFile replaces --password-file, which etcdctl lacks, with --password. The new argument exists only in this
+// process's memory, whereas a variable would reach the commands that "lock" and "watch" run.
+func usePasswordFile(src config.Source) (config.Source, error) {
+	file, args := cutPasswordFile(src.Args)
+	src.Args = args
+	if file == "" {
+		return src, nil
+	}
+	f := newLenientFlags()
+	declareGlobal(f)
+	if f.Parse(args) != nil {
+		return src, nil //nolint:nilerr // etcdctl prints its help, or reports the invalid flag
+	}
+	hasUser := f.Changed("user") || os.Getenv("ETCDCTL_USER") != ""
+	if !hasUser || f.Changed("password") {
+		return src, cmdline.BadInput("--password-file needs --user and excludes --password")
+	}
+	passwords, err := connect.ReadPassword(file)
+	switch {
+	case err != nil:
+		return src, failure.Wrap(failure.Config, "cannot read --password-file", err)
+	case passwords[0] == "": // etcdctl would ask for one
+		return src, failure.New(failure.Config, "the password file "+file+" is empty")
+	}
+	// etcdctl refuses a variable beside its flag.
+	src.Env = slices.DeleteFunc(slices.Clone(src.Env), func(entry string) bool {
+		return strings.HasPrefix(entry, "ETCDCTL_PASSWORD=")
+	})
+	src.Args = slices.Concat([]string{"--password=" + passwords[0]}, args)
+	if len(passwords) > 1 && refusesLogin(src) {
+		src.Args[0] = "--password=" + passwords[1]
+	}
+	return src, os.Unsetenv("ETCDCTL_PASSWORD")
+}
+
+// cutPasswordFile returns the last value of --password-file, and the other arguments.
+func cutPasswordFile(args []string) (file string, rest []string) {
+	for i := 0; i < len(args); i++ {
+		switch name, value, hasValue := strings.Cut(args[i], "="); {
+		case args[i] == "--":
+			return file, append(rest, args[i:]...)
+		case name == "--password-file" && hasValue:
+			file = value
+		case name == "--password-file" && i+1 < len(args):
+			i++
+			file = args[i]
+		default:
+			rest = append(rest, args[i])
+		}
+	}
+	return file, rest
+}
+
+// refusesLogin reports whether the cluster rejects the password. It ignores other errors, which etcdctl meets too.
+func refusesLogin(src config.Source) bool {
+	var c connection
+	if !c.parse(newLenientFlags(), src) {
+		return false
+	}
+	client, err := c.connect(c.client.Endpoints...)
+	if err == nil {
+		_ = client.Close() // no call is in progress
+	}
+	return errors.Is(err, rpctypes.ErrAuthFailed)
+}
+
+// newLenientFlags returns a set that skips the flags of etcdctl's commands.
+func newLenientFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
+	f.ParseErrorsAllowlist.UnknownFlags = true
+	f.SetOutput(io.Discard)
+	return f
+}
