@@ -58,6 +58,7 @@ func (c *call) applyVariables() error {
 		flagName := strings.ToLower(strings.ReplaceAll(suffix, "_", "-"))
 		flag := c.flags.Lookup(flagName)
 		switch {
+		case serviceLink.MatchString(name) && strings.HasPrefix(value, "tcp://"): // not meant for a flag such as --port
 		case c.isServers(name, flagName):
 			if flag != nil && !c.given(flagName) && globalFlags().Lookup(flagName) == nil {
 				c.warn("%s configures a server, and this command ignores it: use --%s", name, flagName)
