@@ -176,7 +176,7 @@ type Watch struct {
 	// order checks the revisions of the events and progress notifications that are sent.
 	order invariants.Rising
 
-	reg     uint64 // ID of the current registration, or 0
+	reg     uint64 // ID of the latest registration, which holds only in the state registered
 	covered int64
 	feed    *Position
 
@@ -186,9 +186,10 @@ type Watch struct {
 	// finish is the compact revision that ended the watch. It is cleared once sent to the client.
 	finish int64
 
-	// compacted is true if the watch starts at the compact revision, whose previous values are
+	state state
+	// startsAtCompaction is true if the watch starts at the compact revision, whose previous values are
 	// omitted.
-	compacted bool
+	startsAtCompaction bool
 	// notify is true if the client wants periodic progress notifications and none is queued. idle
 	// is true if no events were sent since the last Tick.
 	notify, idle bool
@@ -199,8 +200,6 @@ type Watch struct {
 	// catchesUp is true if the watch may take long to catch up with its hub, so progress requests do not wait
 	// for it.
 	catchesUp bool
-	// An ended watch keeps its ID until the client cancels it, as in etcd.
-	ended, canceled bool
 	// atEvent is true if the last response had events, the last of them at sentRevision.
 	atEvent bool
 }
@@ -217,7 +216,7 @@ func (c *Core) Take() Effects {
 	if len(e.Drop) > 0 || len(e.Register) > 0 || len(e.Denied) > 0 { // usually false
 		c.effects = Effects{}
 		// Skip registrations that have already been dropped, because Drop is executed first.
-		e.Register = slices.DeleteFunc(e.Register, func(r Registration) bool { return r.reg != r.ID })
+		e.Register = slices.DeleteFunc(e.Register, func(r Registration) bool { return !r.Registered(r.ID) })
 	}
 	return e
 }
@@ -235,7 +234,7 @@ func (c *Core) Watches() int { return c.live }
 // sent all its events.
 func (c *Core) EachWatch(visit func(spec *Spec, sent int64)) {
 	for _, w := range c.watches.all {
-		if !w.ended && !w.canceled {
+		if !w.ended() {
 			visit(&w.Spec, w.sent())
 		}
 	}
@@ -247,7 +246,9 @@ func (c *Core) Suspended() int { return c.suspended.size() }
 // Close ends all watches.
 func (c *Core) Close() {
 	for _, w := range c.watches.all {
-		c.unregister(w)
+		if !w.ended() {
+			c.enter(w, canceled)
+		}
 		c.drop(w)
 	}
 	for _, w := range c.pending {
@@ -259,7 +260,7 @@ func (c *Core) Close() {
 	c.memory.EndTurn()
 	c.watches, c.suspended = roster{}, roster{}
 	c.pending, c.ready, c.owed = nil, nil, nil
-	c.answers, c.bytes, c.live = 0, 0, 0
+	c.answers, c.bytes = 0, 0
 	c.asked, c.due, c.wanted = 0, 0, false
 }
 
@@ -270,10 +271,10 @@ func (w *Watch) Replays() bool { return w.covered < w.sentRevision }
 func (w *Watch) CatchesUp() bool { return w.catchesUp }
 
 // Registered reports whether reg is the watch's current registration.
-func (w *Watch) Registered(reg uint64) bool { return w.reg == reg }
+func (w *Watch) Registered(reg uint64) bool { return w.state == registered && w.reg == reg }
 
 // Done reports whether the watch has ended and has no events left to send.
-func (w *Watch) Done() bool { return w.ended && w.last == nil }
+func (w *Watch) Done() bool { return w.ended() && w.last == nil }
 
 // position returns the revision up to which the watch needs nothing more from a hub.
 func (w *Watch) position() int64 {
@@ -294,7 +295,7 @@ func (w *Watch) sent() int64 {
 // current reports whether the watch has caught up with its hub, has reached its start revision, and has been
 // sent everything up to the last header revision sent for it.
 func (w *Watch) current() bool {
-	return !w.ended && w.feed != nil && w.sent() >= w.sentRevision && !w.future()
+	return w.feed != nil && w.sent() >= w.sentRevision && !w.future()
 }
 
 // future reports whether the watch starts more than one revision after the last known revision.
@@ -309,7 +310,7 @@ func (c *Core) head(w *Watch) wire.WatchHead {
 // find returns the index or insertion point of id in c.watches, and whether the ID is in use.
 func (c *Core) find(id int64) (at int, taken bool) {
 	at, found := slices.BinarySearchFunc(c.watches.all, id, func(w *Watch, id int64) int { return cmp.Compare(w.id, id) })
-	return at, found && !c.watches.all[at].canceled
+	return at, found && c.watches.all[at].state != canceled
 }
 
 func (c *Core) control(head wire.WatchHead) { c.answer(entry{control: &head}) }

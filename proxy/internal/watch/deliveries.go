@@ -46,7 +46,7 @@ func (c *Core) buffer() int {
 // that the watch has reached. An interval that starts beyond that revision is a gap, and the watch registers
 // again. Like the other methods that take reg, it ignores a stale registration.
 func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events) {
-	if w.reg != reg {
+	if !w.Registered(reg) {
 		return
 	}
 	position := w.position()
@@ -55,7 +55,7 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 		return
 	case from > position:
 		c.effects.Holes++
-		c.again(w)
+		c.enter(w, registered)
 		return
 	}
 	first := events.After(position)
@@ -78,7 +78,7 @@ func (c *Core) Deliver(w *Watch, reg uint64, from, to int64, events *wire.Events
 // take buffers the revisions from index first on. It stops at the first that lacks a previous value, and
 // returns it.
 func (c *Core) take(w *Watch, events *wire.Events, first int) wire.Incomplete {
-	if w.compacted && w.PreviousKV && events.Revision(first) == w.start {
+	if w.startsAtCompaction && w.PreviousKV && events.Revision(first) == w.start {
 		c.push(w, events.WithoutPrevious(first), 0, 1)
 		first++
 	}
@@ -90,7 +90,7 @@ func (c *Core) take(w *Watch, events *wire.Events, first int) wire.Incomplete {
 // Joined records that registration reg has caught up with its hub at revision liveTo. From then on the watch
 // advances with feed, the revision that the whole hub stream has reached.
 func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
-	if w.reg == reg {
+	if w.Registered(reg) {
 		w.covered, w.feed, w.catchesUp = max(w.position(), liveTo), feed, false
 		c.settled(w)
 	}
@@ -99,65 +99,43 @@ func (c *Core) Joined(w *Watch, reg uint64, liveTo int64, feed *Position) {
 // Missed handles a gap in the revisions that reg's hub reported for its whole stream. If reg had caught up
 // with the hub, the watch registers again.
 func (c *Core) Missed(w *Watch, reg uint64) {
-	if w.reg == reg && w.feed != nil {
+	if w.Registered(reg) && w.feed != nil {
 		c.effects.Holes++
-		c.again(w)
+		c.enter(w, registered)
 	}
 }
 
 // Broken registers the watch again because reg's hub has failed or lost the registration.
 func (c *Core) Broken(w *Watch, reg uint64) {
-	if w.reg == reg {
-		c.again(w)
+	if w.Registered(reg) {
+		c.enter(w, registered)
 	}
 }
 
 // Compacted handles a hub ending reg because the next revision is compacted. The watch ends, unless
 // it no longer needs the compacted revisions.
 func (c *Core) Compacted(w *Watch, reg uint64, compactRevision int64) {
-	if w.reg != reg {
+	if !w.Registered(reg) {
 		return
 	}
 	if w.position()+1 >= compactRevision {
 		// The watch has advanced past the position that the hub referred to.
-		c.again(w)
+		c.enter(w, registered)
 		return
 	}
-	c.unregister(w)
-	c.compacted(w, compactRevision)
+	c.endCompacted(w, compactRevision)
 }
 
-// compacted ends a watch as compacted. Its buffered events are sent first.
-func (c *Core) compacted(w *Watch, compactRevision int64) {
-	w.ended, w.finish = true, compactRevision
-	c.live--
+// endCompacted ends a watch as compacted. Its buffered events are sent first.
+func (c *Core) endCompacted(w *Watch, compactRevision int64) {
+	c.enter(w, compacted)
+	w.finish = compactRevision
 	c.enqueue(w)
 	c.settled(w)
 }
 
-// register requests a new registration that starts after the last revision that the watch has received.
-func (c *Core) register(w *Watch) {
-	w.reg = c.newID()
-	c.effects.Register = append(c.effects.Register, Registration{ID: w.reg, Watch: w, Next: w.covered + 1})
-}
-
-// unregister drops the watch's registration and saves the revision that it has reached.
-func (c *Core) unregister(w *Watch) {
-	if w.reg == 0 {
-		return
-	}
-	w.covered = w.position()
-	c.effects.Drop = append(c.effects.Drop, w.reg)
-	w.reg, w.feed = 0, nil
-}
-
-func (c *Core) again(w *Watch) {
-	c.unregister(w)
-	c.register(w)
-}
-
 func (c *Core) suspend(w *Watch) {
-	c.unregister(w)
+	c.enter(w, suspended)
 	w.catchesUp = true
 	if c.owed == w { // it has not had its delivery yet, so it stays first
 		c.suspended.all = slices.Insert(c.suspended.all, 0, w)
@@ -179,9 +157,9 @@ func (c *Core) Resume() bool {
 		return false
 	}
 	c.owed = c.suspended.next()
-	c.register(c.owed)
+	c.enter(c.owed, registered)
 	for n := 1; n < resumeMax && c.suspended.size() > 0; n++ {
-		c.register(c.suspended.next())
+		c.enter(c.suspended.next(), registered)
 	}
 	return true
 }

@@ -8,6 +8,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func TestInvalidChangesOfStatePanic(t *testing.T) {
+	for _, change := range [][2]state{
+		{starting, suspended},
+		{registered, starting},
+		{suspended, suspended},
+		{suspended, withholding},
+		{compacted, registered},
+		{canceled, registered},
+		{canceled, canceled},
+	} {
+		c := NewCore(DefaultLimits(), func() uint64 { return 1 })
+		require.Panics(t, func() { c.enter(&Watch{state: change[0]}, change[1]) }, change)
+	}
+}
+
 func TestRevisionsThatGoBackPanic(t *testing.T) {
 	event := func(c *Core, w *Watch) {
 		c.push(w, events(t, "10 k:10"), 0, 1)

@@ -66,10 +66,7 @@ func (c *Core) Yield(now time.Time) bool {
 func (c *Core) rewind(w *Watch) {
 	sent := w.sent()
 	c.drop(w)
-	if w.ended {
-		return
-	}
-	if w.reg != 0 {
+	if w.state == registered || w.state == withholding {
 		c.suspend(w)
 	}
 	w.covered = sent

@@ -9,15 +9,14 @@ type withheld struct {
 
 	events *wire.Events
 	watch  *Watch
-	reg    uint64 // differs from watch.reg once the watch is cancelled
+	reg    uint64 // the registration that delivered the events
 }
 
 // withhold stops w before an incomplete revision of events, until the next read barrier.
 func (c *Core) withhold(w *Watch, events *wire.Events, at wire.Incomplete) {
 	events.Hold()
-	c.unregister(w)
+	c.enter(w, withholding)
 	w.covered = events.Revision(at.Index) - 1
-	w.reg = c.newID() // no hub knows it, but a watch without one counts as suspended
 	c.pending = append(c.pending, waiting{withheld: &withheld{at, events, w, w.reg}})
 	c.settled(w)
 }
@@ -26,18 +25,17 @@ func (c *Core) withhold(w *Watch, events *wire.Events, at wire.Incomplete) {
 func (c *Core) resolve(h *withheld, compactRevision int64) {
 	defer h.events.Release()
 	w, revision := h.watch, h.events.Revision(h.Index)
-	if w.reg != h.reg {
+	if w.state != withholding || w.reg != h.reg { // it has been canceled or suspended since
 		return
 	}
-	w.reg = 0
 	switch {
 	case revision <= compactRevision:
-		c.compacted(w, compactRevision)
+		c.endCompacted(w, compactRevision)
 	case h.Certain: // it did not fit into a message, or the barrier is that of a member without a quorum
-		c.compacted(w, revision+1)
+		c.endCompacted(w, revision+1)
 	default:
 		c.push(w, h.events, h.Index, h.Index+1)
 		w.covered = revision
-		c.register(w)
+		c.enter(w, registered)
 	}
 }

@@ -37,7 +37,7 @@ func (c *Core) Progress(n int, revision int64) {
 // short reports whether w has yet to catch up far enough for a notification at revision. It is
 // false for a watch that has ended or starts later.
 func (w *Watch) short(revision int64) bool {
-	return !w.ended && w.start-1 <= revision && (!w.current() || w.sent() < revision)
+	return !w.ended() && w.start-1 <= revision && (!w.current() || w.sent() < revision)
 }
 
 // dueNow reports whether a progress response is owed and the watches have reached its revision.
@@ -66,7 +66,7 @@ func (c *Core) progress() {
 	least, needed := int64(math.MaxInt64), int64(0) // lowest position; minimum revision for a stream-wide notification
 	var any *Watch
 	for _, w := range c.watches.all {
-		if w.ended || !w.announced {
+		if w.ended() || !w.announced {
 			// A stream-wide notification would also advance a compacted watch whose cancellation
 			// the client has not received yet.
 			untold = untold || w.announced && w.finish > 0
@@ -90,7 +90,7 @@ func (c *Core) progress() {
 			if w.announced {
 				w.sentRevision = max(w.sentRevision, least)
 			}
-			if w.announced && !w.ended {
+			if w.announced && !w.ended() {
 				w.order.AtLeast(least, progressWentBack)
 			}
 		}

@@ -38,6 +38,27 @@ func (c *Core) Request(request *pb.WatchRequest) {
 	c.handle(request, nil)
 }
 
+// CreateEarly answers a create request with a start revision before its read barrier, with the given header. The
+// watch gets no events until that barrier is done. The result is false if the caller must pass the request to Request
+// instead. That includes one that the rights refuse, because the permission may be new.
+func (c *Core) CreateEarly(request *pb.WatchCreateRequest, header wire.Header) bool {
+	if request.GetStartRevision() <= 0 || !c.AnsweredAll() || !c.permits(rangeOf(request)) {
+		return false
+	}
+	c.pinned = c.pinned || request.GetWatchId() != 0
+	c.header = header
+	if w := c.create(request, header); w != nil {
+		w.catchesUp = true
+		c.pending = append(c.pending, waiting{early: w})
+	}
+	return true
+}
+
+// AnsweredAll reports whether only early watches wait for a barrier. They never queue behind anything else.
+func (c *Core) AnsweredAll() bool {
+	return len(c.pending) == 0 || c.pending[len(c.pending)-1].early != nil
+}
+
 // AwaitingBarrier returns the number of requests and watches waiting for a read barrier. A barrier started
 // after this call is valid for all of them.
 func (c *Core) AwaitingBarrier() int { return len(c.pending) }
@@ -55,7 +76,7 @@ func (c *Core) BarrierDone(n int, barrier Barrier) {
 		case w.withheld != nil:
 			c.resolve(w.withheld, barrier.CompactRevision)
 		case w.early != nil:
-			c.confirm(w.early, &barrier)
+			c.begin(w.early, &barrier)
 		default:
 			c.handle(w.request, &barrier)
 		}
@@ -107,13 +128,16 @@ func (c *Core) create(request *pb.WatchCreateRequest, header wire.Header) *Watch
 
 // begin registers a new watch with a hub, or ends it if its start revision is compacted.
 func (c *Core) begin(w *Watch, barrier *Barrier) {
-	w.sentRevision = max(w.sentRevision, barrier.Header.Revision)
-	w.compacted, w.catchesUp = w.start == barrier.CompactRevision, w.start <= barrier.Header.Revision
-	if w.start < barrier.CompactRevision { // a watch may start at the compact revision itself
-		c.compacted(w, barrier.CompactRevision)
+	if w.state == canceled { // an early watch
 		return
 	}
-	c.register(w)
+	w.sentRevision = max(w.sentRevision, barrier.Header.Revision)
+	w.startsAtCompaction, w.catchesUp = w.start == barrier.CompactRevision, w.start <= barrier.Header.Revision
+	if w.start < barrier.CompactRevision { // a watch may start at the compact revision itself
+		c.endCompacted(w, barrier.CompactRevision)
+		return
+	}
+	c.enter(w, registered)
 }
 
 // admit validates request and returns the new watch and its index in c.watches, or etcd's cancel
@@ -170,15 +194,10 @@ func (c *Core) cancel(id int64, reason string) {
 		return
 	}
 	w := c.watches.all[at]
-	suspended := !w.ended && w.reg == 0 // every other active watch is registered
-	c.unregister(w)
-	if !w.ended {
-		w.ended = true
-		c.live--
-	}
-	w.canceled = true
+	wasSuspended := w.state == suspended
+	c.enter(w, canceled)
 	c.watches.left()
-	if suspended {
+	if wasSuspended {
 		c.suspended.left()
 	}
 	c.settled(w)
@@ -209,7 +228,7 @@ func (c *Core) forget(w *Watch) (parted bool) {
 // was sent no events since the last Tick.
 func (c *Core) Tick() {
 	for _, w := range c.watches.all {
-		if !w.notify || w.ended {
+		if !w.notify || w.ended() {
 			continue
 		}
 		if w.idle {

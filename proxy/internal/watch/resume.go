@@ -9,6 +9,6 @@ func (c *Core) ResumesAfter(revision int64) bool {
 		return false
 	}
 	return !slices.ContainsFunc(c.watches.all, func(w *Watch) bool {
-		return !w.canceled && (w.ended || !w.atEvent || w.sentRevision < revision)
+		return w.state != canceled && (w.ended() || !w.atEvent || w.sentRevision < revision)
 	})
 }

@@ -52,7 +52,7 @@ func (c *Core) SetRights(rights *Rights) (cancelledAll bool) {
 	c.rights = rights
 	cancelled := false
 	for _, w := range slices.Clone(c.watches.all) { // cancel may compact the list
-		if w.canceled {
+		if w.state == canceled {
 			continue
 		}
 		if reason := c.deny(w.Key, w.End); reason != "" {

@@ -37,7 +37,7 @@ func (r *roster) next() *Watch {
 		if r.all = r.all[1:]; len(r.all) == 0 {
 			r.all = nil
 		}
-		if !w.canceled {
+		if w.state != canceled {
 			return w
 		}
 		r.gone--
@@ -45,6 +45,6 @@ func (r *roster) next() *Watch {
 }
 
 func (r *roster) purge() {
-	r.all = slices.DeleteFunc(r.all, func(w *Watch) bool { return w.canceled })
+	r.all = slices.DeleteFunc(r.all, func(w *Watch) bool { return w.state == canceled })
 	r.gone = 0
 }

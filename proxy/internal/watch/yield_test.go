@@ -148,3 +148,23 @@ func TestAWatchStaysFirstIfItsTurnWasTooSmall(t *testing.T) {
 	require.True(t, s.Resume())
 	require.Same(t, turn[0].Watch, s.Take().Register[0].Watch)
 }
+
+// A barrier that was requested before the watch yielded says nothing about the revision that it waits at afterwards.
+func TestABarrierDoesNotResolveALaterWithheldRevision(t *testing.T) {
+	s, now := newScarceStream(nil, 1), time.Now()
+	s.Share(unlimited{})
+	withhold := func() {
+		r := s.Take().Register[0]
+		s.Deliver(r.Watch, r.ID, 0, 2, events(t, "1 ~a\n2 -a\n"))
+		require.Equal(t, withholding, r.state)
+	}
+	withhold()
+	s.Yield(now)
+	require.True(t, s.Yield(now.Add(yieldAfter)))
+	require.True(t, s.Resume())
+	withhold()
+	s.BarrierDone(1, Barrier{})
+	require.Empty(t, s.Take().Register)
+	s.BarrierDone(1, Barrier{})
+	require.Len(t, s.Take().Register, 1)
+}
