@@ -13,36 +13,30 @@ import (
 	"strings"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/deploy/internal/control"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const verbKill, verbStart = "kill", "start"
 
-// request is what `dev kill` or `dev start` sends to the guard, which has a Unix socket for each client port.
+// request is what `dev kill` or `dev start` sends to the guard, as JSON.
 type request struct {
 	Verb, Name string
 	Wipe       bool
 }
 
-type reply struct{ Text, Error string }
-
-// serveControl answers requests until stop is called.
+// serveControl answers requests, on a socket for each client port, until stop is called.
 func (c *cluster) serveControl(ctx context.Context) (stop func()) {
 	var listeners []net.Listener
 	for _, m := range c.members {
-		l, err := host.Current().Listen(&net.ListenConfig{}, ctx, "unix", controlAddress(strconv.Itoa(m.Client)))
+		l, err := control.Listen(ctx, controlAddress(strconv.Itoa(m.Client)))
 		if err != nil {
 			fmt.Fprintf(c.out, "holdfast: `dev kill` and `dev start` will not work: %v\n", err)
 			break
 		}
 		listeners = append(listeners, l)
-		go func() {
-			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-				go c.answer(ctx, conn)
-			}
-		}()
+		go control.Serve(ctx, l, c.answer)
 	}
 	return func() {
 		for _, l := range listeners {
@@ -51,27 +45,17 @@ func (c *cluster) serveControl(ctx context.Context) (stop func()) {
 	}
 }
 
-func (c *cluster) answer(ctx context.Context, conn net.Conn) {
-	defer func() { _ = conn.Close() }()
+// answer kills or starts a member, and returns the text for the user.
+func (c *cluster) answer(ctx context.Context, conn net.Conn, line string) (string, error) {
+	if !mayControl(conn) {
+		return "", errors.New("that cluster belongs to another user")
+	}
+	var r request
+	if err := json.Unmarshal([]byte(line), &r); err != nil {
+		return "", err
+	}
 	ctx, cancel := context.WithTimeout(ctx, timing.Model{}.Of(startTimeout))
 	defer cancel()
-	var r request
-	if json.NewDecoder(conn).Decode(&r) != nil {
-		return
-	}
-	text, err := "", errors.New("that cluster belongs to another user")
-	if mayControl(conn) {
-		text, err = c.control(ctx, r)
-	}
-	result := reply{Text: text}
-	if err != nil {
-		result = reply{Error: err.Error()}
-	}
-	_ = json.NewEncoder(conn).Encode(result) // fails only if the client is gone
-}
-
-// control kills or starts a member, and returns the text for the user.
-func (c *cluster) control(ctx context.Context, r request) (string, error) {
 	verb, name, wipe := r.Verb, r.Name, r.Wipe
 	if verb == verbStart {
 		c.starting.Lock()
@@ -106,34 +90,20 @@ func (c *cluster) control(ctx context.Context, r request) (string, error) {
 	return fmt.Sprintf("%s pid %d is ready", name, pid), err
 }
 
-// dialControl connects to the guard of the cluster that has the endpoint.
-func dialControl(ctx context.Context, endpoint string) (net.Conn, error) {
-	name, port, _ := net.SplitHostPort(config.DialAddress(endpoint))
-	if name == loopback || name == "localhost" {
-		if conn, err := host.Current().Dial(ctx, "unix", controlAddress(port)); err == nil {
-			return conn, nil
-		}
-	}
-	return nil, fmt.Errorf("no `holdfast dev` with several members serves %q: "+
-		"set --endpoints to an address that it has printed", config.Redact(endpoint))
-}
-
 // ask runs `dev kill` or `dev start`. The first endpoint identifies the cluster.
 func (o *options) ask(ctx context.Context, r request, stdout io.Writer) error {
+	line, _ := json.Marshal(r) // it cannot fail for this type
 	first, _, _ := strings.Cut(o.endpoints, ",")
-	conn, err := dialControl(ctx, first)
-	if err != nil {
-		return err
+	text, err := "", control.ErrNoCluster
+	if ip, port, _ := net.SplitHostPort(config.DialAddress(first)); ip == loopback || ip == "localhost" {
+		text, err = control.Ask(ctx, controlAddress(port), string(line))
 	}
-	defer func() { _ = conn.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	var result reply
-	if err := errors.Join(json.NewEncoder(conn).Encode(r), json.NewDecoder(conn).Decode(&result)); err != nil {
-		return fmt.Errorf("no answer from holdfast dev: %w", err)
+	if errors.Is(err, control.ErrNoCluster) {
+		return fmt.Errorf("no `holdfast dev` with several members serves %q: "+
+			"set --endpoints to an address that it has printed", config.Redact(first))
 	}
-	if result.Error != "" {
-		return errors.New(result.Error)
+	if err == nil {
+		_, err = fmt.Fprintln(stdout, text)
 	}
-	_, err = fmt.Fprintln(stdout, result.Text)
 	return err
 }
