@@ -112,6 +112,10 @@ func TestNothingOutlivesDev(t *testing.T) {
 		})
 	}
 	t.Run("SIGKILL without a command", func(t *testing.T) {
+		// This claim keeps the console off its usual port.
+		if claim, err := new(net.ListenConfig).ListenPacket(t.Context(), "udp", "127.0.0.1:2400"); err == nil {
+			defer claim.Close()
+		}
 		dev := launch.Start(t, devCommand(t, "--port", strconv.Itoa(freePorts(t).Peer)), timeout)
 		dev.Await(t, "Ctrl-C stops")
 		dev.Kill()
