@@ -30,10 +30,13 @@ TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(TES
 SIMULATION_FLAGS := -tags=simulation,invariants -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
 # would starve the servers, whose timeouts are real.
-GO_TEST_FLAGS := -shuffle=on -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
+CACHEABLE_TEST_FLAGS := -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
+GO_TEST_FLAGS := -shuffle=on $(CACHEABLE_TEST_FLAGS)
 # The tests of `make ci` keep their data in memory, so that their results do not depend on the speed of the disk. Each
 # run has a new TMPDIR, so Go does not reuse cached results.
-GO_TEST = '$(CURDIR)/tools/in-memory.sh' go test
+GO_TEST = '$(CURDIR)/tools/in-memory.sh' $(if $(TEST_REPORTS),$(RECORDED_TEST),go test)
+# `make ci` sets TEST_REPORTS to a directory, in which each target records the output of `go test -json`.
+RECORDED_TEST = '$(CURDIR)/bin/gotestsum' --format standard-quiet --hide-summary skipped --jsonfile '$(TEST_REPORTS)/$@.json' --
 
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
 skip = { echo 'cannot run $@: $(1)' >&2; [ -z "$${CI:-}" ] || exit 1; echo 'SKIPPED: $@' >&2; exit 0; }
@@ -47,10 +50,10 @@ needed = [ -z "$${missing:-}" ] || { echo "install these Debian packages or thei
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
 
-# Lists these five targets, and then each other one with a "## " comment under the title of its section.
+# Lists these six targets, and then each other one with a "## " comment under the title of its section.
 .PHONY: help
 help:
-	@awk -v first='build run cluster test ci' -f tools/help.awk $(MAKEFILE_LIST)
+	@awk -v first='build run cluster check test ci' -f tools/help.awk $(MAKEFILE_LIST)
 
 # ---- Building -----------------------------------------------------------------------------------
 
@@ -97,6 +100,7 @@ $(eval $(call tool,etcd-benchmark,etcd-benchmark,go.etcd.io/etcd/v3/tools/benchm
 $(eval $(call tool,nats-server,nats-server,github.com/nats-io/nats-server/v2))
 $(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
 $(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
+$(eval $(call tool,gotestsum,gotestsum,gotest.tools/gotestsum))
 $(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
 $(eval $(call tool,nfpm,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
 $(eval $(call tool,modsum,modsum,.))
@@ -279,6 +283,13 @@ test: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server
 	@failed=0; export TESTS_BIN="$${TESTS_BIN:-$(CURDIR)/bin}"; \
 	$(if $(RACE),$(GO_TEST_RACE),$(GO_TEST)) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
 	$(if $(ALL),,$(GO_TEST) $(GO_TEST_FLAGS) -short $(addprefix ./,$(QUICK_SUITES)) || failed=1;) exit $$failed
+
+BASE ?= HEAD
+
+## check: Lint the packages that you have changed, and run the quick tests that they affect; BASE=main compares with that commit
+.PHONY: check
+check: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server bin/golangci-lint
+	@tools/check.sh '$(BASE)' '$(QUICK_RACED)' '$(QUICK_SUITES)' '$(SEPARATE_SUITES)' $(CACHEABLE_TEST_FLAGS)
 
 # `make test test-all` also runs each test once.
 ## test-all: Run all tests of all modules: the quick ones with the race detector, and then the others
@@ -543,7 +554,7 @@ node-installed:
 
 ## test-chart: Install and operate the Helm chart on a real Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
-test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f bin/source-99730ecd
+test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f bin/source-bde1a334
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 2 -timeout 60m ./chart -run 'TestChart/$(STEPS)'
@@ -584,7 +595,7 @@ test-drop-in: bin/released-99730ecd
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients
 test-clients: build bin/etcd bin/nats-server bin/haproxy
-	tools/in-memory.sh go test -count=1 -v -vet=off -timeout 10m ./tests/clients -clients
+	$(GO_TEST) -count=1 -v -vet=off -timeout 10m ./tests/clients -clients
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed

@@ -16,7 +16,9 @@ steps() {
 	done
 }
 
-steps 0 test-programs compose-check rules-check
+export TEST_REPORTS=$PWD/bin/test-reports
+rm -rf "$TEST_REPORTS" && mkdir -p "$TEST_REPORTS"
+steps 0 test-programs bin/gotestsum compose-check rules-check
 
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
@@ -35,12 +37,14 @@ took=$((SECONDS - began))
 wait $static || failed=1
 wait $deployments || failed=1
 cat "$logs/static" "$logs/deployments"
+echo "ci: the twenty slowest tests; $TEST_REPORTS has the times of all"
+cat "$TEST_REPORTS"/*.json | bin/gotestsum tool slowest --num 20 | sed 's|^github.com/holdfastdb/holdfast/|  |'
 echo "ci: test and test-all took $took s"
 times >"$logs/times" # not in a pipeline, whose subshell has no children
 echo "ci: user and system CPU time of all steps, without containers: $(tail -n 1 "$logs/times")"
 if [ $failed = 1 ]; then
 	echo 'ci: the failures again, without the logs of servers'
-	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' -e '/Messages: /p' \
+	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/^=== FAIL/p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' -e '/Messages: /p' \
 		"$logs"/* | cut -c1-240 | sed -n 1,60p
 	exit 1
 fi
