@@ -77,8 +77,26 @@ func (p *Packer) lingers() bool {
 	if !g.active() || q.writes[0].alone() || 100*len(q.writes) >= lingerPercent*g.writers {
 		return false
 	}
-	left := q.writes[0].at + min(time.Duration(g.writers)*LingerPerWriter, LingerMax) - p.cfg.Now()
-	switch {
+	return p.waitsUntil(q.writes[0].at + min(time.Duration(g.writers)*LingerPerWriter, LingerMax))
+}
+
+// packGap is the least time between two packs for each pack in flight, from PacksInFlight on. With a commit latency
+// of 50 ms that allows 16 packs in flight, 3 ms apart. It also limits the rate of entries on CPUs whose saturation
+// cannot be seen, such as those of a follower.
+const packGap = 200 * time.Microsecond
+
+// awaitsTurn reports whether a pack beyond PacksInFlight must wait, and if so makes sure that Run is woken. The
+// caller holds the lock.
+func (p *Packer) awaitsTurn() bool {
+	if p.linger.saturated != nil && p.linger.saturated() {
+		return true // until the next outcome
+	}
+	return p.waitsUntil(p.packedAt + time.Duration(p.inFlight)*packGap)
+}
+
+// waitsUntil reports whether a time is still to come, and if so wakes Run then. The caller holds the lock.
+func (p *Packer) waitsUntil(end time.Duration) bool {
+	switch g, left := &p.linger, end-p.cfg.Now(); {
 	case left <= 0:
 		return false
 	case g.timer == nil:

@@ -155,3 +155,33 @@ func TestAnEntryIsExpectedForAMomentAfterWritersWaitedForEachOther(t *testing.T)
 		require.False(t, c.packer.Expects(), "the CPUs are not saturated")
 	})
 }
+
+// With far members or slow disks, many packs are in flight although the CPUs are idle.
+func TestAWriteWaitsForOtherPacksOnlyOnSaturatedCPUs(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		c := newCrowd(t, 1)
+		spaced := func(writes int) {
+			for range writes {
+				time.Sleep(5 * time.Millisecond)
+				c.puts(1)
+			}
+		}
+		spaced(5)
+		require.Equal(t, []int{1, 1}, c.answer())
+		require.Equal(t, []int{3}, c.answer())
+
+		c.spare.Store(true)
+		spaced(5)
+		require.Equal(t, []int{1, 1, 1, 1, 1}, c.answer())
+	})
+}
+
+func TestABurstSharesAPackOnIdleCPUs(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		c := newCrowd(t, 1)
+		c.spare.Store(true)
+		c.puts(10)
+		time.Sleep(time.Millisecond)
+		require.Equal(t, []int{1, 1, 8}, c.answer())
+	})
+}

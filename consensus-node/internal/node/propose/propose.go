@@ -1,9 +1,11 @@
 // Package propose batches writes into Raft entries and waits for their outcomes.
 //
 // A Packer queues the writes of all streams, combines them into one entry, called a pack (up to PackBytesMax,
-// or a single larger or exclusive request), and proposes it. At most PacksInFlight packs await their outcome
-// unless the next pack is full, and never more than PacksInFlightMax. An idle node thus proposes at once, and
-// under load all writes that arrive during one round of append, replication and apply share the next entry.
+// or a single larger or exclusive request), and proposes it. An idle node proposes at once. While
+// PacksInFlight packs await their outcome, the next one waits for more writes unless it is full. On saturated
+// CPUs it waits for an outcome, so all writes that arrive during one round of append, replication and apply share
+// an entry. Otherwise it waits only briefly (packGap), so that far members or slow disks do not make a write wait
+// for those of other clients. Never more than PacksInFlightMax packs are in flight.
 //
 // Lease commands (grants, revokes, expiries, checkpoints and changes of the lease-service membership) are
 // urgent. They have their own queue, which puts cannot fill, and go first in the next entry, but leave at
@@ -64,7 +66,7 @@ import (
 
 const (
 	// PacksInFlight is a soft limit on the packs (entries of batched writes) that await their outcome. Once
-	// it is reached, a pack is proposed only if waiting could not make it larger.
+	// it is reached, a pack waits to become larger; see the package comment.
 	PacksInFlight = 2
 	// PacksInFlightMax is the hard limit, needed because exclusive and urgent writes can each make a small
 	// pack. It is a quarter of raftnode's apply queue, at whose limit Raft stops sending messages; that queue
@@ -139,9 +141,10 @@ type Packer struct {
 	mu            sync.Mutex
 	backlog       backlog
 	linger        linger
-	packing       []queued // reused by pack
-	inFlight      int      // packs that await their outcome
-	inFlightBytes int      // size of their commands
+	packing       []queued      // reused by pack
+	inFlight      int           // packs that await their outcome
+	inFlightBytes int           // size of their commands
+	packedAt      time.Duration // when the latest was made
 	nextID        uint64
 	waiting       map[uint64]*waiter
 	// order holds the waiters, oldest first, for Sweep to time them out.
@@ -356,7 +359,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.cfg.Full()))
 	n := urgents + ordinaries
 	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // waiting could enlarge the pack
-	if n == 0 || grows && (p.inFlight >= PacksInFlight || urgents == 0 && p.lingers()) {
+	if n == 0 || grows && (p.inFlight >= PacksInFlight && p.awaitsTurn() || urgents == 0 && p.lingers()) {
 		return nil, nil, 0
 	}
 	writes := p.backlog.takeNext(p.packing[:0], urgents, ordinaries)
@@ -366,6 +369,7 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	batch := &pack{first: p.nextID + 1, n: uint64(n), open: n, bytes: bytes, term: writes[0].Term}
 	p.packs[batch] = struct{}{}
 	p.inFlight++
+	p.packedAt = p.cfg.Now()
 	p.inFlightBytes += bytes
 	term := p.cfg.Raft.Term()
 	for i, q := range writes {
