@@ -38,7 +38,6 @@ type checker struct {
 	hard      map[uint64]hard          // by member, the last known to be durable
 	hashes    map[[2]int64]uint32      // HashKV by revision and compact revision
 	questions map[string]uint64        // ids of reads, by the run of their member
-	known     uint64                   // highest index whose effects a client has seen
 	healedAt  uint64
 	// changedAt is the index of the last membership change.
 	changedAt uint64
@@ -296,7 +295,6 @@ func (c *checker) acknowledged(op *operation, got apply.Outcome) uint64 {
 		got.Response != nil && !proto.Equal(got.Response, want.Response):
 		c.w.fail("call %d is answered with %+v instead of %+v", op.number, got, want)
 	}
-	c.known = max(c.known, index)
 	return index
 }
 
@@ -342,9 +340,6 @@ func (c *checker) read(op *operation, view *node.View) {
 		}
 	}
 	c.hash(op.on, view)
-	if !op.local {
-		c.known = max(c.known, view.Index)
-	}
 }
 
 // hash compares the hashes of nodes at equal revisions.

@@ -27,7 +27,7 @@ type operation struct {
 	local   bool               // a serializable read
 	wanted  uint64             // read index
 	known   bool
-	least   uint64 // everything up to this index was known to be there when the attempt began
+	least   uint64 // some member had applied this index when the attempt began
 	until   uint64 // when the client gives a read up
 }
 
@@ -103,7 +103,7 @@ func (c *client) invoke() {
 	if m == nil {
 		return
 	}
-	op := &operation{client: c, on: m, run: m.run, least: w.check.known}
+	op := &operation{client: c, on: m, run: m.run, least: w.check.last()}
 	c.op = op
 	switch {
 	case c.again != nil:

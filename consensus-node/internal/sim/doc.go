@@ -81,11 +81,11 @@
 // machine (package apply on an in-memory database). It checks every member against both:
 //
 //   - An acknowledged write is in the log exactly once, with the outcome, response and revision that
-//     its client received. It follows everything that was acknowledged or read anywhere before it
+//     its client received. It follows everything that any member had applied before it
 //     began. Together with the read checks, this makes the history linearizable.
 //   - A write that was reported as not proposed never appears. If it is retried, only the retry
 //     appears.
-//   - A linearizable read sees at least everything that was acknowledged or read before it began,
+//   - A linearizable read sees at least everything that any member had applied before it began,
 //     and every read sees exactly the state at its revision.
 //   - A write's outcome is returned only once the write is visible to the node's readers.
 //   - No read ID is reused across restarts of a process.

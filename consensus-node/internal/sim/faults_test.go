@@ -47,6 +47,8 @@ type Faults struct {
 	// Clients is how many work at the same time; Anywhere is the share of their calls that go to any member, not to who leads.
 	Clients  int
 	Anywhere float64
+	// EarlyCommit makes leaders send offers.
+	EarlyCommit bool
 }
 
 // some is the swarm: of all kinds of faults each run has a random part, since too many at once hide each other.
@@ -81,5 +83,6 @@ func randomFaults(r *rand.Rand) Faults {
 		Clients:      1 + r.IntN(5),
 		CommitDelay:  oneOf[time.Duration](r, 0, time.Millisecond), // until the next tick
 		Receipt:      oneOf(r, 0, 0, 0.3),
+		EarlyCommit:  oneOf(r, false, true, true),
 	}
 }

@@ -158,7 +158,8 @@ func (m *machine) open() error {
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: view.Index, AppliedTerm: view.Term, ConfState: meta.ConfState, Bootstrap: bootstrap,
 		Log: m.log, AvoidDegraded: w.faults.AvoidDegraded, Priority: w.faults.Priority * int64(m.id), Now: m.raftClock,
-		Eager: func() bool { return (m.clock()/time.Second+time.Duration(m.id))%2 == 0 }, // now and then
+		Eager:          func() bool { return (m.clock()/time.Second+time.Duration(m.id))%2 == 0 }, // now and then
+		OffersSaveTime: func([]uint64) bool { return w.faults.EarlyCommit },
 	})
 	if err != nil {
 		return err

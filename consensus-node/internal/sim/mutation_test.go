@@ -23,6 +23,8 @@ const (
 	unknownIsRefused
 	// lostSnapshot drops, at startup, the snapshot that the log's snapshot record refers to.
 	lostSnapshot
+	// uncoveredOffers gives other members the leader's commit index as their read index.
+	uncoveredOffers
 )
 
 // mutations are the broken rules, and within how many seeds the simulation must see each. Where that takes rare chances, tune makes them less
@@ -41,6 +43,9 @@ var mutations = []struct {
 	{"reads before it has applied", readBeforeApplied, 50, asDrawn},
 	{"uses ids of reads again", reusedReadIDs, 50, asDrawn},
 	{"refuses what is open", unknownIsRefused, 100, asDrawn},
+	{"leaves offers out of read indexes", uncoveredOffers, 100, func(f *Faults) {
+		f.EarlyCommit, f.Voters, f.Drop, f.Anywhere, f.Clients = true, 3, 0.1, 0.6, 5
+	}},
 	{"forgets a received snapshot", lostSnapshot, 50, func(f *Faults) {
 		// DBSnapshots all the time, and processes that end while they install them.
 		f.SnapshotCount, f.CatchUpEntries, f.Partition, f.Pause, f.Kill, f.Every, f.Voters = 1, 1, 4, 4, 6, 2*tickMoments, 3

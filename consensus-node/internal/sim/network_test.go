@@ -44,6 +44,9 @@ type wire struct{ m *machine }
 // Send implements raftnode.Transport.
 func (l wire) Send(msgs []*raftpb.Message) {
 	for _, msg := range msgs {
+		if l.m.w.mutation == uncoveredOffers && msg.GetType() == raftpb.MsgReadIndexResp {
+			msg.Index = new(min(msg.GetIndex(), l.m.raft.Status().Commit))
+		}
 		l.m.w.net.send(l.m, msg)
 	}
 }

@@ -257,7 +257,7 @@ func (w *world) retire() {
 // heal ends all faults: from here on the cluster must make progress.
 func (w *world) heal() {
 	w.noteOf(0, evHeal, 0, 0, 0)
-	w.healed, w.check.healedAt = true, w.check.known
+	w.healed, w.check.healedAt = true, w.check.last()
 	w.net.heal()
 	for _, m := range w.members {
 		m.tick, m.pausedUntil, m.doomed, m.ill = tickMoments, 0, false, illness{}

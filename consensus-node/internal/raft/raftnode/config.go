@@ -71,6 +71,9 @@ type Config struct {
 	// Eager reports whether a client is waiting for this node to apply entries. It is called for
 	// each acknowledgement and must be fast. Nil means false.
 	Eager func() bool
+	// OffersSaveTime reports whether a leader should let these followers commit early; see DESIGN.md. It is called
+	// for each sync and must be fast. Nil means false.
+	OffersSaveTime func(followers []uint64) bool
 	// ConfirmAfter is how long the log must be idle before Log.Confirm is called, which makes corruption of
 	// the last write detectable (default 50 ms).
 	ConfirmAfter time.Duration
@@ -123,6 +126,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CPU == nil {
 		c.CPU = func() time.Duration { return 0 }
+	}
+	if c.OffersSaveTime == nil {
+		c.OffersSaveTime = func([]uint64) bool { return false }
 	}
 	if c.DegradedChanged == nil {
 		c.DegradedChanged = func() {}

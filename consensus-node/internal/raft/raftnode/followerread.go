@@ -17,7 +17,7 @@ func (l *loop) answersAtOnce(m *raftpb.Message) bool {
 		Type: raftpb.MsgReadIndexResp.Enum(), From: &l.n.cfg.ID, To: m.From,
 		Term: new(l.term), Index: new(l.commit), Entries: m.GetEntries(),
 	}
-	l.n.transport.Send(l.delayedCommits.answers(nil, response))
+	l.n.transport.Send(l.delayedCommits.answers(nil, coverOffers(response)))
 	return true
 }
 

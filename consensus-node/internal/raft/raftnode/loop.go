@@ -37,6 +37,7 @@ type loop struct {
 	sends          snapshotSends
 	transfers      transfers
 	delayedCommits delayedCommits
+	offers         offers
 	conditions     conditions
 	obeyed         obeyed
 	succession     succession
@@ -177,6 +178,7 @@ func (l *loop) iterate() {
 		l.flush()
 	}
 	l.settleSnapshot()
+	l.offers.send(l)
 	l.propose()
 }
 
@@ -254,6 +256,7 @@ func (l *loop) tick() {
 func (l *loop) stepLocal(msgs []*raftpb.Message) {
 	for _, m := range msgs {
 		l.timedEntries.observe(m)
+		l.offers.noteSync(l, m)
 		_ = l.raw.Step(m) // a stale response is not an error
 		switch {
 		case m.GetType() == raftpb.MsgStorageApplyResp:
@@ -285,6 +288,9 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	}
 	l.delayedCommits.noteEager(m)
 	l.succession.heard(l, m)
+	if m.GetType() == raftpb.MsgReadIndex {
+		l.offers.markRead(m)
+	}
 	if l.reads.holds(m) || l.answersAtOnce(m) {
 		return
 	}
@@ -351,13 +357,15 @@ func (l *loop) noteReady(rd *raft.Ready) {
 	if !raft.IsEmptyHardState(rd.HardState) {
 		if term := rd.HardState.GetTerm(); term != l.term {
 			l.noteLead()
-			l.term, l.barrier = term, 0
+			l.term, l.barrier, l.offers = term, 0, offers{}
+			l.n.status.offering.Store(false)
 		}
 		l.commit = rd.HardState.GetCommit()
 	}
 	if l.leader != formerLeader {
 		logLeaderChange(l.n.cfg.Logger, l.n.cfg.ID, formerLeader, l.leader, l.term)
 	}
+	l.offers.noteEntries(rd.Entries)
 	if l.state != raft.StateLeader {
 		l.barrier = 0
 	} else if i := slices.IndexFunc(rd.Entries, func(e *raftpb.Entry) bool { return e.GetTerm() == l.term }); i >= 0 && l.barrier == 0 {
@@ -398,8 +406,8 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 			m.Context = []byte(l.transfers.chosenBy)
 			out = append(out, m)
 		case m.GetType() == raftpb.MsgReadIndexResp:
-			out = l.delayedCommits.answers(out, m)
-		case l.delayedCommits.delays(m):
+			out = l.delayedCommits.answers(out, coverOffers(m))
+		case l.offers.replaces(m), l.delayedCommits.delays(m):
 		default:
 			out = append(out, m)
 		}

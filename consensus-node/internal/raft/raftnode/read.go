@@ -36,7 +36,7 @@ type readQueue struct {
 	wake    chan struct{} // signaled when next becomes urgent
 }
 
-// ReadIndex returns an index that covers every write acknowledged by any member before the call.
+// ReadIndex returns a committed index that covers every write that any member has applied before the call.
 // The caller may read once its state has applied that index. ReadIndex retries until ctx is done,
 // and returns the context's error or [ErrStopped] on failure.
 func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
@@ -113,6 +113,8 @@ type flight struct {
 	first uint64 // its first attempt; the response to that or any later one completes it
 	// began excludes the time for which the leader may hold a periodic round, so it can be in the future.
 	began time.Duration
+	// offered is the highest index that this member, as the leader, had offered when the round began.
+	offered uint64
 }
 
 // readRounds runs the read index rounds. The loop owns it.
@@ -122,6 +124,9 @@ type readRounds struct {
 
 	// flights are oldest first. The response for one completes all before it, whose readers came earlier still.
 	flights []flight
+	// uncommitted are the rounds that have an index, until this member knows that it is committed. An index that
+	// covers an offer is lost if the leader is replaced first, and may not be reached again for a long time.
+	uncommitted []flight
 	// term and leader are those of all attempts that count, and ticks is the time without a response or retry.
 	term, leader uint64
 	ticks        int
@@ -176,7 +181,7 @@ func (r *readRounds) gapLeft() time.Duration {
 // means that this member is about to send or answer one.
 func (r *readRounds) start(heartbeat bool) {
 	n := len(r.flights)
-	if !r.canAsk() || n == roundsMax || r.gapLeft() > 0 {
+	if !r.canAsk() || n >= roundsMax || r.gapLeft() > 0 {
 		return
 	}
 	round := r.n.reads.take(heartbeat)
@@ -186,7 +191,7 @@ func (r *readRounds) start(heartbeat bool) {
 	if n == 0 || !r.current() {
 		r.invalidate()
 	}
-	f := flight{readRound: round, first: r.attempts + 1, began: r.n.cfg.Now()}
+	f := flight{readRound: round, first: r.attempts + 1, began: r.n.cfg.Now(), offered: r.l.offers.highest}
 	if round.urgent || r.leader == r.n.cfg.ID {
 		r.ask()
 	} else {
@@ -246,6 +251,9 @@ func (r *readRounds) answered(id []byte) uint64 {
 // invalidate ensures that late responses to the attempts so far do not match.
 func (r *readRounds) invalidate() {
 	r.term, r.leader, r.ticks, r.valid = r.l.term, r.l.leader, 0, r.attempts+1
+	for i := range r.flights {
+		r.flights[i].offered = r.l.offers.highest // an offer of an earlier term may be lost
+	}
 }
 
 // restart replaces all attempts with one.
@@ -257,6 +265,8 @@ func (r *readRounds) restart() {
 // answer completes the rounds that states match if the term and leader are unchanged. If they have changed, it retries.
 func (r *readRounds) answer(states []raft.ReadState) {
 	if !r.current() {
+		r.completeCommitted()
+		r.flights, r.uncommitted = slices.Concat(r.uncommitted, r.flights), nil
 		if len(r.flights) > 0 && r.canAsk() {
 			r.restart()
 		}
@@ -272,23 +282,39 @@ func (r *readRounds) answer(states []raft.ReadState) {
 			r.took = max(0, r.ended-r.flights[0].began)
 		}
 		for _, f := range r.flights[:n] {
-			f.index, r.ticks = s.Index, 0
-			close(f.done)
+			f.index, r.ticks = max(s.Index, f.offered), 0
+			r.uncommitted = append(r.uncommitted, f)
 		}
 		r.flights = slices.Delete(r.flights, 0, n)
 	}
+	r.completeCommitted()
 }
+
+// completeCommitted ends the rounds whose index is committed.
+func (r *readRounds) completeCommitted() {
+	r.uncommitted = slices.DeleteFunc(r.uncommitted, func(f flight) bool {
+		committed := f.index <= r.l.commit
+		if committed {
+			close(f.done)
+		}
+		return committed
+	})
+}
+
+// abandoned reports whether no reader waits for the round any more.
+func (f flight) abandoned() bool { return f.readers.Load() == 0 }
 
 // tick retries after half an election timeout without a response, and drops the rounds that have no readers left. The
 // earlier attempts still count, because a far leader may need longer than that for each.
 func (r *readRounds) tick() {
+	r.uncommitted = slices.DeleteFunc(r.uncommitted, flight.abandoned)
 	if len(r.flights) == 0 {
 		return
 	}
 	if r.ticks++; r.ticks < max(1, r.n.cfg.ElectionTicks/2) {
 		return
 	}
-	r.flights = slices.DeleteFunc(r.flights, func(f flight) bool { return f.readers.Load() == 0 })
+	r.flights = slices.DeleteFunc(r.flights, flight.abandoned)
 	switch {
 	case len(r.flights) == 0:
 		r.startRound()

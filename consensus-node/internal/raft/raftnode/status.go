@@ -41,6 +41,7 @@ type Peer struct {
 type status struct {
 	commit, applied atomic.Uint64
 	learner         atomic.Bool
+	offering        atomic.Bool
 	degraded        atomic.Pointer[map[uint64]string]
 
 	mu      sync.Mutex

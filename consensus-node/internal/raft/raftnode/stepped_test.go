@@ -16,6 +16,8 @@ type stepped struct {
 	t       *testing.T
 	members []*steppedMember // member i has the ID i+1
 	clock   time.Duration
+	// offering is the result of Config.OffersSaveTime.
+	offering bool
 }
 
 // now advances with each reading, so that a read round starts while another is in flight.
@@ -27,6 +29,8 @@ func (c *stepped) now() time.Duration {
 type steppedMember struct {
 	*Stepper
 	out *wire
+	// diskHangs keeps settle from writing the log.
+	diskHangs bool
 }
 
 func voters(ids ...uint64) *raftpb.ConfState { return &raftpb.ConfState{Voters: ids} }
@@ -42,7 +46,7 @@ func newStepped(t *testing.T, conf *raftpb.ConfState) *stepped {
 		require.NoError(t, log.Append(entries, hard, true))
 		n, err := New(Config{
 			ID: id + 1, Log: log, HardState: hard, Entries: entries, ConfState: conf,
-			CommitDelay: time.Hour, Now: c.now,
+			CommitDelay: time.Hour, Now: c.now, OffersSaveTime: func([]uint64) bool { return c.offering },
 		})
 		require.NoError(t, err)
 		state.node = n
@@ -79,8 +83,10 @@ func (c *stepped) settle(arrives passes) (lost []*raftpb.Message) {
 	for busy := true; busy; {
 		busy = false
 		for _, m := range c.members {
-			for m.CanAppend() || m.CanAnswer() || m.CanApply() {
-				require.NoError(c.t, m.Append())
+			for m.CanAppend() && !m.diskHangs || m.CanAnswer() || m.CanApply() {
+				if !m.diskHangs {
+					require.NoError(c.t, m.Append())
+				}
 				require.NoError(c.t, m.Answer())
 				require.NoError(c.t, m.Apply())
 			}
