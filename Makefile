@@ -383,6 +383,12 @@ test-fuzz:
 	@grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z0-9_]+' $(MODULES) | while IFS=': ' read -r file _ name; do \
 	echo "$$name in $$file"; go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZ_DURATION) "./$${file%/*}"; done
 
+## test-model: Check the rules of commits and reads exhaustively in a small model; needs Spin and gcc
+.PHONY: test-model
+test-model:
+	@$(call need,command -v spin,spin) $(call need,command -v gcc,gcc) $(needed)
+	@tests/model/check.sh
+
 POWER_LOSS_ROUNDS ?= 20
 
 ## test-power-loss: Cut the power of a loop-mounted volume under three members; needs Linux, root and mkfs.ext4

@@ -88,12 +88,12 @@ jobs:
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq debootstrap debian-archive-keyring
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
 
-  # Runs on Debian, whose Patroni, etcd and qemu-user these targets are tested with.
+  # Runs on Debian, whose Patroni, etcd, Spin and qemu-user these targets are tested with.
   debian:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-patroni, test-old-etcd, test-arm64]
+        target: [test-patroni, test-old-etcd, test-arm64, test-model]
     runs-on: ubuntu-24.04
     container:
       image: golang:1.26-bookworm
@@ -110,6 +110,9 @@ jobs:
         env: {DEBIAN_FRONTEND: noninteractive}
       - run: apt-get install -y -qq --no-install-recommends etcd-server
         if: matrix.target == 'test-old-etcd'
+        env: {DEBIAN_FRONTEND: noninteractive}
+      - run: apt-get install -y -qq --no-install-recommends spin
+        if: matrix.target == 'test-model'
         env: {DEBIAN_FRONTEND: noninteractive}
       - run: make ${{ matrix.target }}
 
