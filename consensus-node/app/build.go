@@ -183,7 +183,8 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8*propose.InFlightBytesMax + uint64(n.cfg.RequestBytesMax), // package propose explains the factor
 		CommitDelay:         commitDelay, Expects: func() bool { return n.packer.Expects() }, Eager: n.eager(),
-		LogBytesKept: logBytesKept(n.deps.Memory), LogBytesMax: logBytesMax(n.deps.Memory), LogDiskBytes: n.cfg.logDiskBytes(),
+		OffersSaveTime: n.offersSaveTime,
+		LogBytesKept:   logBytesKept(n.deps.Memory), LogBytesMax: logBytesMax(n.deps.Memory), LogDiskBytes: n.cfg.logDiskBytes(),
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
@@ -200,6 +201,27 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 // commitDelay is how long a commit notification to followers may be delayed: about the time between
 // two writes of a single client.
 const commitDelay = 5 * time.Millisecond
+
+// farRoundTrip is the round trip between members from which saving one is worth an offer and a ticket.
+const farRoundTrip = time.Millisecond
+
+// offersSaveTime reports whether this leader should let its followers commit early. A near follower commits each
+// entry almost as soon as an offer would. On saturated CPUs, the extra work would delay writes instead.
+func (n *Node) offersSaveTime(followers []uint64) bool {
+	if !n.cfg.earlyCommit {
+		return false
+	}
+	far := false
+	for _, id := range followers {
+		switch trip := n.transport.RoundTrip(id); {
+		case trip >= farRoundTrip:
+			far = true
+		case trip > 0: // 0 means that it is not connected
+			return false
+		}
+	}
+	return far && !n.processors.Saturated()
+}
 
 // eager returns a function that reports whether this member needs the leader's commit notifications without
 // delay, because a watch-hub in its process has watchers. It returns nil if only the leader publishes

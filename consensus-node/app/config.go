@@ -66,7 +66,9 @@ type Config struct {
 	// etcdDataDir is where etcd would keep its data if --data-dir is not set, and empty otherwise.
 	etcdDataDir string
 	// avoidDegraded enables the detection of members that are much slower than the others.
-	avoidDegraded  bool
+	avoidDegraded bool
+	// earlyCommit lets the followers of this member apply a write as soon as they and the leader have synced it.
+	earlyCommit    bool
 	leaderPriority leaderPriority
 	// logSegmentBytes is the size of the log's segments; 0 means the default. Tests use small ones.
 	logSegmentBytes int64
@@ -140,6 +142,9 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.UintVar(&c.ElectionMs, "election-timeout", 1000, "Time in milliseconds without a heartbeat before an election starts.")
 		f.BoolVar(&c.avoidDegraded, "avoid-degraded-members", true,
 			"Move leadership, reads, watches and leases off a member whose disk, CPU or network is much slower than the others'.")
+		f.BoolVar(&c.earlyCommit, "early-commit", true,
+			"With up to three voters, let a far follower apply and answer a write as soon as it and the leader "+
+				"have synced it. The leader's setting decides.")
 		f.Var(&c.leaderPriority, "leader-priority",
 			"Leadership moves to the healthy voter with the highest priority. A number, or KEY=NUMBER,... in which the member looks up its name, then its zone.")
 		f.Uint64Var(&c.SnapshotCount, "snapshot-count", 10_000, "Maximum number of applied entries between truncations of the Raft log.")

@@ -33,6 +33,7 @@ const (
 	Commit      = "commit"
 	Compaction  = "compaction"
 	Encode      = "encode"
+	EarlyAnswer = "early_answer"
 	Fsync       = "fsync"
 	Handle      = "handle"
 	Hedge       = "hedge"

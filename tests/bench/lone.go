@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/internal/lone"
 )
@@ -39,6 +41,12 @@ func loneRows() (rows []row) {
 				clients: 1, connections: 1, place: at.place, threeOnly: true, onRequest: ms > 2,
 				relayed: ms > 0, roundTrip: l.roundTrip, load: idle, steps: l.steps,
 			})
+			if ms == 50 {
+				shared := rows[len(rows)-1]
+				shared.name, shared.about = shared.name+"-shared", shared.about+", beside 200 puts a second"
+				shared.steps = (&loneLoad{roundTrip: l.roundTrip, shared: true}).steps
+				rows = append(rows, shared)
+			}
 		}
 	}
 	resume := row{
@@ -75,7 +83,7 @@ func loneColumns() (columns []column) {
 }
 
 // loneClient returns a client on the row's connection, which stays the target's.
-func loneClient(ctx context.Context, t *target, roundTrip time.Duration) *lone.Client {
+func loneClient(ctx context.Context, t *target, follower *grpc.ClientConn, roundTrip time.Duration) *lone.Client {
 	conn := t.conn(0)
 	client := clientv3.NewCtxClient(ctx, clientv3.WithZapLogger(zap.NewNop()))
 	client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), client)
@@ -83,14 +91,36 @@ func loneClient(ctx context.Context, t *target, roundTrip time.Duration) *lone.C
 	client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(conn), client, connectTimeout)
 	client.Cluster = clientv3.NewClusterFromClusterClient(pb.NewClusterClient(conn), client)
 	context.AfterFunc(ctx, func() { _ = client.Close() }) // its error is that of the context
-	return lone.NewClient(client, conn, roundTrip)
+	return lone.NewClient(client, conn, follower, roundTrip)
 }
 
-type loneLoad struct{ roundTrip time.Duration }
+type loneLoad struct {
+	roundTrip time.Duration
+	shared    bool // other clients write too
+}
 
-// steps makes the calls in turn, for -seconds and at least loneRoundsMin times.
 func (l *loneLoad) steps(ctx context.Context, st *stage) error {
-	client, calls := loneClient(ctx, st.target, l.roundTrip), lone.Calls()
+	follower, err := dial(st.endpoints[atSiteTwo-atSiteOne])
+	if err != nil {
+		return err
+	}
+	defer follower.Close()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	group, ctx := errgroup.WithContext(ctx)
+	if l.shared {
+		group.Go(func() error { return lone.Others(ctx, pb.NewKVClient(st.target.conn(0)), pb.NewKVClient(follower)) })
+	}
+	group.Go(func() error {
+		defer stop()
+		return l.measure(ctx, st, loneClient(ctx, st.target, follower, l.roundTrip))
+	})
+	return group.Wait()
+}
+
+// measure makes the calls in turn, for -seconds and at least loneRoundsMin times.
+func (l *loneLoad) measure(ctx context.Context, st *stage, client *lone.Client) error {
+	calls := lone.Calls()
 	if l.roundTrip > 0 && st.system != etcd {
 		if err := pause(ctx, loneSettle); err != nil {
 			return err
@@ -125,7 +155,7 @@ func resumeMany(ctx context.Context, st *stage) error {
 	if err := errors.Join(st.warmUp(ctx), st.open()); err != nil {
 		return err
 	}
-	took, err := loneClient(ctx, st.target, 0).ResumeMany(ctx, resumedWatches)
+	took, err := loneClient(ctx, st.target, st.target.conn(0), 0).ResumeMany(ctx, resumedWatches)
 	st.meter.record(took)
 	return errors.Join(err, st.shut())
 }

@@ -28,7 +28,8 @@ type stage struct {
 	system    string
 	meter     *meter
 	nodes     nodes
-	away      string // the node that no client uses; empty if there is none
+	endpoints []string // all of the system's, whichever the row's clients use
+	away      string   // the node that no client uses; empty if there is none
 	installed func(name string) int
 	profiles  map[string]string // address of each process to profile
 	databases []string          // the nodes' database files
@@ -189,7 +190,8 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
 		disks:  sys.rig.disks, pids: sys.pids, network: sys.rig.network, cgroups: sys.cgroups,
-		target: target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
+		endpoints: sys.endpoints,
+		target:    target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
 	}
 	if slices.Contains(s.against, s.bin) { // keeps its profiles apart from those of the current build
 		st.title += "@" + filepath.Base(s.bin)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
@@ -30,6 +32,8 @@ type sites struct {
 	trip time.Duration
 	// serving has the processes that serve clients at the leader's site and at a follower's.
 	serving []string
+	// atFollower is a connection to the second of them.
+	atFollower *grpc.ClientConn
 }
 
 type startFunc = func(testing.TB, framework.Options) *framework.Cluster
@@ -41,7 +45,7 @@ func eachShape(t *testing.T, test func(*testing.T, startFunc)) {
 	sim.Run(t, "split", func(t *testing.T) { test(t, framework.Split) })
 }
 
-func startSites(t *testing.T, start startFunc, trip time.Duration) *sites {
+func startSites(t *testing.T, start startFunc, trip time.Duration, nodeFlags ...string) *sites {
 	t.Helper()
 	siteOf := func(name string) string { return strings.Replace(name[len(name)-1:], "s", "1", 1) }
 	r := startRigWith(t, func(tb testing.TB, network *relay.Network, options framework.Options) *framework.Cluster {
@@ -51,6 +55,9 @@ func startSites(t *testing.T, start startFunc, trip time.Duration) *sites {
 		for _, from := range names {
 			if from != "nats" && from[0] != 's' && from[0] != 'l' {
 				options.Extra[from] = []string{"--zone", "site" + siteOf(from)}
+			}
+			if from[0] == 's' || from[0] == 'n' && from != "nats" {
+				options.Extra[from] = append(options.Extra[from], nodeFlags...)
 			}
 			for _, to := range names {
 				if siteOf(from) != siteOf(to) {
@@ -65,7 +72,7 @@ func startSites(t *testing.T, start startFunc, trip time.Duration) *sites {
 	serving, _ := r.frontends()
 	slices.Sort(serving)
 	time.Sleep(10 * time.Second) // simulated; far lease-services leave after 3 s, and proxies probe the others each second
-	return &sites{rig: r, trip: trip, serving: serving[:2]}
+	return &sites{rig: r, trip: trip, serving: serving[:2], atFollower: r.Conn(t, r.ClientURL(serving[1]))}
 }
 
 func (s *sites) client(site int) *clientv3.Client {
@@ -73,7 +80,7 @@ func (s *sites) client(site int) *clientv3.Client {
 }
 
 func (s *sites) lone(client *clientv3.Client) *lone.Client {
-	return lone.NewClient(client, client.ActiveConnection(), s.trip)
+	return lone.NewClient(client, client.ActiveConnection(), s.atFollower, s.trip)
 }
 
 // trips returns the round trips that most of seven measurements do not exceed. Periodic work delays a few.
@@ -94,24 +101,68 @@ func (s *sites) tripsOf(client *lone.Client, name string) float64 {
 	return s.trips(func(ctx context.Context) (time.Duration, error) { return client.Time(ctx, call) })
 }
 
-// The round trips between three voters, for a client at the leader's site and at a follower's.
+// roundTrips returns those of each call between three voters, for a client at the leader's site and at a follower's.
+func (s *sites) roundTrips() map[string][2]float64 {
+	want := map[string][2]float64{
+		"put": {1, 1}, "delete": {1, 1}, "grant": {1, 1}, "event": {1, 1}, "follower-event": {1.5, 1},
+		"get": {1, 1}, "list": {1, 1}, "members": {1, 1}, "update": {2, 2}, "lock": {3, 3},
+		"resume": {0, 0}, "watch": {1, 1}, "progress": {1, 1},
+		"status": {0, 0}, "session": {1, 2}, "ttl": {1, 1}, "revoke": {1, 2},
+	}
+	if s.Name == "split" {
+		want["status"] = [2]float64{0, 1} // a separate proxy reports the leader's
+		// The leader publishes the events, once it has committed them.
+		want["event"], want["follower-event"], want["lock"] = [2]float64{1, 2}, [2]float64{1.5, 2}, [2]float64{3, 4}
+	}
+	return want
+}
+
+// slack is the round trips that syncs and the links within a site may add.
+const slack = 0.2
+
+func (s *sites) checkTrips(want map[string][2]float64) {
+	for site, name := range s.serving {
+		client := s.lone(s.client(site))
+		for _, call := range slices.Sorted(maps.Keys(want)) {
+			assert.InDelta(s.t, want[call][site], s.tripsOf(client, call), slack, "%s at %s", call, name)
+		}
+	}
+}
+
+func TestRoundTripsBesideOtherClients(t *testing.T) {
+	eachShape(t, func(t *testing.T, start startFunc) {
+		s := startSites(t, start, 50*time.Millisecond)
+		ctx, stop := context.WithCancel(t.Context())
+		others := make(chan error, 1)
+		clients := []pb.KVClient{pb.NewKVClient(s.client(0).ActiveConnection()), pb.NewKVClient(s.atFollower)}
+		go func() { others <- lone.Others(ctx, clients...) }()
+		want := s.roundTrips()
+		maps.DeleteFunc(want, func(call string, _ [2]float64) bool { // these take long to prepare
+			return slices.Contains([]string{"resume", "ttl", "revoke", "event"}, call)
+		})
+		if s.Name == "split" { // its read covers the writes that a follower has applied, and the leader publishes
+			want["progress"] = [2]float64{1, 2}
+		}
+		s.checkTrips(want)
+		stop()
+		require.NoError(t, <-others)
+	})
+}
+
+func TestRoundTripsWithoutEarlyCommit(t *testing.T) {
+	eachShape(t, func(t *testing.T, start startFunc) {
+		s := startSites(t, start, 50*time.Millisecond, "--early-commit=false")
+		s.checkTrips(map[string][2]float64{"put": {1, 2}, "follower-event": {1.5, 2}, "get": {1, 1}})
+	})
+}
+
 func TestRoundTrips(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
-		want := map[string][2]float64{
-			"put": {1, 2}, "grant": {1, 2}, "event": {1, 2}, "get": {1, 1}, "list": {1, 1}, "members": {1, 1},
-			"update": {2, 3}, "lock": {3, 4}, "resume": {0, 0}, "watch": {1, 1}, "progress": {1, 1},
-			"status": {0, 0}, "session": {1, 3}, "ttl": {1, 1}, "revoke": {1, 2},
-		}
 		s := startSites(t, start, 50*time.Millisecond)
-		if s.Name == "split" {
-			want["status"] = [2]float64{0, 1} // a separate proxy reports the leader's
-		}
-		const slack = 0.2 // for syncs and the links within a site
-		for site, name := range s.serving {
-			client := s.lone(s.client(site))
-			for _, call := range lone.Calls() {
-				assert.InDelta(t, want[call.Name][site], s.tripsOf(client, call.Name), slack, "%s at %s", call.Name, name)
-			}
+		want := s.roundTrips()
+		require.Len(t, want, len(lone.Calls()))
+		s.checkTrips(want)
+		for _, name := range s.serving {
 			for _, path := range []string{"/livez", "/health?serializable=true"} {
 				assert.InDelta(t, 0, s.trips(func(context.Context) (time.Duration, error) {
 					began := time.Now()

@@ -51,6 +51,7 @@ func dimensions() []dimension {
 		{"mixed", "off on", ""},
 		{"balancer", "off on", ""},
 		{"compression", "off on", "compress-values=true"},
+		{"late-commit", "off on", "early-commit=false"},
 	}
 }
 

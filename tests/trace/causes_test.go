@@ -226,18 +226,23 @@ func slowFollowerDisks(t *testing.T, r *rig) {
 	r.explains(t, func() { r.put(t, key) }, "fsync", r.followers[1])
 }
 
+// moveAway puts a distance between the leader and a member.
+func (r *rig) moveAway(name string, distance time.Duration) {
+	r.network.Inject(relay.Fault{From: r.leader, To: name, Mutual: true, Distance: distance})
+	// Only new connections get the distance.
+	end := r.network.Inject(relay.Fault{
+		From: r.leader, To: name, Mutual: true, OnlyEstablished: true, Mode: relay.Refused,
+	})
+	time.Sleep(4 * time.Second) // the round trip is measured once a second
+	end()
+}
+
 func farFollowers(t *testing.T, r *rig) {
 	if r.proxy == r.followers[0] {
 		r.client = r.ClientAt(t, r.ClientURL(r.leader))
 	}
 	for _, name := range r.followers {
-		r.network.Inject(relay.Fault{From: r.leader, To: name, Mutual: true, Distance: 40 * time.Millisecond})
-		// Only new connections get the distance.
-		end := r.network.Inject(relay.Fault{
-			From: r.leader, To: name, Mutual: true, OnlyEstablished: true, Mode: relay.Refused,
-		})
-		time.Sleep(4 * time.Second) // the round trip is measured once a second
-		end()
+		r.moveAway(name, 40*time.Millisecond)
 	}
 	r.explains(t, func() { r.put(t, key) }, "network", r.followers...)
 }

@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"go.etcd.io/raft/v3"
@@ -30,7 +31,7 @@ import (
 // forceNewCluster turns the directory into a cluster of this member alone, for use after the majority
 // is permanently lost. Keys, leases and the cluster and member IDs are kept.
 //
-// Entries not known to be committed are dropped, unless this member was the only voter. Then committed
+// Entries not known to be committed are dropped, with the exceptions of applyCommitted. Then committed
 // entries of a new term are appended. They promote this member if it is a learner, remove all others,
 // and install an empty lease-service membership with a higher epoch, which voids earlier lease
 // decisions, and a new cluster generation, which makes services with newer state exit.
@@ -115,9 +116,11 @@ func (d Dir) recordForce(force bool) error {
 
 // applyCommitted applies the committed entries, drops the others and returns the last applied index.
 // Entries after commit also count as committed while this member is the only voter: its own log is
-// the quorum then, and the commit index is written later than the acknowledged entries.
+// the quorum then, and the commit index is written later than the acknowledged entries. So do those
+// that a follower may have acknowledged before the leader committed them.
 func (d *Disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error) {
 	base := d.State.Snapshot.Index
+	commit += uint64(upToLastTicket(d.State.Entries[commit-base:]))
 	if err := offline.Apply(d.State.Entries[:commit-base]); err != nil {
 		return 0, err
 	}
@@ -133,6 +136,21 @@ func (d *Disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error)
 	}
 	d.State.Entries = d.State.Entries[:commit-base]
 	return commit, nil
+}
+
+// upToLastTicket counts the entries up to the last one with a write that a follower may have answered. No such
+// write follows a change of the membership that is not committed.
+func upToLastTicket(entries []*raftpb.Entry) (count int) {
+	for i, e := range entries {
+		var content journalv1.Entry
+		if e.GetType() != raftpb.EntryNormal || content.UnmarshalVTUnsafe(e.GetData()) != nil {
+			break
+		}
+		if slices.ContainsFunc(content.GetCommands(), func(c *journalv1.Command) bool { return c.Ticket != nil }) {
+			count = i + 1
+		}
+	}
+	return count
 }
 
 // reopenStore flushes and reopens the database, so that the start continues like any restart.

@@ -8,6 +8,7 @@ func oneClient(system string) table {
 	for _, call := range [][2]string{
 		{"put", "Put"},
 		{"event", "Put, until its event"},
+		{"follower-event", "Event of a put at a follower"},
 		{"get", "Get"},
 		{"list", "List"},
 		{"members", "Member list"},
@@ -28,6 +29,26 @@ func oneClient(system string) table {
 				row, field := fmt.Sprintf("lone-%d-%s", ms, site), "call_ms."+call[0]
 				l.cells = append(l.cells, cell{series{row, system, field}, series{row, etcd, field}})
 			}
+		}
+		t.lines = append(t.lines, l)
+	}
+	return t
+}
+
+// besideOthers returns the latency of one client's calls on standalone members 50 ms apart, while others write.
+func besideOthers() table {
+	t := table{head: "Call | etcd, L | Holdfast, L | etcd, F | Holdfast, F"}
+	for _, call := range [][2]string{
+		{"put", "Put"},
+		{"follower-event", "Event of a put at a follower"},
+		{"get", "Get"},
+		{"update", "Get, then a conditional update"},
+		{"lock", "Handing over a lock"},
+	} {
+		l := line{label: call[1], unit: " ms"}
+		for _, row := range []string{"lone-50-leader-shared", "lone-50-follower-shared"} {
+			base := series{row, etcd, "call_ms." + call[0]}
+			l.cells = append(l.cells, cell{value: base}, cell{series{row, standalone, base.field}, base})
 		}
 		t.lines = append(t.lines, l)
 	}

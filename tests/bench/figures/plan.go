@@ -52,6 +52,7 @@ func tables() map[string]table {
 	return map[string]table{
 		"readme":            headlines(),
 		"readme-one-client": oneClientHeadlines(),
+		"one-shared":        besideOthers(),
 		"one-standalone":    oneClient(standalone),
 		"one-split":         oneClient(split),
 		"resume": {head: systems, lines: []line{

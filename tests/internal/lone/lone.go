@@ -28,13 +28,16 @@ const (
 type Client struct {
 	etcd *clientv3.Client
 	conn *grpc.ClientConn
+	// follower is another client, beside a follower.
+	follower pb.KVClient
 	// settle is long enough for a write and the calls that follow it to end.
 	settle time.Duration
 }
 
-// NewClient returns a Client for members that are a round trip apart. conn is the connection of etcd.
-func NewClient(etcd *clientv3.Client, conn *grpc.ClientConn, roundTrip time.Duration) *Client {
-	return &Client{etcd: etcd, conn: conn, settle: 3*roundTrip + 10*time.Millisecond}
+// NewClient returns a Client for members that are a round trip apart. conn is the connection of etcd, and
+// follower one to the site of a follower.
+func NewClient(etcd *clientv3.Client, conn, follower *grpc.ClientConn, roundTrip time.Duration) *Client {
+	return &Client{etcd: etcd, conn: conn, follower: pb.NewKVClient(follower), settle: 3*roundTrip + 10*time.Millisecond}
 }
 
 // Call is one timed call.
@@ -51,6 +54,8 @@ func Calls() []Call {
 	return []Call{
 		{"put", (*Client).put},
 		{"event", (*Client).ownEvent},
+		{"follower-event", (*Client).followersEvent},
+		{"delete", (*Client).remove},
 		{"get", (*Client).get},
 		{"list", (*Client).list},
 		{"members", (*Client).members},
@@ -86,6 +91,14 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func (c *Client) put(ctx context.Context, timed timer) error {
 	return timed(func() error { return errorOf(c.etcd.Put(ctx, key, "value")) })
+}
+
+func (c *Client) remove(ctx context.Context, timed timer) error {
+	const removed = Prefix + "removed"
+	if _, err := c.etcd.Put(ctx, removed, "value"); err != nil {
+		return err
+	}
+	return timed(func() error { return errorOf(c.etcd.Delete(ctx, removed)) })
 }
 
 func (c *Client) get(ctx context.Context, timed timer) error {

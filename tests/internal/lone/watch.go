@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -59,6 +60,20 @@ func (c *Client) ownEvent(ctx context.Context, timed timer) error {
 		}
 		return next(watch)
 	})
+}
+
+// followersEvent lasts from the start of another client's put at a follower until its event.
+func (c *Client) followersEvent(ctx context.Context, timed timer) error {
+	watch, err := c.settledWatch(ctx)
+	if err != nil {
+		return err
+	}
+	put := make(chan error, 1)
+	err = timed(func() error {
+		go func() { put <- errorOf(c.follower.Put(ctx, &pb.PutRequest{Key: []byte(key)})) }()
+		return next(watch)
+	})
+	return errors.Join(err, <-put)
 }
 
 func (c *Client) progress(ctx context.Context, timed timer) error {

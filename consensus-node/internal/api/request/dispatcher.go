@@ -220,6 +220,10 @@ func (a *arrival) start(call *consensusv1.Call) read {
 		a.answerStages(call)
 		return read{}
 	}
+	if len(call.GetOutcomeOf()) > 0 {
+		a.answerOutcome(call)
+		return read{}
+	}
 	var work work
 	err := d.admit(call, a.origin, a.role)
 	if err == nil {

@@ -24,6 +24,9 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 		a.answer(call, d.backend.Failed(a.ctx, call, err))
 		return
 	}
+	if w.returns == nil || call.GetResponseBytesMax() != 0 { // a follower has no memory reserved for a large response
+		w.write.Ticket = call.GetTicket()
+	}
 	a.progress.write.Call = a.progress
 	a.progress.submitted.Pass(stage.Now())
 	write := propose.Write{Command: w.write, Exclusive: w.exclusive, Progress: &a.progress.write}
@@ -75,6 +78,7 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 // applied returns the answer to an applied write.
 func (d *Dispatcher) applied(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
 	answer := d.backend.Applied(call, outcome)
+	answer.EarlyCommit = d.backend.Raft.Offering()
 	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_GRANT {
 		d.backend.Raft.AnnounceCommit() // the first keepalive waits for it if a follower's process owns the lease
 	}

@@ -561,7 +561,12 @@ type Call struct {
 	PageKeys int64 `protobuf:"varint,28,opt,name=page_keys,json=pageKeys,proto3" json:"page_keys,omitempty"`
 	// With METHOD_STATUS: if not 0, the highest Answer.applied_index of the caller's writes. A member that has
 	// applied it answers without a read index. Older nodes ignore it.
-	MinIndex      uint64 `protobuf:"varint,29,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	MinIndex uint64 `protobuf:"varint,29,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	// With a write: a name that no other call has, for outcome_of. Older nodes ignore it.
+	Ticket []byte `protobuf:"bytes,30,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// If set, this call has no method, and waits until the node applies the write with this ticket. The answer is
+	// that of the write if it has succeeded. An error says nothing about the write. Older nodes answer Unimplemented.
+	OutcomeOf     []byte `protobuf:"bytes,31,opt,name=outcome_of,json=outcomeOf,proto3" json:"outcome_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -748,6 +753,20 @@ func (x *Call) GetMinIndex() uint64 {
 		return x.MinIndex
 	}
 	return 0
+}
+
+func (x *Call) GetTicket() []byte {
+	if x != nil {
+		return x.Ticket
+	}
+	return nil
+}
+
+func (x *Call) GetOutcomeOf() []byte {
+	if x != nil {
+		return x.OutcomeOf
+	}
+	return nil
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -1091,7 +1110,10 @@ type Answer struct {
 	// With METHOD_LEASE_TIME_TO_LIVE: the lease's LeaseEntry.granted_sequence. Older nodes omit it.
 	GrantedSequence uint64 `protobuf:"varint,14,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	// With METHOD_BLOCK_AND_REVOKE: the epoch of the lease-service membership in which the renewals were blocked.
-	BlockedEpoch  uint64 `protobuf:"varint,15,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
+	BlockedEpoch uint64 `protobuf:"varint,15,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
+	// With a write that the leader has applied: followers apply writes before the leader does, so Call.outcome_of
+	// saves time.
+	EarlyCommit   bool `protobuf:"varint,16,opt,name=early_commit,json=earlyCommit,proto3" json:"early_commit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1229,6 +1251,13 @@ func (x *Answer) GetBlockedEpoch() uint64 {
 		return x.BlockedEpoch
 	}
 	return 0
+}
+
+func (x *Answer) GetEarlyCommit() bool {
+	if x != nil {
+		return x.EarlyCommit
+	}
+	return false
 }
 
 // A part of the time that a call has spent in a node.
@@ -3739,7 +3768,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\x9d\x06\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xd4\x06\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3766,7 +3795,10 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0fstages_after_us\x18\x1a \x01(\rR\rstagesAfterUs\x12\x1b\n" +
 	"\tstages_of\x18\x1b \x01(\x04R\bstagesOf\x12\x1b\n" +
 	"\tpage_keys\x18\x1c \x01(\x03R\bpageKeys\x12\x1b\n" +
-	"\tmin_index\x18\x1d \x01(\x04R\bminIndex\"\xaf\x01\n" +
+	"\tmin_index\x18\x1d \x01(\x04R\bminIndex\x12\x16\n" +
+	"\x06ticket\x18\x1e \x01(\fR\x06ticket\x12\x1d\n" +
+	"\n" +
+	"outcome_of\x18\x1f \x01(\fR\toutcomeOf\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +
@@ -3787,7 +3819,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\vAnswerBatch\x122\n" +
 	"\x05hello\x18\x01 \x01(\v2\x1c.holdfast.consensus.v1.HelloR\x05hello\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x127\n" +
-	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\xe7\x03\n" +
+	"\aanswers\x18\x03 \x03(\v2\x1d.holdfast.consensus.v1.AnswerR\aanswers\"\x8a\x04\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
@@ -3805,7 +3837,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x06logged\x18\f \x01(\bR\x06logged\x12#\n" +
 	"\rapplied_index\x18\r \x01(\x04R\fappliedIndex\x12)\n" +
 	"\x10granted_sequence\x18\x0e \x01(\x04R\x0fgrantedSequence\x12#\n" +
-	"\rblocked_epoch\x18\x0f \x01(\x04R\fblockedEpoch\"\xf9\x01\n" +
+	"\rblocked_epoch\x18\x0f \x01(\x04R\fblockedEpoch\x12!\n" +
+	"\fearly_commit\x18\x10 \x01(\bR\vearlyCommit\"\xf9\x01\n" +
 	"\x05Stage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\x04R\x06member\x12\x19\n" +

@@ -23,19 +23,25 @@ func (a *attempts) ask(to routing.Candidate, table *routing.Table) (*consensusv1
 		for f := r.live(); f != nil; f = r.live() {
 			a.recordAbandoned(f, r.abandon(f))
 		}
+		if r.follower != nil {
+			r.abandon(r.follower)
+		}
 		if r.close() {
 			a.client.rounds.Put(r)
 		}
 	}()
+	a.awaitAtFollower(r, table)
 	if err := a.launch(r, to); err != nil {
 		return nil, outcomeOf(err)
 	}
-	select {
-	case f := <-r.done: // most reads in the node's own process are answered before launch returns
-		return a.judge(f)
-	default:
-		return a.await(r, table)
+	if r.follower == nil {
+		select {
+		case f := <-r.done: // most reads in the node's own process are answered before launch returns
+			return a.judge(f)
+		default:
+		}
 	}
+	return a.await(r, table)
 }
 
 // launch sends the call to a candidate and adds the flight to the round.
@@ -95,6 +101,10 @@ func (a *attempts) await(r *round, table *routing.Table) (*consensusv1.Answer, r
 
 // land takes the result of one flight. last means that it ends the attempt.
 func (a *attempts) land(r *round, done *flight) (_ *consensusv1.Answer, _ routing.Outcome, last bool) {
+	if done == r.follower {
+		answer := a.landFromFollower(r)
+		return answer, routing.Answered, answer != nil
+	}
 	done.landed = true
 	if done.ended {
 		return nil, routing.Lost, false
@@ -187,6 +197,7 @@ func (a *attempts) judge(f *flight) (*consensusv1.Answer, routing.Outcome) {
 		a.query.Hint, outcome = answer.GetLeader(), routing.NotProposed
 	case a.call.Class == routing.Write:
 		a.client.written.record(answer)
+		a.noteEarlyCommit(answer)
 	case code == codes.OK && f.HedgeAfter > 0:
 		a.client.answers.record(f.Endpoint, a.call.Class, answer.GetRevision())
 	}

@@ -106,6 +106,8 @@ type Client struct {
 	nodes   sync.Map
 	answers answers
 	written writtenIndex
+	// earlyCommit is Answer.early_commit of the last write that the leader has answered successfully.
+	earlyCommit atomic.Bool
 	// waiting is the total size in bytes of the writes in admission queues.
 	waiting    atomic.Int64
 	explaining *rate.Limiter

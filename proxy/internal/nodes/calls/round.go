@@ -24,7 +24,7 @@ type flight struct {
 	// ended means that the call no longer waits for the flight, and landed that its result has been received.
 	ended, landed bool
 	// done receives the flight once its result is in answer and err.
-	done   chan<- *flight
+	done   chan *flight
 	answer *consensusv1.Answer
 	err    error
 	// began, departed and hedge are for the flight's stage.
@@ -45,8 +45,10 @@ func (f *flight) Done(answer *consensusv1.Answer, err error) {
 type round struct {
 	flights []*flight
 	first   flight
-	done    chan *flight
-	timer   *time.Timer
+	// follower is the wait for a write's ticket, until its result has been received. It is not among the flights.
+	follower *flight
+	done     chan *flight
+	timer    *time.Timer
 	// abandoned is set if a result may still arrive, so that no other call can reuse the round.
 	abandoned bool
 }

@@ -109,6 +109,21 @@ func (t *Table) First(q Query) (string, bool) {
 	return "", false
 }
 
+// NearFollower returns the endpoint of a healthy voter in the proxy's process or zone, or false if there is none or
+// the leader is as near.
+func (t *Table) NearFollower() (endpoint string, ok bool) {
+	for i := range t.Nodes {
+		switch n := &t.Nodes[i]; {
+		case n.Endpoint != t.Own && !t.near(n):
+		case n.ID == t.Leader:
+			return "", false
+		case n.Up && !n.Learner && t.fit(n, &Query{Class: Write}):
+			endpoint, ok = n.Endpoint, true
+		}
+	}
+	return endpoint, ok
+}
+
 // Serves reports whether a call that was sent to a candidate of an earlier table should keep waiting there. A read
 // that is never hedged does not stay with a former leader. During an election a call stays with any reachable
 // voter, which may become the leader or learn of it.

@@ -1,0 +1,96 @@
+package calls
+
+import (
+	"crypto/rand"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/holdfastdb/holdfast/internal/stage"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+)
+
+// While the leader lets followers commit early, a follower beside the proxy applies a write a round trip before
+// the leader's answer arrives. So the proxy names the write with a random ticket, and also waits for that ticket at
+// the follower. Only a success can come from there: all errors and retries are the leader's.
+
+// ticketBytes makes it safe to assume that no two writes ever have the same ticket.
+const ticketBytes = 16
+
+// takesTicket reports whether a follower may answer the call. The leader checks later calls against the other
+// kinds of writes, such as changes of users and revokes, so it must have applied those before they are answered.
+func (c *Call) takesTicket() bool {
+	switch c.Method {
+	case consensusv1.Method_METHOD_PUT, consensusv1.Method_METHOD_DELETE_RANGE, consensusv1.Method_METHOD_TXN,
+		consensusv1.Method_METHOD_LEASE_GRANT:
+		return c.Class == routing.Write
+	default:
+		return false
+	}
+}
+
+// noteEarlyCommit takes the leader's answer to a write.
+func (a *attempts) noteEarlyCommit(answer *consensusv1.Answer) {
+	early := answer.GetEarlyCommit()
+	if early != a.client.earlyCommit.Load() && answer.GetCode() == uint32(codes.OK) && a.call.takesTicket() {
+		a.client.earlyCommit.Store(early)
+	}
+}
+
+// awaitAtFollower gives the next attempt at a write a ticket and waits for it at the nearest follower, if that
+// would save time.
+func (a *attempts) awaitAtFollower(r *round, table *routing.Table) {
+	a.ticket = nil
+	if !a.client.earlyCommit.Load() || !a.call.takesTicket() {
+		return
+	}
+	endpoint, ok := table.NearFollower()
+	if !ok {
+		return
+	}
+	f := &flight{Candidate: routing.Candidate{Endpoint: endpoint}, node: a.client.node(endpoint), done: r.done}
+	var err error
+	if f.transport, err = f.node.transport(false); err != nil {
+		return
+	}
+	ticket := make([]byte, ticketBytes)
+	_, _ = rand.Read(ticket) // never returns an error
+	if f.id, err = f.transport.Go(&consensusv1.Call{OutcomeOf: ticket}, callOverhead, f); err == nil {
+		a.ticket, r.follower = ticket, f
+	}
+}
+
+// landFromFollower takes the result of the round's wait at a follower. It returns the write's response, or nil
+// if the call must go on waiting for the leader.
+func (a *attempts) landFromFollower(r *round) *consensusv1.Answer {
+	f, leader := r.follower, r.live()
+	r.follower = nil
+	if f.err != nil || f.answer.GetCode() != uint32(codes.OK) {
+		return nil
+	}
+	a.client.written.record(f.answer)
+	a.client.countTraffic(leader.Endpoint, len(a.call.Request))
+	a.admission.answered(leader.node, routing.Answered)
+	// The leader's answer is on its way, so there is nothing to cancel.
+	leader.ended, r.abandoned = true, true
+	if a.record != nil && stage.Now() >= a.record.DetailFrom {
+		a.recordOvertaken(leader, f)
+	}
+	return f.answer
+}
+
+// recordOvertaken records a write that a follower has answered first. The leader's stages, which explain where
+// the time went, are added when its answer arrives.
+func (a *attempts) recordOvertaken(leader, follower *flight) {
+	attempt := a.stageOf(leader, "overtaken", false)
+	e := &explanation{sent: leader.sent()}
+	attempt.Inner = &e.stages
+	a.record.Incomplete.Store(true)
+	a.record.Add(attempt, stage.Stage{
+		Name: stage.EarlyAnswer, Member: a.memberAt(follower.Endpoint), Start: attempt.End, End: attempt.End,
+	})
+	go func(done <-chan *flight) { // the round has no other flight, and every flight ends
+		f := <-done
+		e.Done(f.answer, f.err)
+	}(leader.done)
+}
