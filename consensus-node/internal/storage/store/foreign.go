@@ -144,6 +144,10 @@ func (f *Foreign) Has(bucket string) (has bool, err error) {
 }
 
 func forEachRow(tx *bbolt.Tx, begin func(bucket string) error, fn func(bucket string, key, value []byte) error) error {
+	// The pages that have been read would otherwise all stay in the resident set.
+	const residentBytesMax = 8 << 20
+	mapped, residentBytes := &file{db: tx.DB(), mapBytes: int(tx.Size())}, 0
+	defer mapped.forgetPages()
 	return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 		bucket := string(name)
 		if b == nil {
@@ -155,6 +159,10 @@ func forEachRow(tx *bbolt.Tx, begin func(bucket string) error, fn func(bucket st
 		return b.ForEach(func(key, value []byte) error {
 			if value == nil {
 				return fmt.Errorf("%w (bucket %q in bucket %q)", ErrUnreadable, key, bucket)
+			}
+			if residentBytes += len(key) + len(value); residentBytes > residentBytesMax {
+				mapped.forgetPages()
+				residentBytes = 0
 			}
 			return fn(bucket, key, value)
 		})
