@@ -21,12 +21,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
+	"github.com/holdfastdb/holdfast/internal/budget"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
-var durationFlag = flag.Duration("duration", 4*time.Second, "how long random tests go on")
+var durationFlag = flag.Duration("duration", 0, "how long random tests go on after their usual rounds")
 
 func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
@@ -300,7 +301,7 @@ func TestAnyCrashIsRecoveredFrom(t *testing.T) {
 	rng := newRand(t)
 	v := newVictim(t, rng)
 	tried := map[string]int{}
-	for until := time.Now().Add(*durationFlag); time.Now().Before(until); {
+	for range budget.Rounds(6, *durationFlag) {
 		v.call = newCaller(t, v.node.direct) // a stream does not live as long as a long run
 		var dbSnapshots []dbSnapshot
 		for range 1 + rng.IntN(30) {

@@ -2,10 +2,10 @@ package differential_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/internal/budget"
 	"github.com/holdfastdb/holdfast/tests/differential"
 )
 
@@ -17,18 +17,20 @@ func TestAuth(t *testing.T) {
 
 func compareAuth(t *testing.T, system string) {
 	t.Helper()
-	const requestsMin = 2000 // enough to enable auth and use it, however slow the machine is
+	const requests = 2000 // enough to enable auth and use it
 	generator := differential.NewAuthGenerator(seed(t))
 	ours, etcd := systems(t, system, "--bcrypt-cost=4")
 	pair := differential.NewPair(ours.Conn(t, ours.Endpoints()[0]), etcd.Conn(t, etcd.Endpoints()[0]))
 	found := 0
-	for i, end := 0, time.Now().Add(*durationFlag); found < *moreFlag && (i < requestsMin || time.Now().Before(end)); i++ {
+	for i := range budget.Rounds(requests, *durationFlag) {
 		op := generator.Next()
 		answer, difference := pair.Do(t.Context(), op)
 		if difference != nil {
 			difference.At = i
 			t.Error(difference)
-			found++
+			if found++; found >= *moreFlag {
+				break
+			}
 		}
 		generator.Learn(op, answer)
 	}

@@ -17,17 +17,18 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/budget"
 	"github.com/holdfastdb/holdfast/tests/differential"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 var (
 	seedFlag     = flag.Uint64("seed", 0, "seed of the requests; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
-	durationFlag = flag.Duration("duration", 4*time.Second, "how long each comparison goes on")
+	durationFlag = flag.Duration("duration", 0, "how long each comparison goes on after its usual number of requests")
 	systemFlag   = flag.String("system", "standalone", "what is compared with etcd: standalone, split, balanced or etcd")
 	shrinkFlag   = flag.Int("shrink", 60, "maximum attempts to shrink a failing sequence; each restarts both systems")
 	withoutFlag  = flag.String("without", "", "methods that are left out, for example LeaseKeepAlive,HashKV")
-	restartFlag  = flag.Duration("restart", 2*time.Second, "how often both systems end and begin again between requests; 0: never")
+	restartFlag  = flag.Int("restart", 500, "the number of requests after which both systems restart; 0: never")
 	moreFlag     = flag.Int("differences", 1, "differences after which a run ends; those after the first may follow from it")
 )
 
@@ -108,21 +109,19 @@ func ended(t *testing.T, etcd *framework.Cluster) bool {
 // The same requests in the same order get the same answers, field by field.
 func TestRequests(t *testing.T) { compareRequests(t, *systemFlag, *restartFlag) }
 
-func compareRequests(t *testing.T, system string, restartEvery time.Duration) {
+func compareRequests(t *testing.T, system string, restartEvery int) {
 	t.Helper()
 	s := seed(t)
 	pair, etcd := newPair(t, system)
 	generator := differential.NewGenerator(s)
 	var ops []differential.Op
 	var found []*differential.Difference
-	const least = 50 // requests that say anything, however long a busy machine takes for them
+	const requests = 1000
 	asked, ends := 0, 0
-	restart := time.Now().Add(restartEvery)
-	for end := time.Now().Add(*durationFlag); time.Now().Before(end) || asked < least; {
+	for i := range budget.Rounds(requests, *durationFlag) {
 		var op differential.Op
-		if restartEvery > 0 && time.Now().After(restart) {
+		if restartEvery > 0 && i > 0 && i%restartEvery == 0 {
 			op = generator.Restart()
-			restart = time.Now().Add(restartEvery)
 		} else {
 			op = generator.Next()
 		}
@@ -194,19 +193,17 @@ func shrink(t *testing.T, system string, ops []differential.Op) {
 // Given the same watches and writes, both systems deliver the same responses.
 func TestWatches(t *testing.T) { compareWatches(t, *systemFlag, *restartFlag) }
 
-func compareWatches(t *testing.T, system string, restartEvery time.Duration) {
+func compareWatches(t *testing.T, system string, restartEvery int) {
 	t.Helper()
 	s := seed(t)
 	pair, etcd := newPair(t, system)
 	generator := differential.NewGenerator(s)
-	rounds, ends := 0, 0
-	const steps = 60
-	restart := time.Now().Add(restartEvery)
-	for end := time.Now().Add(*durationFlag); time.Now().Before(end); rounds++ {
-		if restartEvery > 0 && time.Now().After(restart) {
+	const rounds, steps = 12, 60
+	compared, ends := 0, 0
+	for round := range budget.Rounds(rounds, *durationFlag) {
+		if restartEvery > 0 && round > 0 && round%max(1, restartEvery/steps) == 0 {
 			_, d := pair.Do(t.Context(), generator.Restart())
 			require.Nil(t, d)
-			restart = time.Now().Add(restartEvery)
 		}
 		found, asked, err := differential.RunWatchRound(t.Context(), pair, generator, steps)
 		if (len(found) > 0 || err != nil) && ends < endsMax && ended(t, etcd) {
@@ -217,11 +214,12 @@ func compareWatches(t *testing.T, system string, restartEvery time.Duration) {
 			continue
 		}
 		if len(found) > 0 || err != nil {
-			t.Fatalf("seed %d, round %d: %v\n%s\nafter\n%s", s, rounds, err, strings.Join(found, "\n"), strings.Join(asked, "\n"))
+			t.Fatalf("seed %d, round %d: %v\n%s\nafter\n%s", s, round, err, strings.Join(found, "\n"), strings.Join(asked, "\n"))
 		}
+		compared++
 	}
-	t.Logf("%d rounds of %d steps", rounds, steps)
-	require.Positive(t, rounds)
+	t.Logf("%d rounds of %d steps", compared, steps)
+	require.Positive(t, compared)
 }
 
 // The load balancer of the Compose files changes no response. Restarts of its ten processes would take all the time.

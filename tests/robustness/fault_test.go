@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/budget"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -114,11 +115,12 @@ func pickTwo[T any](rng *rand.Rand, list []T) (first, second T) {
 	return list[order[0]], list[order[1]]
 }
 
-// happenAll makes faults happen until the duration is over: each once in an order of chance, then again. A change of the member
-// list comes first, so that each run has one.
+// happenAll plays six faults, and more until the duration is over: each once in a random order, then again. A change
+// of the member list comes first, so that each run has one.
 func (r *run) happenAll(t *testing.T, rng *rand.Rand, d time.Duration) {
 	t.Helper()
-	r.happenEach(t, rng, chosen(t, r.system), d)
+	const count = 6
+	r.happenEach(t, rng, chosen(t, r.system), count, d)
 }
 
 // during has a fault happen and notes when it did: what takes longer meanwhile, and for a while after, is no wonder.
@@ -129,9 +131,9 @@ func (r *run) during(happen func()) {
 }
 
 // happenEach does that with some faults.
-func (r *run) happenEach(t *testing.T, rng *rand.Rand, list []fault, d time.Duration) {
+func (r *run) happenEach(t *testing.T, rng *rand.Rand, list []fault, count int, d time.Duration) {
 	t.Helper()
-	for begun, n := time.Now(), 0; n == 0 || time.Since(begun) < d; n++ {
+	for n := range budget.Rounds(count, d) {
 		if n%len(list) == 0 {
 			rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 			if at := slices.IndexFunc(list, changesMembers); at > 0 {

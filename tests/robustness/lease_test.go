@@ -70,7 +70,7 @@ func TestLeases(t *testing.T) {
 				}
 				// A while in which nothing fails comes first.
 				r.last(t, 8*time.Second)
-				r.happenEach(t, rng, leaseFaults(r.system), *durationFlag/4)
+				r.happenEach(t, rng, leaseFaults(r.system), 2, *durationFlag/4)
 				cancel()
 			})
 		})
@@ -106,7 +106,7 @@ func TestLocks(t *testing.T) {
 				writer := r.dial(t, fmt.Sprintf("writer%d", i), endpoint)
 				r.writers.Go(func() { r.KV(ctx, writer, opPause) })
 			}
-			r.happenEach(t, rand.New(rand.NewPCG(s, 0)), leaseFaults(r.system), *durationFlag/4)
+			r.happenEach(t, rand.New(rand.NewPCG(s, 0)), leaseFaults(r.system), 2, *durationFlag/4)
 			cancel()
 			r.writers.Wait()
 			t.Logf("%d times a lock was held", len(holds))

@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 var (
-	durationFlag = flag.Duration("duration", 50*time.Second, "how long faults happen, for each system")
+	durationFlag = flag.Duration("duration", 0, "how long faults happen, for each system; 0 plays a fixed number")
 	seedFlag     = flag.Uint64("seed", 0, "seed of the faults and the clients; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
 	systemFlag   = flag.String("system", "standalone,split", "which of standalone, split and etcd")
 	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
@@ -25,7 +24,7 @@ var (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if *durationFlag <= 0 || *clustersFlag <= 0 || *powerLossRoundsFlag <= 0 {
+	if timed() && *durationFlag <= 0 || *clustersFlag <= 0 || *powerLossRoundsFlag <= 0 {
 		fmt.Fprintln(os.Stderr, "-duration, -clusters and -power-loss-rounds must be positive, or nothing is tested")
 		os.Exit(2)
 	}

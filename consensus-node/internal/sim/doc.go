@@ -7,9 +7,8 @@
 //	go test ./consensus-node/internal/sim -duration 10m -timeout 0    run seeds for ten minutes
 //	go test ./consensus-node/internal/sim -seed 7 -seeds 1 -events F  write the full trace to file F
 //
-// Without flags it runs 2000 seeds, or as many as fit in 100 s but at least 300. The same seed produces exactly the
-// same run, which a digest of all events verifies. A failure prints its seed and the end of its
-// trace.
+// Without flags it runs 2000 seeds. The same seed produces exactly the same run, which a digest of all
+// events verifies. A failure prints its seed and the end of its trace.
 //
 // # What runs
 //

@@ -18,7 +18,7 @@ import (
 
 var (
 	seedFlag     = flag.Uint64("seed", 0, "the first seed; 0 takes HOLDFAST_SEED, else 1 for the seeds that every change has to pass, and a random one with -seeds or -duration")
-	seedsFlag    = flag.Int("seeds", 0, "how many seeds to run; without this and -duration it is 2000, or as many as fit into 100 s")
+	seedsFlag    = flag.Int("seeds", 0, "how many seeds to run; without this and -duration it is 2000")
 	shardsFlag   = flag.Int("shards", runtime.GOMAXPROCS(0), "processes to share the seeds among")
 	realFlag     = flag.Int("real", 4, "how many seeds to run on the real store")
 	durationFlag = flag.Duration("duration", 0, "how long to run seeds")
@@ -138,11 +138,11 @@ func TestSimulation(t *testing.T) {
 
 // bounds says how many seeds to run, and for how long, whichever comes first.
 func bounds() (seeds int, duration time.Duration) {
-	const seedsDefault, durationDefault = 2000, 100 * time.Second
+	const seedsDefault = 2000
 	seeds, duration = *seedsFlag, *durationFlag
 	switch {
 	case seeds == 0 && duration == 0:
-		return seedsDefault, durationDefault
+		return seedsDefault, math.MaxInt64
 	case seeds == 0:
 		return math.MaxInt32, duration
 	case duration == 0:
