@@ -22,10 +22,10 @@ RELEASES := $(shell awk '/^[0-9]/ {print "bin/" $$4}' $(RELEASE_LIST) 2>/dev/nul
 LATEST_RELEASE := $(lastword $(shell awk '/^[0-9]/ {print $$3}' $(RELEASE_LIST) 2>/dev/null))
 # The tests run the oldest and the latest release, and with ALL_RELEASES=1 also those in between.
 export ALL_RELEASES
-TESTED_RELEASES := $(if $(ALL_RELEASES),$(RELEASES),$(firstword $(RELEASES)) $(lastword $(RELEASES)))
+tested = $(if $(ALL_RELEASES),$(1),$(firstword $(1)) $(lastword $(1)))
 RELEASED_SOURCES := $(shell awk '/^[0-9]/ {print "bin/source-" $$2}' $(RELEASE_LIST) 2>/dev/null)
 # The other programs that the tests run.
-TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(TESTED_RELEASES)
+TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(call tested,$(RELEASES))
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
 SIMULATION_FLAGS := -tags=simulation,invariants -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
@@ -444,11 +444,11 @@ gen-check: $(GEN_TOOLS)
 	(cd "$$copy/proto" && ../bin/buf generate); gofmt -w "$$copy/proto/holdfast"; \
 	diff -r proto "$$copy/proto" || { echo 'the generated code in proto/ is stale: run make gen and commit the result' >&2; exit 1; }
 
-## compat-check: Check the exported Go API and the protobuf contracts against the released commits
+## compat-check: Check the exported Go API and the protobuf contracts against the oldest and the latest release; ALL_RELEASES=1 checks all
 .PHONY: compat-check
-compat-check: bin/apidiff bin/buf $(RELEASED_SOURCES)
-	for r in $(RELEASED_SOURCES); do bin/buf breaking proto --against $$r/proto; done
-	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(RELEASED_SOURCES)
+compat-check: bin/apidiff bin/buf $(call tested,$(RELEASED_SOURCES))
+	for r in $(call tested,$(RELEASED_SOURCES)); do bin/buf breaking proto --against $$r/proto; done
+	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(call tested,$(RELEASED_SOURCES))
 
 ## compose-check: Validate docker-compose.yml and its overrides
 .PHONY: compose-check

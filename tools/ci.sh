@@ -23,7 +23,8 @@ steps 0 test-programs bin/gotestsum compose-check rules-check
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
 # The static checks have no timeouts, so they can make do with the CPU time that the tests leave while they wait.
-steps 19 gen-check lint compat-check cross-check >"$logs/static" 2>&1 &
+# One platform that differs in both system and CPU finds most faults; the scheduled workflow compiles for all.
+PLATFORMS=darwin/arm64 steps 19 gen-check lint compat-check cross-check >"$logs/static" 2>&1 &
 static=$!
 # The container and client tests mostly wait for timers. They come first, to run beside the unit tests rather than
 # other clusters. The two steps after them mostly compile, but also start programs that must not starve.

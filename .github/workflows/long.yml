@@ -41,7 +41,7 @@ jobs:
           go-version: "1.26"
           cache: false
       - run: sudo apt-get update -qq
-      - run: sudo --preserve-env env "PATH=$PATH" make test-all ALL_RELEASES=1
+      - run: sudo --preserve-env env "PATH=$PATH" make --keep-going compat-check cross-check test-all ALL_RELEASES=1
 
   kubernetes:
     strategy:
