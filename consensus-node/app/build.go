@@ -183,14 +183,13 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		SnapshotCount: n.cfg.SnapshotCount, CatchUpEntries: n.cfg.CatchUpEntries,
 		UncommittedBytesMax: 8*propose.InFlightBytesMax + uint64(n.cfg.RequestBytesMax), // package propose explains the factor
 		CommitDelay:         commitDelay, Expects: func() bool { return n.packer.Expects() }, Eager: n.eager(),
-		OffersSaveTime: n.offersSaveTime,
-		LogBytesKept:   logBytesKept(n.deps.Memory), LogBytesMax: logBytesMax(n.deps.Memory), LogDiskBytes: n.cfg.logDiskBytes(),
+		LogBytesKept: logBytesKept(n.deps.Memory), LogBytesMax: logBytesMax(n.deps.Memory), LogDiskBytes: n.cfg.logDiskBytes(),
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
 		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, DegradedChanged: n.registry.Changed,
 		Priority: n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
-		Hooks:    raftnode.Hooks{Snapshot: n.cfg.onSnapshot},
+		Hooks:    raftnode.Hooks{Snapshot: n.cfg.onSnapshot}, OffersSaveTime: n.offersSaveTime,
 	})
 	if _, ok := errors.AsType[*raftnode.StartError](err); ok {
 		return failure.Wrap(failure.Storage, "the data directory "+n.cfg.DataDir+" cannot be used", err)
