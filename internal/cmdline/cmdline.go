@@ -1,4 +1,4 @@
-// Package cmdline applies the rules that all subcommands share, before a command parses its arguments:
+// Package cmdline is the frame of a subcommand, [Spec], and the rules that [Apply] puts before every subcommand:
 //
 //   - The variable HOLDFAST_NAME supplies the flag --name, unless a server reads that variable or the
 //     flag confirms an action. An unknown variable gets a warning.

@@ -62,7 +62,7 @@ func (c *call) dropUnused() error {
 		case !unused(w):
 		case c.flags.Lookup("to-"+w.flag.Name) != nil:
 			return BadInput("--%s does not say which cluster it is for: use --from-%[1]s or --to-%[1]s", w.flag.Name)
-		case c.flags.Lookup("to-user") != nil && (w.flag.Name == "endpoints" || w.flag.Name == "discovery-srv"):
+		case c.hasTwoClusters() && (w.flag.Name == "endpoints" || w.flag.Name == "discovery-srv"):
 			return BadInput("--%s does not say which cluster it is for: use --from and --to", w.flag.Name)
 		default:
 			c.warn("--%s is ignored, because this command has no use for it", w.flag.Name)

@@ -19,32 +19,22 @@ const (
 	etcdctl = "ETCDCTL_"
 )
 
-// harmlessSwitches lists the Boolean flags that a variable may turn on, besides those of a connection. Any other
-// is assumed to confirm or force an action, or to turn off a check.
-var harmlessSwitches = []string{
-	"compact", "dry-run", "events", "memory", "once",
-	"from-insecure-skip-tls-verify", "from-insecure-transport", "to-insecure-skip-tls-verify", "to-insecure-transport",
-}
-
-const needsAnnotation = "cmdline-needs"
-
-// OnlyWith declares that the variable of a flag applies only if another flag is set, without which the command
-// would refuse the first.
-func OnlyWith(f *pflag.FlagSet, flag, other string) { annotate(f.Lookup(flag), needsAnnotation, other) }
-
-func variableName(prefix, flag string) string {
+// VariableName returns the name of a flag's variable with a prefix such as "ETCDCTL_".
+func VariableName(prefix, flag string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// get returns the value of a variable. As for a server, an empty one counts as unset.
-func (c *call) get(name string) string {
-	for _, entry := range c.env {
+// Getenv returns the value of a variable in env, or "". As for a server, an empty one counts as unset.
+func Getenv(env []string, name string) string {
+	for _, entry := range env {
 		if value, ok := strings.CutPrefix(entry, name+"="); ok {
 			return value
 		}
 	}
 	return ""
 }
+
+func (c *call) get(name string) string { return Getenv(c.env, name) }
 
 // applyVariables applies the variables of the command's flags, and warns about those that have no effect.
 func (c *call) applyVariables() error {
@@ -63,7 +53,7 @@ func (c *call) applyVariables() error {
 			if flag != nil && !c.given(flagName) && globalFlags().Lookup(flagName) == nil {
 				c.warn("%s configures a server, and this command ignores it: use --%s", name, flagName)
 			}
-		case prefix == ours && flag != nil && flagName != "help" && name == variableName(ours, flagName):
+		case prefix == ours && flag != nil && flagName != "help" && name == VariableName(ours, flagName):
 			if err := c.apply(flag, name, value); err != nil {
 				return err
 			}
@@ -81,14 +71,9 @@ func (c *call) applyVariables() error {
 	return nil
 }
 
-const ownFormatAnnotation = "cmdline-own-format"
-
-// IgnoresEtcdctlFormat declares that ETCDCTL_WRITE_OUT does not apply to a command's --write-out.
-func IgnoresEtcdctlFormat(f *pflag.FlagSet) { annotate(f.Lookup("write-out"), ownFormatAnnotation, "") }
-
 // ignoresFormat reports whether a command prints another format than ETCDCTL_WRITE_OUT asks for.
 func ignoresFormat(flag *pflag.Flag, format string) bool {
-	if flag.Annotations[ownFormatAnnotation] != nil {
+	if ownFormat.of(flag) != nil {
 		return format != flag.DefValue
 	}
 	return !slices.Contains([]string{"simple", "table", "json"}, format)
@@ -98,7 +83,7 @@ func ignoresFormat(flag *pflag.Flag, format string) bool {
 func (c *call) checkLacking() error {
 	dryRun := c.flags.Lookup("dry-run") == nil && isTrue(c.get("HOLDFAST_DRY_RUN"))
 	switch {
-	case dryRun && c.flags.Lookup("to-user") != nil:
+	case dryRun && c.hasTwoClusters():
 		return BadInput("HOLDFAST_DRY_RUN is set, but this command has no dry run: unset it")
 	case dryRun && c.passesOn():
 		c.warn("HOLDFAST_DRY_RUN is ignored, because this command has no dry run")
@@ -131,7 +116,7 @@ const unknownVariable = "environment variable %s is unknown and ignored"
 func (c *call) warnUnknown(name string, similar *pflag.Flag) {
 	hint := ""
 	if similar != nil {
-		hint = "; the variable of --" + similar.Name + " is " + variableName(ours, similar.Name)
+		hint = "; the variable of --" + similar.Name + " is " + VariableName(ours, similar.Name)
 	}
 	c.warn(unknownVariable+"%s", name, hint)
 }
@@ -152,7 +137,7 @@ func (t *tree) isKnown(prefix, name, flag string) bool {
 	switch {
 	case serviceLink.MatchString(name), setByEtcdctl.MatchString(name):
 		return true
-	case name != variableName(prefix, flag):
+	case name != VariableName(prefix, flag):
 		return false
 	case prefix == etcdctl:
 		others := []string{"api", "watch-key", "watch-range-end"}
@@ -196,15 +181,15 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		c.warn("%s is ignored because no user is given", name)
 		return nil
 	}
-	if flag.Value.Type() == "bool" && !slices.Contains(harmlessSwitches, flag.Name) {
+	if flag.Value.Type() == "bool" && Harmless.of(flag) == nil {
 		if isTrue(value) {
 			return BadInput("%s is set, but no variable confirms or forces an action: unset it, or pass --%s",
 				name, flag.Name)
 		}
 		return nil
 	}
-	for _, other := range flag.Annotations[needsAnnotation] {
-		if !c.given(other) && c.get(variableName(ours, other)) == "" {
+	for _, other := range needs.of(flag) {
+		if !c.given(other) && c.get(VariableName(ours, other)) == "" {
 			return nil
 		}
 	}
@@ -216,7 +201,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 
 // setEtcdctl sets etcdctl's variable for a flag to the value of ours.
 func (c *call) setEtcdctl(flag *pflag.Flag, name, value string) error {
-	other := variableName(etcdctl, flag.Name)
+	other := VariableName(etcdctl, flag.Name)
 	if set := c.get(other); set != "" && set != value {
 		return BadInput("%s and %s have different values: unset one of them", name, other)
 	}

@@ -136,25 +136,11 @@ func (c *call) checkValues() error {
 	return nil
 }
 
-const notKeyAnnotation = "cmdline-not-key"
-
-// NotKeys declares a regular expression for the positional arguments that a bare --prefix must not take.
-func NotKeys(f *pflag.FlagSet, pattern string) {
-	annotate(f.Lookup("prefix"), notKeyAnnotation, pattern)
-}
-
-func annotate(flag *pflag.Flag, key, value string) {
-	if flag.Annotations == nil {
-		flag.Annotations = map[string][]string{}
-	}
-	flag.Annotations[key] = append(flag.Annotations[key], value)
-}
-
 // moveKeyTo makes the last key among the positional arguments the value of a flag.
 func (c *call) moveKeyTo(prefix *word) {
 	for i, w := range slices.Backward(c.words) {
 		excludes := func(pattern string) bool { return regexp.MustCompile(pattern).MatchString(w.text[0]) }
-		if w.positional && !slices.ContainsFunc(prefix.flag.Annotations[notKeyAnnotation], excludes) {
+		if w.positional && !slices.ContainsFunc(notKeys.of(prefix.flag), excludes) {
 			*prefix = flagWord(prefix.flag, w.text[0])
 			c.words = slices.Delete(c.words, i, i+1)
 			return

@@ -36,7 +36,7 @@ func Command() process.Command {
 }
 
 func command(name, summary string, declare func(*pflag.FlagSet) subcommand.Action) process.Command {
-	return subcommand.Spec{Path: "backup " + name, Summary: summary, Declare: declare}.Command()
+	return subcommand.New(declare, cmdline.Spec{Path: "backup " + name, Summary: summary})
 }
 
 // Location holds the flags that name an archive.
@@ -64,27 +64,27 @@ func (l *Location) checkDirectory() error {
 	const problem = "--%s looks like a mistyped or unsupported URL: use s3://BUCKET/PREFIX, or start a directory with ./"
 	switch _, err := os.Stat(l.url); {
 	case err != nil:
-		return subcommand.BadInput(problem, l.flag)
+		return cmdline.BadInput(problem, l.flag)
 	case l.flag == "to":
-		return subcommand.BadInput(problem+"; a local directory has that name, and --from still reads it", l.flag)
+		return cmdline.BadInput(problem+"; a local directory has that name, and --from still reads it", l.flag)
 	}
 	return nil
 }
 
 func (l *Location) open() (*archive.Archive, error) {
 	if l.url == "" {
-		return nil, subcommand.BadInput("--%s is required", l.flag)
+		return nil, cmdline.BadInput("--%s is required", l.flag)
 	}
 	if err := l.checkDirectory(); err != nil {
 		return nil, err
 	}
 	b, err := bucket.Open(l.url, os.Getenv)
 	if err != nil {
-		return nil, subcommand.BadInput("--%s: %v", l.flag, err)
+		return nil, cmdline.BadInput("--%s: %v", l.flag, err)
 	}
 	keys, err := segment.LoadKeys(l.keyFile)
 	if err != nil {
-		return nil, subcommand.BadInput("--encryption-key-file: %v", err)
+		return nil, cmdline.BadInput("--encryption-key-file: %v", err)
 	}
 	return &archive.Archive{Bucket: b, Keys: keys}, nil
 }
@@ -99,7 +99,7 @@ func declareKeygen(f *pflag.FlagSet) subcommand.Action {
 	output := f.String("output", "", "New key `file`. Keep a copy outside the cluster: without it the backup cannot be read.")
 	return func(context.Context, subcommand.Console) error {
 		if *output == "" {
-			return subcommand.BadInput("--output is required")
+			return cmdline.BadInput("--output is required")
 		}
 		key, err := segment.NewKey()
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 )
 
@@ -120,7 +121,7 @@ func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup
 	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup %s", extra, cluster, owner)
 	switch confirmed, err := progress.Confirm(ctx, c.Stderr, warning+". Continue?"); {
 	case err != nil:
-		return subcommand.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning)
+		return cmdline.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning)
 	case !confirmed:
 		return errors.New("the restore was not confirmed; nothing was changed")
 	}

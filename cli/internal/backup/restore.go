@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/host"
 )
@@ -45,31 +46,32 @@ func declareRestore(f *pflag.FlagSet) subcommand.Action {
 	f.BoolVar(&r.yes, "yes", false, "Do not ask before --delete-extra deletes keys in another cluster than the one that was backed up.")
 	f.DurationVar(&r.timeout, "command-timeout", 0,
 		"With --prefix, time to wait for each response of the cluster, including retries; 0 means no limit.")
+	cmdline.Mark(f, cmdline.Harmless, "compact", "dry-run")
 	return r.run
 }
 
 func (r *restoreFlags) check() error {
 	switch {
 	case r.set.Changed("revision") && r.set.Changed("time"):
-		return subcommand.BadInput("--revision and --time exclude each other")
+		return cmdline.BadInput("--revision and --time exclude each other")
 	case r.set.Changed("revision") && r.target.Revision < 1:
-		return subcommand.BadInput("--revision is %d: must be at least 1", r.target.Revision)
+		return cmdline.BadInput("--revision is %d: must be at least 1", r.target.Revision)
 	case (r.output == "") == (r.prefix == ""):
-		return subcommand.BadInput("pass either --output, or --prefix with --endpoints")
+		return cmdline.BadInput("pass either --output, or --prefix with --endpoints")
 	case r.output != "" && (r.set.Changed("prefix") || r.set.Changed("to-prefix") || r.deleteExtra || r.dryRun || r.set.Changed("endpoints")):
-		return subcommand.BadInput("--output excludes --prefix, --to-prefix, --endpoints, --delete-extra and --dry-run")
+		return cmdline.BadInput("--output excludes --prefix, --to-prefix, --endpoints, --delete-extra and --dry-run")
 	case r.target.Compact && r.output == "":
-		return subcommand.BadInput("--compact needs --output")
+		return cmdline.BadInput("--compact needs --output")
 	case r.set.Changed("to-prefix") && r.toPrefix == "":
-		return subcommand.BadInput("--to-prefix must not be empty")
+		return cmdline.BadInput("--to-prefix must not be empty")
 	case r.deleteExtra && r.toPrefix != "" && r.toPrefix != r.prefix && strings.HasPrefix(r.prefix, r.toPrefix):
-		return subcommand.BadInput("--delete-extra with --to-prefix %q would delete the keys under --prefix", r.toPrefix)
+		return cmdline.BadInput("--delete-extra with --to-prefix %q would delete the keys under --prefix", r.toPrefix)
 	case !r.set.Changed("time"):
 		return nil
 	}
 	at, err := history.ParseWhen(r.time, host.Now())
 	if err != nil {
-		return subcommand.BadInput("--time is %q: %v", r.time, err)
+		return cmdline.BadInput("--time is %q: %v", r.time, err)
 	}
 	r.target.Revision, r.target.Time = at.Revision, at.Time
 	return nil

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -56,14 +57,14 @@ func (r *runFlags) check() error {
 	const flushesPerTimeoutMin = 3
 	switch {
 	case r.FlushInterval <= 0 || r.SnapshotInterval <= 0:
-		return subcommand.BadInput("--flush-interval and --snapshot-interval must be positive")
+		return cmdline.BadInput("--flush-interval and --snapshot-interval must be positive")
 	case r.Retention < 0:
-		return subcommand.BadInput("--retention is %v: must not be negative", r.Retention)
+		return cmdline.BadInput("--retention is %v: must not be negative", r.Retention)
 	case r.TakeoverTimeout/flushesPerTimeoutMin < r.FlushInterval:
-		return subcommand.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
+		return cmdline.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
 	}
 	if err := checkTempDir(*r.tempDir); err != nil {
-		return subcommand.BadInput("--temp-dir: %v", err)
+		return cmdline.BadInput("--temp-dir: %v", err)
 	}
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -100,6 +101,9 @@ func Declare(f *pflag.FlagSet, prefix string, endpoints ...string) *Flags {
 	c.plaintext = f.Bool(prefix+"insecure-transport", true, "If false, use TLS for an endpoint without a scheme.")
 	if prefix == "" {
 		declareDiscovery(f)
+	} else {
+		cmdline.Mark(f, cmdline.OneOfTwoClusters, c.endpointsFlag())
+		cmdline.Mark(f, cmdline.Harmless, prefix+"insecure-skip-tls-verify", prefix+"insecure-transport")
 	}
 	return c
 }

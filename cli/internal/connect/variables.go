@@ -10,19 +10,17 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-// Parse parses src.Args into f. Flags that are not given, and that mean the same as in etcdctl, take
-// their values from the ETCDCTL_ variables in src.Env without counting as changed.
+// ApplyVariables completes the parsed flags. Those that are not given, and that mean the same as in etcdctl, take
+// their values from the ETCDCTL_ variables in env without counting as changed.
 //
 // A command with several clusters never takes endpoints from a variable. Each of its clusters gets the
 // credentials only if ETCDCTL_ENDPOINTS lists all of that cluster's endpoints.
-func Parse(ctx context.Context, f *pflag.FlagSet, src config.Source) error {
-	if err := f.Parse(src.Args); err != nil {
-		return err
-	}
-	v := variables{flags: f, env: src.Env}
+func ApplyVariables(ctx context.Context, f *pflag.FlagSet, env []string) error {
+	v := variables{flags: f, env: env}
 	err := v.apply("", "command-timeout", "dial-timeout", "keepalive-time", "keepalive-timeout")
 	if v.get("write-out") == "json" { // the only format besides the default that all commands have
 		err = cmp.Or(err, v.apply("", "write-out"))
@@ -39,18 +37,9 @@ type variables struct {
 	env   []string
 }
 
-func variableName(flag string) string {
-	return "ETCDCTL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
+func variableName(flag string) string { return cmdline.VariableName("ETCDCTL_", flag) }
 
-func (v variables) get(flag string) string {
-	for _, entry := range v.env {
-		if value, ok := strings.CutPrefix(entry, variableName(flag)+"="); ok {
-			return value
-		}
-	}
-	return ""
-}
+func (v variables) get(flag string) string { return cmdline.Getenv(v.env, variableName(flag)) }
 
 // apply sets those of the named flags that the command has and that were not given.
 func (v variables) apply(prefix string, names ...string) error {

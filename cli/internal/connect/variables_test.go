@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/host"
 )
 
@@ -57,8 +56,8 @@ func TestVariables(t *testing.T) {
 	} {
 		f := pflag.NewFlagSet("test", pflag.ContinueOnError)
 		flags, format := connect.Declare(f, c.prefix, "default:1"), f.String("write-out", "table", "")
-		src := config.Source{Args: strings.Fields(c.args), Env: strings.Fields(c.env)}
-		if err := connect.Parse(t.Context(), f, src); err != nil {
+		require.NoError(t, f.Parse(strings.Fields(c.args)))
+		if err := connect.ApplyVariables(t.Context(), f, strings.Fields(c.env)); err != nil {
 			require.ErrorContains(t, err, c.want)
 			continue
 		}
@@ -72,6 +71,6 @@ func TestSRVVariableLeavesAnOptionalClusterUnset(t *testing.T) {
 	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	flags := connect.Declare(f, "")
 	env := []string{"ETCDCTL_DISCOVERY_SRV=example.invalid", "ETCDCTL_ENDPOINTS=a:1"}
-	require.NoError(t, connect.Parse(t.Context(), f, config.Source{Env: env}))
+	require.NoError(t, connect.ApplyVariables(t.Context(), f, env))
 	require.Empty(t, flags.Endpoints, "etcdctl would use the SRV records, which may name another cluster")
 }

@@ -29,7 +29,7 @@ func usePasswordFile(src config.Source) (config.Source, error) {
 	if f.Parse(args) != nil {
 		return src, nil //nolint:nilerr // etcdctl prints its help, or reports the invalid flag
 	}
-	hasUser := f.Changed("user") || os.Getenv("ETCDCTL_USER") != ""
+	hasUser := f.Changed("user") || cmdline.Getenv(src.Env, "ETCDCTL_USER") != ""
 	if !hasUser || f.Changed("password") {
 		return src, cmdline.BadInput("--password-file needs --user and excludes --password")
 	}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/host"
@@ -48,17 +49,11 @@ func endpoints(src config.Source) []string {
 	flags := newLenientFlags()
 	addresses := flags.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "")
 	domain := flags.StringP("discovery-srv", "d", "", "")
-	if flags.Parse(src.Args) != nil || *domain != "" {
+	if flags.Parse(src.Args) != nil || *domain != "" || cmdline.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
 		return nil
 	}
-	for _, variable := range src.Env {
-		switch name, value, _ := strings.Cut(variable, "="); {
-		case value == "":
-		case name == "ETCDCTL_DISCOVERY_SRV":
-			return nil
-		case name == "ETCDCTL_ENDPOINTS" && !flags.Changed("endpoints"):
-			*addresses = strings.Split(value, ",")
-		}
+	if listed := cmdline.Getenv(src.Env, "ETCDCTL_ENDPOINTS"); listed != "" && !flags.Changed("endpoints") {
+		return strings.Split(listed, ",")
 	}
 	return *addresses
 }

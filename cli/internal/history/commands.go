@@ -32,18 +32,18 @@ import (
 // Commands returns the three commands.
 func Commands() []process.Command {
 	return []process.Command{
-		subcommand.Spec{
-			Path: "history", Argument: "KEY", Declare: declareHistory, Details: historyDetails + whenDetails,
+		subcommand.New(declareHistory, cmdline.Spec{
+			Path: "history", Argument: "KEY", Details: historyDetails + whenDetails,
 			Summary: "List the changes of a key or prefix, newest first.",
-		}.Command(),
-		subcommand.Spec{
-			Path: "diff", Argument: "KEY", Declare: declareDiff, Details: diffDetails + whenDetails,
+		}),
+		subcommand.New(declareDiff, cmdline.Spec{
+			Path: "diff", Argument: "KEY", Details: diffDetails + whenDetails,
 			Summary: "Show how a key or prefix has changed since a revision or time.",
-		}.Command(),
-		subcommand.Spec{
-			Path: "undo", Argument: "REVISION", Declare: declareUndo, Details: undoDetails + whenDetails,
+		}),
+		subcommand.New(declareUndo, cmdline.Spec{
+			Path: "undo", Argument: "REVISION", Details: undoDetails + whenDetails,
 			Summary: "Revert one revision, or return a prefix to an earlier revision or time.",
-		}.Command(),
+		}),
 	}
 }
 
@@ -96,9 +96,9 @@ func (o *options) keys() (access.Range, error) {
 	case o.set.NArg() == 0:
 		return history.Prefix(o.prefix), nil
 	case o.set.Changed("prefix"):
-		return access.Range{}, subcommand.BadInput("pass either a key or --prefix PREFIX")
+		return access.Range{}, cmdline.BadInput("pass either a key or --prefix PREFIX")
 	case o.set.Arg(0) == "":
-		return access.Range{}, subcommand.BadInput("the key is empty")
+		return access.Range{}, cmdline.BadInput("the key is empty")
 	}
 	return access.Range{Key: o.set.Arg(0)}, nil
 }
@@ -111,7 +111,7 @@ func (o *options) when(flag string) (history.When, error) {
 	text := o.set.Lookup(flag).Value.String()
 	at, err := parseWhen(flag, text, host.Now())
 	if err != nil {
-		return at, subcommand.BadInput("--%s is %q: %v", flag, text, err)
+		return at, cmdline.BadInput("--%s is %q: %v", flag, text, err)
 	}
 	return at, nil
 }
@@ -131,7 +131,7 @@ func parseWhen(flag, text string, now time.Time) (history.When, error) {
 	return history.ParseWhen(text, now)
 }
 
-var errUntilBeforeSince = subcommand.BadInput("--until is before --since")
+var errUntilBeforeSince = cmdline.BadInput("--until is before --since")
 
 // hintAtPrefix is for a command that has found nothing. If it was given a key, that may have been meant as a prefix.
 func (o *options) hintAtPrefix(c subcommand.Console) {
@@ -155,7 +155,7 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 	s := session{Console: c}
 	switch {
 	case o.timeout <= 0:
-		return subcommand.BadInput("--command-timeout is %v: must be positive", o.timeout)
+		return cmdline.BadInput("--command-timeout is %v: must be positive", o.timeout)
 	case o.set.Changed("from"):
 		replayer, err := o.from.Replayer(c)
 		if err != nil {
@@ -163,7 +163,7 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		}
 		s.backup = &replay.Source{Replayer: replayer, Timeline: o.timeline, TempDir: o.tempDir}
 	case o.set.Changed("timeline"), o.set.Changed("encryption-key-file"):
-		return subcommand.BadInput("--timeline and --encryption-key-file need --from")
+		return cmdline.BadInput("--timeline and --encryption-key-file need --from")
 	}
 	if s.backup == nil || needsCluster {
 		client, err := o.connection.Connect(ctx, c.Logger)

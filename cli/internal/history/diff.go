@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -63,7 +64,7 @@ func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
 	if err := cmp.Or(keysErr, sinceErr, untilErr); err != nil {
 		return err
 	} else if !d.set.Changed("since") {
-		return subcommand.BadInput("--since is required: pass %s", history.WhenForms)
+		return cmdline.BadInput("--since is required: pass %s", history.WhenForms)
 	}
 	withPresent := until == history.When{}
 	return d.open(ctx, c, withPresent, func(s session) error {

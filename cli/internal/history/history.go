@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/config"
 )
@@ -43,7 +44,7 @@ func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
 	if err := cmp.Or(keysErr, sinceErr, untilErr); err != nil {
 		return err
 	} else if h.limit < 0 {
-		return subcommand.BadInput("--limit is %d: must not be negative", h.limit)
+		return cmdline.BadInput("--limit is %d: must not be negative", h.limit)
 	}
 	return h.open(ctx, c, false, func(s session) (err error) {
 		q := history.Query{Keys: keys}

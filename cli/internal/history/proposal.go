@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -168,7 +168,7 @@ func (p *proposal) confirm(ctx context.Context, yes bool) error {
 	}
 	switch confirmed, err := progress.Confirm(ctx, p.Stderr, "Continue?"); {
 	case err != nil:
-		return subcommand.BadInput("nothing was changed: %v, so confirm the undo with --yes", err)
+		return cmdline.BadInput("nothing was changed: %v, so confirm the undo with --yes", err)
 	case !confirmed:
 		return errors.New("the undo was not confirmed; nothing was changed")
 	}

@@ -2,17 +2,15 @@ package migrate
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -25,37 +23,36 @@ const (
 
 // options holds the flags of all commands.
 type options struct {
-	command      command
-	from, to     *connect.Flags
-	timeout      time.Duration
-	fenceTimeout time.Duration
-	tempDir      string
-	format       string
-	yes, force   bool
-	discardV2    bool
-	// standby is set for the commands of "holdfast standby".
-	standby           bool
+	command
+	from, to          *connect.Flags
+	timeout           time.Duration
+	fenceTimeout      time.Duration
+	tempDir           string
+	format            string
+	yes, force        bool
+	discardV2         bool
 	atomicBytes, bump int64
 	metricsURLs       *config.URLs
 }
 
 // group returns the word before the command's name.
-func (o *options) group() string {
-	if o.standby {
+func (c command) group() string {
+	if c.standby {
 		return "standby"
 	}
 	return "migrate"
 }
 
 // lasting reports whether the command is a "run", which continues until it is stopped.
-func (o *options) lasting() bool { return o.command.name == "run" }
+func (o *options) lasting() bool { return o.name == "run" }
 
 func (o *options) hasSource() bool { return len(o.from.Endpoints) > 0 }
 
 // command describes one subcommand.
 type command struct {
 	name, summary, help string
-	standby             bool
+	// standby is set for the commands of "holdfast standby".
+	standby bool
 	// flags declares the flags that not all commands have.
 	flags func(*pflag.FlagSet, *options)
 	first rule
@@ -165,58 +162,46 @@ func Standby() process.Command {
 }
 
 func (c command) command() process.Command {
-	return process.Command{Use: c.name, Summary: c.summary, Flags: func(f *pflag.FlagSet) { c.declare(f) }, Run: c.main}
+	path := c.group() + " " + c.name
+	return subcommand.New(c.declare, cmdline.Spec{
+		Path: path, Usage: path + " --from URLS --to URLS [flags]", NoArguments: "takes no arguments",
+		Summary: c.summary, Details: c.summary + "\n" + c.help,
+	})
 }
 
-func (c command) declare(f *pflag.FlagSet) *options {
+func (c command) declare(f *pflag.FlagSet) subcommand.Action {
 	o := &options{from: connect.Declare(f, "from-"), to: connect.Declare(f, "to-"), fenceTimeout: 30 * time.Second, format: "table"}
 	f.Lookup("from").Usage = "Comma-separated client URLs of the source, which runs etcd 3.4 to 3.7."
 	f.Lookup("to").Usage = "Comma-separated client URLs of the target, which runs Holdfast."
-	o.command, o.standby = c, c.standby
-	o.bump = bumpDefault
+	o.command, o.bump = c, bumpDefault
 	if c.standby {
 		f.Lookup("from").Usage = "Comma-separated client URLs of the primary (the source), which runs Holdfast or etcd."
 		f.Lookup("to").Usage = "Comma-separated client URLs of the standby (the target), which runs Holdfast."
 	}
 	f.DurationVar(&o.timeout, "command-timeout", 10*time.Second, "Time to wait for a cluster that does not respond. Copying waits without limit.")
 	c.flags(f, o)
-	return o
+	return o.main
 }
 
-func (c command) main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	flags := pflag.NewFlagSet(c.name, pflag.ContinueOnError)
-	flags.SetOutput(io.Discard)
-	o := c.declare(flags)
-	switch err := connect.Parse(ctx, flags, src); {
-	case errors.Is(err, pflag.ErrHelp):
-		_, err := fmt.Fprintf(stdout, "Usage: holdfast %s %s --from URLS --to URLS [flags]\n\n%s\n%s\n\n%s",
-			o.group(), c.name, c.summary, c.help, flags.FlagUsages())
-		return err
-	case err != nil:
-		return badInput("%v", err)
-	case flags.NArg() > 0:
-		return badInput("%s %s takes no arguments", o.group(), c.name)
-	case !o.hasSource() && c.name != "status" && (!c.standby || !o.force):
-		return badInput("--from is empty: set it to the client URLs of the source")
-	case len(o.to.Endpoints) == 0 && (c.standby || !o.force):
-		return badInput("--to is empty: set it to the client URLs of the target")
+func (o *options) main(ctx context.Context, c subcommand.Console) error {
+	switch {
+	case !o.hasSource() && o.name != "status" && (!o.standby || !o.force):
+		return cmdline.BadInput("--from is empty: set it to the client URLs of the source")
+	case len(o.to.Endpoints) == 0 && (o.standby || !o.force):
+		return cmdline.BadInput("--to is empty: set it to the client URLs of the target")
 	case o.timeout <= 0 || o.fenceTimeout <= 0:
-		return badInput("a timeout must be positive")
+		return cmdline.BadInput("a timeout must be positive")
 	case o.bump <= 0:
-		return badInput("--bump-revision is %d: must be positive", o.bump)
+		return cmdline.BadInput("--bump-revision is %d: must be positive", o.bump)
 	case o.atomicBytes < 0 || o.atomicBytes > atomicBytesMax:
-		return badInput("--atomic-catch-up-bytes is %d: must be from 0 to %d", o.atomicBytes, atomicBytesMax)
+		return cmdline.BadInput("--atomic-catch-up-bytes is %d: must be from 0 to %d", o.atomicBytes, atomicBytesMax)
 	case o.format != "table" && o.format != "json":
-		return badInput("--write-out is %q: must be table or json", o.format)
+		return cmdline.BadInput("--write-out is %q: must be table or json", o.format)
 	}
-	m, err := newMigrator(ctx, o, stdout, stderr)
+	m, err := newMigrator(ctx, o, c.Stdout, c.Stderr)
 	if err != nil {
 		return err
 	}
 	defer m.close()
 	return m.executeWithMetrics(ctx)
-}
-
-func badInput(format string, args ...any) error {
-	return failure.New(failure.Config, fmt.Sprintf(format, args...)+" (see --help)")
 }

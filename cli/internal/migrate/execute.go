@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -251,7 +252,7 @@ func (m *migrator) confirm(ctx context.Context, question, consequence string) er
 	}
 	switch confirmed, err := progress.Confirm(ctx, m.stderr, question); {
 	case err != nil:
-		return badInput("%s: confirm it with --yes", consequence)
+		return cmdline.BadInput("%s: confirm it with --yes", consequence)
 	case !confirmed:
 		return errors.New("the cutover was not confirmed; nothing was changed")
 	}

@@ -4,8 +4,6 @@ package status
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -15,87 +13,82 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-const usage = `Usage: holdfast status [flags]
-
-Says what clients experience, how many more voters may fail and what will cause
+const details = `Says what clients experience, how many more voters may fail and what will cause
 trouble later, and lists every process with its role, version, lag and health.
 Exits with 1 if a process is down, writes are refused, no watch-hub or
 lease-service runs, no endpoint answers, or the endpoints belong to different
-clusters or generations.
-
-`
+clusters or generations.`
 
 // defaultTimeout allows for a login and a survey among far members. The endpoint limits its own wait for each member.
 const defaultTimeout = 30 * time.Second
 
 // Command returns the status subcommand.
 func Command() process.Command {
-	return process.Command{
-		Use: "status", Summary: "List the members and service instances of a cluster with their health.",
-		Flags: func(f *pflag.FlagSet) { declare(f) },
-		Run: func(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
-			return Run(ctx, src.Args, stdout, src.Env...)
-		},
-	}
+	return subcommand.New(declare, cmdline.Spec{
+		Path: "status", Details: details, NoArguments: "takes no arguments; name endpoints with --endpoints",
+		Summary: "List the members and service instances of a cluster with their health.",
+	})
 }
 
-func declare(f *pflag.FlagSet) (connection *connect.Flags, format *string, timeout *time.Duration, events, memory *bool) {
-	return connect.Declare(f, "", "127.0.0.1:2379"),
-		f.StringP("write-out", "w", "table", "Output format: table or json."),
-		f.Duration("command-timeout", defaultTimeout, "Time to wait for a response."),
-		f.Bool("events", false, "Also list recent events, such as processes that went down or came back, leader changes and alarms."),
-		f.Bool("memory", false, "List who holds the memory budget of every process, not only of those that use a tenth of it or more.")
+type options struct {
+	connection     *connect.Flags
+	format         string
+	timeout        time.Duration
+	events, memory bool
 }
 
-// Run runs the command with the arguments after "status". It prints the overview even if it returns
-// an error because something is down.
-func Run(ctx context.Context, args []string, stdout io.Writer, env ...string) error {
-	flags := pflag.NewFlagSet("status", pflag.ContinueOnError)
-	flags.SetOutput(io.Discard)
-	connection, format, timeout, events, memory := declare(flags)
-	err := connect.Parse(ctx, flags, config.Source{Args: args, Env: env})
-	screen := screenOf(stdout, env)
-	screen.allMemory = *memory
-	write := map[string]func(io.Writer, *statusv1.OverviewResponse) error{"table": screen.writeTable, "json": writeJSON}[*format]
+func declare(f *pflag.FlagSet) subcommand.Action {
+	o := &options{connection: connect.Declare(f, "", "127.0.0.1:2379")}
+	f.StringVarP(&o.format, "write-out", "w", "table", "Output format: table or json.")
+	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout, "Time to wait for a response.")
+	f.BoolVar(&o.events, "events", false,
+		"Also list recent events, such as processes that went down or came back, leader changes and alarms.")
+	f.BoolVar(&o.memory, "memory", false,
+		"List who holds the memory budget of every process, not only of those that use a tenth of it or more.")
+	cmdline.Mark(f, cmdline.Harmless, "events", "memory")
+	return o.run
+}
+
+// run prints the overview even if it returns an error because something is down.
+func (o *options) run(ctx context.Context, c subcommand.Console) error {
+	screen := screenOf(c.Stdout, c.Env)
+	screen.allMemory = o.memory
+	write := screen.writeTable
 	switch {
-	case errors.Is(err, pflag.ErrHelp):
-		_, err := io.WriteString(stdout, usage+flags.FlagUsages())
-		return err
-	case err != nil:
-		return badInput("%v", err)
-	case flags.NArg() > 0:
-		return badInput("status takes no arguments; name endpoints with --endpoints")
-	case write == nil:
-		return badInput("--write-out is %q: must be table or json", *format)
-	case len(connection.Endpoints) == 0:
-		return badInput("--endpoints is empty")
-	case *timeout <= 0:
-		return badInput("--command-timeout is %v: must be positive", *timeout)
+	case o.format != "table" && o.format != "json":
+		return cmdline.BadInput("--write-out is %q: must be table or json", o.format)
+	case len(o.connection.Endpoints) == 0:
+		return cmdline.BadInput("--endpoints is empty")
+	case o.timeout <= 0:
+		return cmdline.BadInput("--command-timeout is %v: must be positive", o.timeout)
+	case o.format == "json":
+		write = writeJSON
 	}
-	via, err := connection.Dialer(ctx, slog.New(slog.DiscardHandler))
+	via, err := o.connection.Dialer(ctx, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, *timeout)
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
 	defer cancel()
-	overview, err := survey(ctx, via, connection.Endpoints)
+	overview, err := survey(ctx, via, o.connection.Endpoints)
 	if err != nil {
 		return err
 	}
-	if !*events {
+	if !o.events {
 		overview.Events = nil
 	}
-	if err := write(stdout, overview); err != nil {
+	if err := write(c.Stdout, overview); err != nil {
 		return err
 	}
-	if err = failures(overview.GetVerdict()); err != nil && *format == "table" && sharedWithErrors(stdout) {
+	if err = failures(overview.GetVerdict()); err != nil && o.format == "table" && sharedWithErrors(c.Stdout) {
 		return reported{err}
 	}
 	return err
@@ -116,10 +109,6 @@ func sharedWithErrors(w io.Writer) bool {
 	out, outErr := file.Stat()
 	errs, errsErr := os.Stderr.Stat()
 	return outErr == nil && errsErr == nil && os.SameFile(out, errs)
-}
-
-func badInput(format string, args ...any) error {
-	return failure.New(failure.Config, fmt.Sprintf(format, args...)+" (see --help)")
 }
 
 // failures returns an error with the failures that the verdict lists, if there are any.

@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"context"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/status"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
@@ -53,7 +55,7 @@ func serveVerdict(t *testing.T, verdict *statusv1.Verdict, instances ...*statusv
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out strings.Builder
-	err := status.Run(t.Context(), args, &out)
+	err := status.Command().Run(t.Context(), config.Source{Args: args}, &out, io.Discard)
 	return out.String(), err
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mattn/go-runewidth"
 	"golang.org/x/term"
 
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
@@ -29,10 +30,8 @@ func screenOf(w io.Writer, env []string) screen {
 		return screen{}
 	}
 	width, _, _ := term.GetSize(int(file.Fd())) // 0 if unknown
-	plain := func(variable string) bool {
-		return variable == "TERM=dumb" || strings.HasPrefix(variable, "NO_COLOR=") && variable != "NO_COLOR="
-	}
-	return screen{width: width, colour: !slices.ContainsFunc(env, plain)}
+	colour := cmdline.Getenv(env, "NO_COLOR") == "" && cmdline.Getenv(env, "TERM") != "dumb"
+	return screen{width: width, colour: colour}
 }
 
 // colours has the SGR parameters of severities and of health.

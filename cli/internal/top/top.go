@@ -4,8 +4,6 @@ package top
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -18,20 +16,17 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-const usage = `Usage: holdfast top [flags]
-
-Shows the busiest clients and key prefixes of the last 30 to 60 seconds and the
+const details = `Shows the busiest clients and key prefixes of the last 30 to 60 seconds and the
 slowest requests of the last 5 minutes, merged over all proxies, and the
 prefixes that use the most storage. On a terminal it refreshes until q or
-Ctrl-C. With auth it needs the root role.
-
-`
+Ctrl-C. With auth it needs the root role.`
 
 const (
 	refreshInterval = 2 * time.Second
@@ -47,8 +42,8 @@ type options struct {
 	timeout              time.Duration
 }
 
-func (o *options) declare(f *pflag.FlagSet) {
-	o.connection = connect.Declare(f, "", "127.0.0.1:2379")
+func declare(f *pflag.FlagSet) subcommand.Action {
+	o := &options{connection: connect.Declare(f, "", "127.0.0.1:2379")}
 	f.StringVarP(&o.format, "write-out", "w", "table", "Output format: table or json.")
 	f.StringVar(&o.sort, "sort", "time", "Order of clients and prefixes: calls, bytes or time.")
 	f.Uint32Var(&o.rows, "rows", 5, "Rows per table, at most 50. A small terminal shows fewer.")
@@ -56,48 +51,37 @@ func (o *options) declare(f *pflag.FlagSet) {
 	f.Uint32Var(&o.depth, "storage-depth", 2, "Number of key segments (ending in / or :) after --storage-prefix by which storage is grouped, from 1 to 16.")
 	f.BoolVar(&o.once, "once", false, "Print once and exit, also on a terminal.")
 	f.DurationVar(&o.timeout, "command-timeout", 30*time.Second, "Time to wait for a response.")
+	cmdline.Mark(f, cmdline.Harmless, "once")
+	return o.run
 }
 
-func (o *options) check(args []string) error {
+func (o *options) check() error {
 	switch {
-	case len(args) > 0:
-		return errors.New("top takes no arguments; name endpoints with --endpoints")
 	case o.format != "table" && o.format != "json":
-		return fmt.Errorf("--write-out is %q: must be table or json", o.format)
+		return cmdline.BadInput("--write-out is %q: must be table or json", o.format)
 	case !slices.Contains([]string{"calls", "bytes", "time"}, o.sort):
-		return fmt.Errorf("--sort is %q: must be calls, bytes or time", o.sort)
+		return cmdline.BadInput("--sort is %q: must be calls, bytes or time", o.sort)
 	case o.rows < 1 || o.rows > 50:
-		return fmt.Errorf("--rows is %d: must be from 1 to 50", o.rows)
+		return cmdline.BadInput("--rows is %d: must be from 1 to 50", o.rows)
 	case o.depth < 1 || o.depth > 16:
-		return fmt.Errorf("--storage-depth is %d: must be from 1 to 16", o.depth)
+		return cmdline.BadInput("--storage-depth is %d: must be from 1 to 16", o.depth)
 	case o.timeout <= 0:
-		return fmt.Errorf("--command-timeout is %v: must be positive", o.timeout)
+		return cmdline.BadInput("--command-timeout is %v: must be positive", o.timeout)
 	}
 	return nil
 }
 
 // Command returns the top subcommand.
 func Command() process.Command {
-	return process.Command{
-		Use: "top", Summary: "Show the clients and key prefixes that cause the most load and use the most storage.",
-		Flags: new(options).declare, Run: run,
-	}
+	return subcommand.New(declare, cmdline.Spec{
+		Path: "top", Details: details, NoArguments: "takes no arguments; name endpoints with --endpoints",
+		Summary: "Show the clients and key prefixes that cause the most load and use the most storage.",
+	})
 }
 
-func run(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
-	flags, o := pflag.NewFlagSet("top", pflag.ContinueOnError), &options{}
-	flags.SetOutput(io.Discard)
-	o.declare(flags)
-	err := connect.Parse(ctx, flags, src)
-	if errors.Is(err, pflag.ErrHelp) {
-		_, err := io.WriteString(stdout, usage+flags.FlagUsages())
+func (o *options) run(ctx context.Context, c subcommand.Console) error {
+	if err := o.check(); err != nil {
 		return err
-	}
-	if err == nil {
-		err = o.check(flags.Args())
-	}
-	if err != nil {
-		return failure.New(failure.Config, err.Error()+" (see --help)")
 	}
 	client, err := o.connection.Connect(ctx, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -105,7 +89,7 @@ func run(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 	}
 	defer func() { _ = client.Close() }() // all responses have been read
 	s := &source{options: o, client: client}
-	if file, ok := stdout.(*os.File); ok && term.IsTerminal(int(file.Fd())) && !o.once && o.format == "table" {
+	if file, ok := c.Stdout.(*os.File); ok && term.IsTerminal(int(file.Fd())) && !o.once && o.format == "table" {
 		return s.refresh(ctx, file)
 	}
 	r, err := s.report(ctx)
@@ -113,9 +97,9 @@ func run(ctx context.Context, src config.Source, stdout, _ io.Writer) error {
 	case err != nil:
 		return err
 	case o.format == "json":
-		return r.writeJSON(stdout)
+		return r.writeJSON(c.Stdout)
 	}
-	_, err = io.WriteString(stdout, r.tables(int(o.rows), true))
+	_, err = io.WriteString(c.Stdout, r.tables(int(o.rows), true))
 	return err
 }
 

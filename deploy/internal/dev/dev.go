@@ -13,7 +13,6 @@ package dev
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -24,15 +23,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/internal/cmdline"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
 const membersMax = 7
 
-const help = `Usage: holdfast dev [flags] [-- COMMAND...]
-
-Run a throwaway cluster on 127.0.0.1, with temporary data and the web console.
+const details = `Run a throwaway cluster on 127.0.0.1, with temporary data and the web console.
 
   holdfast dev                     Run one member until Ctrl-C, on port 2379 if that is free
   holdfast dev -- go test ./...    Run a command with ETCDCTL_ENDPOINTS set, and exit with its code
@@ -46,12 +42,10 @@ synced to disk, and is deleted at the end.`
 
 // Command returns the command.
 func Command() process.Command {
-	return process.Command{
-		Use:     "dev [-- COMMAND...]",
-		Summary: "Run a throwaway cluster until Ctrl-C, or for the command after --.",
-		Flags:   func(f *pflag.FlagSet) { new(options).declare(f) },
-		Run:     dispatch,
-	}
+	return cmdline.Spec{
+		Path: "dev", Argument: "-- COMMAND...", Usage: "dev [flags] [-- COMMAND...]", CheckArguments: checkArguments,
+		Summary: "Run a throwaway cluster until Ctrl-C, or for the command after --.", Details: details,
+	}.Command(declare)
 }
 
 // options describe one run.
@@ -68,7 +62,8 @@ type options struct {
 	wipe      bool
 }
 
-func (o *options) declare(f *pflag.FlagSet) {
+func declare(f *pflag.FlagSet) cmdline.Action {
+	o := &options{}
 	f.IntVar(&o.members, "members", 1, fmt.Sprintf("Number of members, from 1 to %d.", membersMax))
 	f.Var(&o.port, "port", "Client port of m1; that of each further member is 100 higher. Fails if one is in use.")
 	f.StringArrayVar(&o.memberFlags, "member-flag", nil,
@@ -78,40 +73,40 @@ func (o *options) declare(f *pflag.FlagSet) {
 	f.StringVar(&o.endpoints, "endpoints", "",
 		"For kill and start: the cluster. Defaults to "+endpointsVariable+", or else 127.0.0.1:2379.")
 	f.BoolVar(&o.wipe, "wipe", false, "For start: delete the member's data first, so that it replaces itself.")
+	return func(ctx context.Context, env []string, stdout, stderr io.Writer) error {
+		o.env = env
+		return o.dispatch(ctx, f, stdout, stderr)
+	}
 }
 
-func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	o, args := &options{env: src.Env}, src.Args
-	dashes := slices.Index(args, "--")
-	if dashes >= 0 {
-		args, o.command = args[:dashes], args[dashes+1:]
+// checkArguments accepts a verb, or a command after "--".
+func checkArguments(f *pflag.FlagSet) error {
+	isVerb := slices.Contains([]string{verbKill, verbStart, guardCommand}, f.Arg(0))
+	if dashes := f.ArgsLenAtDash(); dashes > 0 || dashes < 0 && f.NArg() > 0 && !isVerb {
+		return fmt.Errorf("unexpected argument %q: to run a program, put -- before it", f.Arg(0))
 	}
-	f := pflag.NewFlagSet("dev", pflag.ContinueOnError)
-	f.SetOutput(io.Discard)
-	o.declare(f)
-	err := f.Parse(args)
-	switch verb := f.Arg(0); {
-	case errors.Is(err, pflag.ErrHelp):
-		const columns = 120
-		_, err := fmt.Fprintf(stdout, "%s\n\n%s", help, f.FlagUsagesWrapped(columns))
-		return err
+	return nil
+}
+
+func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr io.Writer) error {
+	verb, hasDashes := f.Arg(0), f.ArgsLenAtDash() == 0
+	if hasDashes {
+		verb, o.command = "", f.Args()
+	}
+	switch {
 	case verb == guardCommand:
 		return runGuard(ctx, stderr)
-	case f.NArg() > 0 && (verb != verbKill && verb != verbStart || dashes >= 0):
-		return cmdline.BadInput("unexpected argument %q: to run a program, put -- before it", verb)
-	case err != nil:
-		return cmdline.BadInput("%v", err)
 	case o.wipe && verb != verbStart:
 		return cmdline.BadInput("--wipe is only for dev start")
-	case f.NArg() > 0 && f.NArg() != 2:
+	case verb != "" && f.NArg() != 2:
 		return cmdline.BadInput("dev %s takes the name of one member, such as m2", verb)
-	case f.NArg() > 0:
+	case verb != "":
 		if o.listenAll || o.given(f, "members") || o.given(f, "port") || o.given(f, "member-flag") {
 			return cmdline.BadInput(
 				"--members, --port, --member-flag and --listen-all are only for a new cluster, not for dev %s", verb)
 		}
 		if !f.Changed("endpoints") {
-			o.endpoints = cmp.Or(o.variable(endpointsVariable), address(loopback, clientPortDefault))
+			o.endpoints = cmp.Or(cmdline.Getenv(o.env, endpointsVariable), address(loopback, clientPortDefault))
 		}
 		return o.ask(ctx, request{Verb: verb, Name: f.Arg(1), Wipe: o.wipe}, stdout)
 	case f.Changed("endpoints"):
@@ -121,7 +116,7 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 	case int(o.port)+(o.members-1)*portStep > portMax:
 		return cmdline.BadInput("--port %d is too high for %d members, whose ports are %d apart",
 			o.port, o.members, portStep)
-	case dashes >= 0 && len(o.command) == 0:
+	case hasDashes && len(o.command) == 0:
 		return cmdline.BadInput("a command must follow --")
 	}
 	if err := checkMemberFlags(o.memberFlags); err != nil {
@@ -133,16 +128,7 @@ func dispatch(ctx context.Context, src config.Source, stdout, stderr io.Writer) 
 // given reports whether a flag is set, and its variable is not. The variables for a new cluster may still be
 // set when dev kill runs.
 func (o *options) given(f *pflag.FlagSet, name string) bool {
-	return f.Changed(name) && o.variable("HOLDFAST_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))) == ""
-}
-
-func (o *options) variable(name string) string {
-	for _, entry := range o.env {
-		if value, ok := strings.CutPrefix(entry, name+"="); ok {
-			return value
-		}
-	}
-	return ""
+	return f.Changed(name) && cmdline.Getenv(o.env, cmdline.VariableName("HOLDFAST_", name)) == ""
 }
 
 // ownFlag matches the flags that place a member, which dev sets itself. Others could lead it to real data.

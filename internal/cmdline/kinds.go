@@ -1,0 +1,49 @@
+package cmdline
+
+import "github.com/spf13/pflag"
+
+// Kind is a property of a flag on which the shared rules depend.
+type Kind string
+
+const (
+	// Harmless is a Boolean flag that its variable may turn on. Any other is assumed to confirm or force an action, or
+	// to turn off a check.
+	Harmless Kind = "cmdline-harmless"
+	// OneOfTwoClusters names the endpoints of one cluster, in a command that has two.
+	OneOfTwoClusters Kind = "cmdline-one-of-two"
+
+	ownFormat Kind = "cmdline-own-format"
+	needs     Kind = "cmdline-needs"
+	notKeys   Kind = "cmdline-not-keys"
+)
+
+// Mark declares the kind of the named flags.
+func Mark(f *pflag.FlagSet, kind Kind, names ...string) {
+	for _, name := range names {
+		kind.set(f, name, "")
+	}
+}
+
+// IgnoresEtcdctlFormat declares that ETCDCTL_WRITE_OUT does not apply to a command's --write-out.
+func IgnoresEtcdctlFormat(f *pflag.FlagSet) { Mark(f, ownFormat, "write-out") }
+
+// OnlyWith declares that the variable of a flag applies only if another flag is set, without which the command
+// would refuse the first.
+func OnlyWith(f *pflag.FlagSet, flag, other string) { needs.set(f, flag, other) }
+
+// NotKeys declares a regular expression for the positional arguments that a bare --prefix must not take.
+func NotKeys(f *pflag.FlagSet, pattern string) { notKeys.set(f, "prefix", pattern) }
+
+func (k Kind) set(f *pflag.FlagSet, flag, value string) {
+	if err := f.SetAnnotation(flag, string(k), []string{value}); err != nil {
+		panic(err) // the flag is not declared
+	}
+}
+
+// of returns the values with which a flag has the kind, or nil.
+func (k Kind) of(flag *pflag.Flag) []string { return flag.Annotations[string(k)] }
+
+func (c *call) hasTwoClusters() (two bool) {
+	c.flags.VisitAll(func(flag *pflag.Flag) { two = two || OneOfTwoClusters.of(flag) != nil })
+	return two
+}
