@@ -1,13 +1,16 @@
 package ctl
 
 import (
+	"context"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bgentry/speakeasy"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/srv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -29,8 +32,8 @@ type connection struct {
 	client clientv3.Config
 	// askPassword is set if the user has a name but no password.
 	askPassword bool
-	// requestTimeout is the value of --command-timeout.
-	requestTimeout time.Duration
+	// timeout is the value of --command-timeout.
+	timeout time.Duration
 }
 
 // parse adds etcdctl's connection flags to f, and reads them. It returns false unless the settings are valid and the
@@ -63,7 +66,7 @@ func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...strin
 	if err != nil || len(spec.Endpoints) == 0 {
 		return false
 	}
-	c.client, c.requestTimeout = *client, spec.RequestTimeout
+	c.client, c.timeout = *client, spec.RequestTimeout
 	c.client.Logger = zap.NewNop()
 	return true
 }
@@ -122,15 +125,16 @@ func discover(spec *clientv3.ConfigSpec, domain, service string, insecure bool) 
 	return nil
 }
 
-// completeLogin asks for a missing password. It returns the arguments that keep etcdctl from asking again.
-func (c *connection) completeLogin() (args []string, err error) {
+// completeLogin asks for a missing password, and adds it to etcdctl's arguments so that it does not ask again.
+func (c *connection) completeLogin() (err error) {
 	if !c.askPassword {
-		return nil, nil
+		return nil
 	}
 	if c.client.Password, err = speakeasy.Ask("Password: "); err != nil {
-		return nil, failure.Wrap(failure.Unavailable, "cannot read the password", err)
+		return failure.Wrap(failure.Unavailable, "cannot read the password", err)
 	}
-	return []string{"--password=" + c.client.Password}, nil
+	os.Args = append(os.Args, "--password="+c.client.Password)
+	return nil
 }
 
 func (c *connection) connect(endpoints ...string) (*clientv3.Client, error) {
@@ -140,4 +144,26 @@ func (c *connection) connect(endpoints ...string) (*clientv3.Client, error) {
 		settings.Endpoints = append(settings.Endpoints, strings.TrimSpace(endpoint))
 	}
 	return clientv3.New(settings)
+}
+
+// call connects to the endpoints, and runs use with the command's timeout.
+func (c *connection) call(ctx context.Context, endpoints []string, use func(context.Context, *clientv3.Client) error,
+) error {
+	client, err := c.connect(endpoints...)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = client.Close() }() // no call is in progress
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return use(ctx, client)
+}
+
+func (c *connection) members(ctx context.Context) (members []*pb.Member, _ error) {
+	err := c.call(ctx, c.client.Endpoints, func(ctx context.Context, client *clientv3.Client) error {
+		list, err := client.MemberList(ctx)
+		members = (*pb.MemberListResponse)(list).GetMembers()
+		return err
+	})
+	return members, err
 }

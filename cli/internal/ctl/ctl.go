@@ -46,7 +46,7 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env)); err != nil {
 		return err
 	}
-	src, err := usePasswordFile(src)
+	src, err := usePasswordFile(ctx, src)
 	if err != nil {
 		return err
 	}
@@ -55,15 +55,9 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	if d := parseDefrag(src); d != nil {
 		return d.run(ctx, stdout, stderr)
 	}
-	args, err := checkDisarm(ctx, src, stderr)
-	if err != nil {
+	if err := cmp.Or(checkDisarm(ctx, src, stderr), checkHashKV(ctx, src)); err != nil {
 		return err
 	}
-	os.Args = append(os.Args, args...)
-	if args, err = checkHashKV(ctx, src); err != nil {
-		return err
-	}
-	os.Args = append(os.Args, args...)
 	ctlv3.MustStart()
 	return nil
 }

@@ -25,14 +25,12 @@ import (
 type defrag struct {
 	connection
 	cluster bool
-	// timeout limits the wait for a connection, and for the member list.
-	timeout time.Duration
 }
 
 // parseDefrag returns nil if etcdctl should run instead: for another command, for a --command-timeout, and for help
 // and invalid settings, which etcdctl explains.
 func parseDefrag(src config.Source) *defrag {
-	d := &defrag{timeout: commandTimeout}
+	d := &defrag{}
 	f := pflag.NewFlagSet("defrag", pflag.ContinueOnError)
 	f.BoolVar(&d.cluster, "cluster", false, "")
 	if !d.parse(f, src, "defrag") || len(f.Arg(0)) < len("def") || f.Changed("command-timeout") {
@@ -42,14 +40,19 @@ func parseDefrag(src config.Source) *defrag {
 }
 
 // run defragments the endpoints one at a time. It returns an error if any of them failed.
-func (d *defrag) run(ctx context.Context, stdout, stderr io.Writer) (err error) {
-	if _, err := d.completeLogin(); err != nil {
+func (d *defrag) run(ctx context.Context, stdout, stderr io.Writer) error {
+	if err := d.completeLogin(); err != nil {
 		return err
 	}
 	endpoints, failed := d.client.Endpoints, 0
 	if d.cluster {
-		if endpoints, err = d.members(ctx); err != nil {
+		members, err := d.members(ctx)
+		if err != nil {
 			return failure.Wrap(failure.Unavailable, "failed to fetch endpoints from etcd cluster member list", err)
+		}
+		endpoints = nil
+		for _, m := range members {
+			endpoints = append(endpoints, m.GetClientURLs()...)
 		}
 	}
 	for _, endpoint := range endpoints {
@@ -70,25 +73,6 @@ func (d *defrag) run(ctx context.Context, stdout, stderr io.Writer) (err error) 
 		return failure.New(failure.Unavailable, fmt.Sprintf("the defragmentation failed at %d of %d endpoints", failed, len(endpoints)))
 	}
 	return nil
-}
-
-// members returns the client URLs of all members.
-func (d *defrag) members(ctx context.Context) (urls []string, _ error) {
-	client, err := d.connect(d.client.Endpoints...)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = client.Close() }() // no call is in progress
-	ctx, cancel := context.WithTimeout(ctx, d.timeout)
-	defer cancel()
-	list, err := client.MemberList(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, m := range list.Members {
-		urls = append(urls, m.GetClientURLs()...)
-	}
-	return urls, nil
 }
 
 func (d *defrag) defragment(ctx context.Context, client *clientv3.Client) error {

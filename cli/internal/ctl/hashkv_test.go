@@ -45,7 +45,7 @@ func TestHashesOfTheClusterMustComeFromEachMember(t *testing.T) {
 		lists := (&fakeEndpoint{members: []*pb.Member{
 			{ID: 1, Name: "n1", ClientURLs: []string{first}}, {ID: 2, Name: "n2", ClientURLs: []string{urlOfSecond}},
 		}}).serve(t)
-		_, err := checkHashKV(t.Context(), config.Source{Args: append(args, "--endpoints", lists)})
+		err := checkHashKV(t.Context(), config.Source{Args: append(args, "--endpoints", lists)})
 		return err
 	}
 	require.NoError(t, check(second, "endpoint", "hashkv", "--cluster"))

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/internal/cmdline"
@@ -18,7 +20,7 @@ import (
 
 // usePasswordFile replaces --password-file, which etcdctl lacks, with --password. The new argument exists only in this
 // process's memory, whereas a variable would reach the commands that "lock" and "watch" run.
-func usePasswordFile(src config.Source) (config.Source, error) {
+func usePasswordFile(ctx context.Context, src config.Source) (config.Source, error) {
 	file, args := cutPasswordFile(src.Args)
 	src.Args = args
 	if file == "" {
@@ -45,7 +47,7 @@ func usePasswordFile(src config.Source) (config.Source, error) {
 		return strings.HasPrefix(entry, "ETCDCTL_PASSWORD=")
 	})
 	src.Args = slices.Concat([]string{"--password=" + passwords[0]}, args)
-	if len(passwords) > 1 && refusesLogin(src) {
+	if len(passwords) > 1 && refusesLogin(ctx, src) {
 		src.Args[0] = "--password=" + passwords[1]
 	}
 	return src, os.Unsetenv("ETCDCTL_PASSWORD")
@@ -70,16 +72,10 @@ func cutPasswordFile(args []string) (file string, rest []string) {
 }
 
 // refusesLogin reports whether the cluster rejects the password. It ignores other errors, which etcdctl meets too.
-func refusesLogin(src config.Source) bool {
+func refusesLogin(ctx context.Context, src config.Source) bool {
 	var c connection
-	if !c.parse(newLenientFlags(), src) {
-		return false
-	}
-	client, err := c.connect(c.client.Endpoints...)
-	if err == nil {
-		_ = client.Close() // no call is in progress
-	}
-	return errors.Is(err, rpctypes.ErrAuthFailed)
+	logIn := func(context.Context, *clientv3.Client) error { return nil }
+	return c.parse(newLenientFlags(), src) && errors.Is(c.call(ctx, c.client.Endpoints, logIn), rpctypes.ErrAuthFailed)
 }
 
 // newLenientFlags returns a set that skips the flags of etcdctl's commands.
