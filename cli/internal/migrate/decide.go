@@ -128,15 +128,19 @@ type rule func(*state) plan
 // plan lists steps, and the rule that decides once all have run or one has failed. Without a rule it ends the
 // command, with texts for stdout and stderr and a result.
 type plan struct {
-	steps          []step
-	then           rule
+	steps          steps
+	next           rule
 	output, notice string
 	result         error
 }
 
-func do(then rule, steps ...step) plan { return plan{steps: steps, then: then} }
-func end(err error) plan               { return plan{result: err} }
+// steps is a plan that still lacks its rule, as in do(readSource, readTarget).then(beginCutover).
+type steps []step
 
+func do(list ...step) steps         { return list }
+func (s steps) then(next rule) plan { return plan{steps: s, next: next} }
+
+func end(err error) plan                      { return plan{result: err} }
 func succeed(format string, args ...any) plan { return plan{output: fmt.Sprintf(format, args...)} }
 func refuse(format string, args ...any) plan  { return end(fmt.Errorf(format, args...)) }
 func unchanged(err error) plan                { return refuse("%w; nothing was changed", err) }
@@ -149,14 +153,14 @@ func endWithCause(s *state) plan { return end(s.cause) }
 // decide again, until the step is exit.
 func decide(s state) state {
 	if s.err != nil || len(s.steps) == 0 {
-		s.plan = s.then(&s)
+		s.plan = s.next(&s)
 	}
-	for s.then == nil && s.caller != nil {
+	for s.next == nil && s.caller != nil {
 		caller := s.caller
 		s.caller, s.err = nil, s.result
 		s.plan = caller(&s)
 	}
-	if s.then == nil {
+	if s.next == nil {
 		s.last = exit
 	} else {
 		s.last, s.steps = s.steps[0], s.steps[1:]
@@ -166,6 +170,9 @@ func decide(s state) state {
 
 // call follows the rules from first on, and gives their result to then. Calls do not nest.
 func (s *state) call(first, then rule) plan {
+	if s.caller != nil {
+		panic("migrate: a call within a call")
+	}
 	s.caller = then
 	return first(s)
 }

@@ -13,9 +13,9 @@ var errRetired = errors.New("the target is fenced, and cannot follow the source 
 // abort is "migrate abort".
 func abort(s *state) plan {
 	if s.force {
-		return do(reportAbort, liftAll)
+		return do(liftAll).then(reportAbort)
 	}
-	return do(closeTarget, readSource, readTarget)
+	return do(readSource, readTarget).then(closeTarget)
 }
 
 // closeTarget cancels any cutover in progress, and undoes a finished one if the target allows that.
@@ -26,16 +26,19 @@ func closeTarget(s *state) plan {
 	case s.forced():
 		return keepFence(errors.New("a forced promotion cannot be undone"))
 	case !s.opened():
-		return do(unfenceSource, claimToReopen)
+		return do(claimToReopen).then(unfenceSource)
 	}
 	// The leases go back before the claim, because "migrate run" lifts the fence as soon as it sees that, and again
 	// afterwards, to cover the keepalives that the target acknowledged meanwhile.
-	return do(func(s *state) plan {
-		if s.cause = s.err; s.last == claimToReopen {
-			return do(retire, readTarget)
-		}
-		return unfenceSource(s)
-	}, returnLeases, claimToReopen, returnLeases)
+	return do(returnLeases, claimToReopen, returnLeases).then(reviewReopening)
+}
+
+// reviewReopening retires a target that has refused the claim.
+func reviewReopening(s *state) plan {
+	if s.cause = s.err; s.last == claimToReopen {
+		return do(readTarget).then(retire)
+	}
+	return unfenceSource(s)
 }
 
 // retire fences a target that has refused the claim, provided that the source's leases ending is all that has changed
@@ -46,27 +49,28 @@ func retire(s *state) plan {
 	case !s.diverged():
 		return keepFence(s.cause)
 	case s.retired():
-		return do(checkRetired, readFences)
+		return do(readFences).then(checkRetired)
 	}
-	return do(checkRetired, checkOnlyExpiry, fenceTarget, readFences) // a target that is in use must stay writable
+	return do(checkOnlyExpiry, fenceTarget, readFences).then(checkRetired) // a target that is in use must stay writable
 }
 
 // checkRetired looks for a write just before the target's fence, unless an earlier abort has passed this check.
 func checkRetired(s *state) plan {
-	checked := func(s *state) plan {
-		if s.err != nil {
-			return keepFence(fmt.Errorf(`%w; the target may now be fenced too: to continue with it, `+
-				`run "etcdctl alarm disarm" on it`, s.err))
-		}
-		return do(unfenceSource, returnLeases)
-	}
 	switch {
 	case s.last == checkOnlyExpiry:
 		return keepFence(s.err)
 	case s.err == nil && slices.ContainsFunc(s.alarms, s.own.sameImport):
-		return do(checked, checkOnlyExpiry)
+		return do(checkOnlyExpiry).then(finishRetiring)
 	}
-	return checked(s)
+	return finishRetiring(s)
+}
+
+func finishRetiring(s *state) plan {
+	if s.err != nil {
+		return keepFence(fmt.Errorf(`%w; the target may now be fenced too: to continue with it, `+
+			`run "etcdctl alarm disarm" on it`, s.err))
+	}
+	return do(returnLeases).then(unfenceSource)
 }
 
 // unfenceSource lifts the fences of all cutovers to a target that is closed or retired.
@@ -77,7 +81,7 @@ func unfenceSource(s *state) plan {
 	if !s.diverged() {
 		s.hold()
 	}
-	return do(reportAbort, liftEarlier)
+	return do(liftEarlier).then(reportAbort)
 }
 
 func keepFence(err error) plan {

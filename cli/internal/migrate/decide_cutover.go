@@ -41,7 +41,7 @@ type cutoverState struct {
 }
 
 // cutover is "migrate cutover".
-func cutover(*state) plan { return do(beginCutover, readSource, readTarget, readFences) }
+func cutover(*state) plan { return do(readSource, readTarget, readFences).then(beginCutover) }
 
 func beginCutover(s *state) plan {
 	switch err, foreign := s.contactError(), foreignAlarm(s.alarms, fenceOf(s.target.GetState())); {
@@ -59,7 +59,7 @@ func beginCutover(s *state) plan {
 	case foreign != nil:
 		return end(foreign)
 	}
-	return do(stopWrites, checkHistory, checkV2, confirmCutover, claimToCutOver)
+	return do(checkHistory, checkV2, confirmCutover, claimToCutOver).then(stopWrites)
 }
 
 // stopWrites fences the source, after all the work that is possible while it accepts writes. An earlier cutover's
@@ -68,7 +68,7 @@ func stopWrites(s *state) plan {
 	switch {
 	case s.err == nil:
 		s.hold()
-		return do(openIfFenced, liftEarlier, compareKeys, raiseFence, copyLast, readFences, readSource)
+		return do(liftEarlier, compareKeys, raiseFence, copyLast, readFences, readSource).then(openIfFenced)
 	case s.last == checkHistory:
 		return end(s.explain(s.err))
 	case s.last == checkV2:
@@ -94,12 +94,14 @@ func openIfFenced(s *state) plan {
 		return rollBack(s, fmt.Errorf("the source moved from revision %d to %d despite the fence",
 			s.revision, s.source.GetRevision()))
 	}
-	return do(func(s *state) plan {
-		if s.err != nil {
-			return rollBack(s, s.err)
-		}
-		return reportCutover(s)
-	}, openTarget)
+	return do(openTarget).then(finishCutover)
+}
+
+func finishCutover(s *state) plan {
+	if s.err != nil {
+		return rollBack(s, s.err)
+	}
+	return reportCutover(s)
 }
 
 // rollBack makes one side writable after a failure. A request that opens the target may still be in flight. Only a
@@ -107,19 +109,22 @@ func openIfFenced(s *state) plan {
 func rollBack(s *state, cause error) plan {
 	s.cause = fmt.Errorf("the cutover failed: %w", s.explain(cause))
 	if !s.openSent {
-		return do(reportRollBack, cleanUp, liftOwn)
+		return do(cleanUp, liftOwn).then(reportRollBack)
 	}
-	return do(func(s *state) plan {
-		switch {
-		case errors.Is(s.err, errFinished):
-			return reportCutover(s)
-		case s.err != nil:
-			return refuse("%w; %w; the source stays fenced, because the target may be open: once it responds, %s",
-				s.cause, s.err, s.neitherWritable())
-		}
-		s.hold()
-		return do(reportRollBack, liftOwn)
-	}, cleanUp, claimToCancel)
+	return do(cleanUp, claimToCancel).then(liftIfCancelled)
+}
+
+// liftIfCancelled lifts the fence if the new claim has found the target closed.
+func liftIfCancelled(s *state) plan {
+	switch {
+	case errors.Is(s.err, errFinished):
+		return reportCutover(s)
+	case s.err != nil:
+		return refuse("%w; %w; the source stays fenced, because the target may be open: once it responds, %s",
+			s.cause, s.err, s.neitherWritable())
+	}
+	s.hold()
+	return do(liftOwn).then(reportRollBack)
 }
 
 func reportRollBack(s *state) plan {
@@ -135,7 +140,7 @@ func reportRollBack(s *state) plan {
 	if s.openSent {
 		return end(s.cause)
 	}
-	return do(endWithCause, releaseClaim)
+	return do(releaseClaim).then(endWithCause)
 }
 
 func reportCutover(s *state) plan {

@@ -14,13 +14,13 @@ var errIncomplete = errors.New(`the standby has only a part of a snapshot, so it
 	`let "holdfast standby run" finish the copy, or restore a backup; nothing was changed`)
 
 // promote is "standby promote".
-func promote(*state) plan {
-	return do(func(s *state) plan {
-		if s.err != nil {
-			return unchanged(s.err)
-		}
-		return do(choosePromotion, probeSource, checkDirection)
-	}, awaitLogin, readTarget, awaitLoad)
+func promote(*state) plan { return do(awaitLogin, readTarget, awaitLoad).then(probePrimary) }
+
+func probePrimary(s *state) plan {
+	if s.err != nil {
+		return unchanged(s.err)
+	}
+	return do(probeSource, checkDirection).then(choosePromotion)
 }
 
 func choosePromotion(s *state) plan {
@@ -36,12 +36,12 @@ func choosePromotion(s *state) plan {
 	case s.opened():
 		return reportPromoted(s, s.cause == nil)
 	case s.cause == nil:
-		return do(promoteAsPlanned, checkRoom)
+		return do(checkRoom).then(promoteAsPlanned)
 	case !s.hasSource():
 		return withoutPrimary(s)
 	}
 	s.probedUnixMs = s.target.GetNowUnixMs()
-	return do(checkSilence, readTarget)
+	return do(readTarget).then(checkSilence)
 }
 
 // promoteAsPlanned makes a cutover.
@@ -49,12 +49,14 @@ func promoteAsPlanned(s *state) plan {
 	if s.err != nil {
 		return unchanged(s.err)
 	}
-	return s.call(cutover, func(s *state) plan {
-		if s.cause = s.err; s.err == nil || s.interrupted {
-			return s.plan
-		}
-		return do(reviewCutover, readTarget)
-	})
+	return s.call(cutover, finishPromotion)
+}
+
+func finishPromotion(s *state) plan {
+	if s.cause = s.err; s.err == nil || s.interrupted {
+		return s.plan
+	}
+	return do(readTarget).then(reviewCutover)
 }
 
 // reviewCutover follows a failed cutover. It never advises --force for silence, which only a new probe can justify.
@@ -63,17 +65,19 @@ func reviewCutover(s *state) plan {
 	overtaken := errors.Is(s.cause, errDisplaced) && s.claim().GetPurpose() == migrationv1.Purpose_PURPOSE_CUTOVER
 	switch {
 	case errors.Is(s.cause, follow.ErrDiverged):
-		return do(withoutPrimary, recordRefusal, readTarget)
+		return do(recordRefusal, readTarget).then(withoutPrimary)
 	case s.opened():
-		return do(func(s *state) plan { return reportPromoted(s, s.err == nil) }, probeSource)
+		return do(probeSource).then(reportAfterProbe)
 	case overtaken && !s.displaced:
 		s.displaced = true
-		return do(reviewCutover, awaitPromotion, readTarget)
+		return do(awaitPromotion, readTarget).then(reviewCutover)
 	case errors.Is(s.cause, errSilent):
 		return refuse("%w; run this command again, which says what to do if a side stays down", s.cause)
 	}
 	return end(s.cause)
 }
+
+func reportAfterProbe(s *state) plan { return reportPromoted(s, s.err == nil) }
 
 // checkSilence refuses if "standby run" has reached the primary in the second half of the time since the probe began,
 // by the standby's clock. The probe then failed for a reason of its own, such as a mistyped address.
@@ -92,7 +96,7 @@ func checkSilence(s *state) plan {
 func withoutPrimary(s *state) plan {
 	switch {
 	case s.force:
-		return do(promoteByForce, warnOfForce, readTarget, awaitLoad)
+		return do(warnOfForce, readTarget, awaitLoad).then(promoteByForce)
 	case s.err != nil:
 		return refuse("%w; %w", s.cause, s.err)
 	case s.opened():
@@ -109,12 +113,12 @@ func withoutPrimary(s *state) plan {
 func promoteByForce(s *state) plan {
 	switch {
 	case s.last == forceTarget && errors.Is(s.err, errDisplaced):
-		return do(promoteByForce, readTarget, awaitLoad)
+		return do(readTarget, awaitLoad).then(promoteByForce)
 	case s.last == forceTarget && s.err != nil:
 		return refuse("%w; the command is safe to repeat", s.err)
 	case s.last == forceTarget && s.source != nil:
 		s.hold()
-		return do(reportForced, raiseFence)
+		return do(raiseFence).then(reportForced)
 	case s.last == forceTarget:
 		return reportForced(s)
 	case s.last == confirmForce:
@@ -127,9 +131,9 @@ func promoteByForce(s *state) plan {
 		return end(errIncomplete)
 	case !s.confirmed:
 		s.confirmed = true
-		return do(promoteByForce, confirmForce, readTarget, awaitLoad) // the answer can take long
+		return do(confirmForce, readTarget, awaitLoad).then(promoteByForce) // the answer can take long
 	}
-	return do(promoteByForce, forceTarget)
+	return do(forceTarget).then(promoteByForce)
 }
 
 func reportForced(s *state) plan {
@@ -145,35 +149,38 @@ func reportForced(s *state) plan {
 		s.target.GetRevision(), notice)
 }
 
+const alreadyPromoted = "The standby was already promoted at revision %d.\nThe old primary %s.\n"
+
 // reportPromoted ends a promotion that finds the standby open. It fences an old primary that answers.
 func reportPromoted(s *state, answers bool) plan {
-	const promoted = "The standby was already promoted at revision %d.\nThe old primary %s.\n"
 	switch s.hold(); {
 	case s.replaced():
 		return end(errReplaced)
 	case !answers:
-		return succeed(promoted, s.seen.GetFinished().GetRevision(),
+		return succeed(alreadyPromoted, s.seen.GetFinished().GetRevision(),
 			"does not answer. Unless it was fenced before, both sites may accept writes and grant locks")
 	}
-	return s.call(fenceOldPrimary, func(s *state) plan {
-		if s.err != nil {
-			return end(s.err)
-		}
-		return succeed(promoted, s.seen.GetFinished().GetRevision(), "is fenced")
-	})
+	return s.call(fenceOldPrimary, reportFenced)
+}
+
+func reportFenced(s *state) plan {
+	if s.err != nil {
+		return end(s.err)
+	}
+	return succeed(alreadyPromoted, s.seen.GetFinished().GetRevision(), "is fenced")
 }
 
 // listLost is "standby lost".
-func listLost(*state) plan {
-	return do(func(s *state) plan {
-		switch err := s.contactError(); {
-		case err != nil:
-			return end(err)
-		case !s.opened():
-			return refuse("--to has not been promoted: use the --from and --to of the promotion")
-		}
-		return do(endWithError, printLost)
-	}, readSource, readTarget, readFences)
+func listLost(*state) plan { return do(readSource, readTarget, readFences).then(listIfPromoted) }
+
+func listIfPromoted(s *state) plan {
+	switch err := s.contactError(); {
+	case err != nil:
+		return end(err)
+	case !s.opened():
+		return refuse("--to has not been promoted: use the --from and --to of the promotion")
+	}
+	return do(printLost).then(endWithError)
 }
 
 // describeCopy says how recent the standby's data is.

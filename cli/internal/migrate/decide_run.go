@@ -16,17 +16,17 @@ var (
 )
 
 // runMigration is "migrate run".
-func runMigration(*state) plan {
-	return do(func(s *state) plan {
-		if s.err = s.contactError(); s.err != nil || s.opened() {
-			return keepRunning(s)
-		}
-		return do(keepRunning, checkV2)
-	}, readSource, readTarget)
+func runMigration(*state) plan { return do(readSource, readTarget).then(beginMigration) }
+
+func beginMigration(s *state) plan {
+	if s.err = s.contactError(); s.err != nil || s.opened() {
+		return keepRunning(s)
+	}
+	return do(checkV2).then(keepRunning)
 }
 
 // runStandby is "standby run". Once the copy has begun, it waits for either side without limit.
-func runStandby(*state) plan { return do(keepRunning, awaitTarget, checkFlags) }
+func runStandby(*state) plan { return do(awaitTarget, checkFlags).then(keepRunning) }
 
 // keepRunning chooses the work of a "run" command for the state of the target.
 func keepRunning(s *state) plan {
@@ -35,28 +35,28 @@ func keepRunning(s *state) plan {
 	switch s.hold(); {
 	case errors.Is(s.err, errDisplaced):
 		s.displaced = s.displaced || s.last != relayLeases
-		return do(keepRunning, cleanUp, awaitTarget)
+		return do(cleanUp, awaitTarget).then(keepRunning)
 	case s.err != nil || s.last == relayLeases:
 		return end(s.err)
 	case s.standby && s.target.GetNowUnixMs() == 0:
 		return end(errOldStandby)
 	case s.standby && s.opened():
 		s.guarded = false
-		return do(guard, startGuard)
+		return do(startGuard).then(guard)
 	case !s.standby && s.claim().GetStandby():
 		return refuse(`the target is a standby: use "holdfast standby run"`)
 	case s.retired():
 		return end(errRetired)
 	case s.opened():
-		return do(keepRunning, relayLeases)
+		return do(relayLeases).then(keepRunning)
 	case !s.standby && following && s.displaced:
 		return refuse(`another "holdfast migrate run" has taken over the target`)
 	case !s.started():
-		return do(copySource, download, claimToFollow)
+		return do(download, claimToFollow).then(copySource)
 	case purpose == migrationv1.Purpose_PURPOSE_CUTOVER || s.standby && following:
-		return do(awaitSource, awaitTurn, readSource)
+		return do(awaitTurn, readSource).then(awaitSource)
 	}
-	return do(awaitSource, readSource)
+	return do(readSource).then(awaitSource)
 }
 
 // awaitSource claims the target once the source answers. It reads the target after the wait for the source, during
@@ -65,20 +65,23 @@ func awaitSource(s *state) plan {
 	if s.cause = s.contactError(); s.last == awaitTurn {
 		return keepRunning(s)
 	}
-	return do(func(s *state) plan {
-		switch {
-		case s.err != nil:
-		case succeeded(s.seen, s.target.GetState()):
-			s.err = errDisplaced
-		case errors.Is(s.cause, errSilent):
-			return do(awaitSource, readSource)
-		case s.cause != nil:
-			s.err = s.cause
-		default:
-			return do(copySource, checkHistory, claimToFollow)
-		}
-		return keepRunning(s)
-	}, awaitTarget)
+	return do(awaitTarget).then(claimIfUnchanged)
+}
+
+// claimIfUnchanged claims the target, unless another command has done so during the wait.
+func claimIfUnchanged(s *state) plan {
+	switch {
+	case s.err != nil:
+	case succeeded(s.seen, s.target.GetState()):
+		s.err = errDisplaced
+	case errors.Is(s.cause, errSilent):
+		return do(readSource).then(awaitSource)
+	case s.cause != nil:
+		s.err = s.cause
+	default:
+		return do(checkHistory, claimToFollow).then(copySource)
+	}
+	return keepRunning(s)
 }
 
 // succeeded reports whether the claim in seen is no longer valid in the state now.
@@ -90,16 +93,16 @@ func succeeded(seen, now *migrationv1.State) bool {
 func copySource(s *state) plan {
 	switch s.cause = s.err; {
 	case s.last == copyChanges && s.standby && s.interrupted:
-		return do(endWithCause, releaseClaim)
+		return do(releaseClaim).then(endWithCause)
 	case errors.Is(s.err, follow.ErrDiverged):
-		return do(endWithCause, recordRefusal)
+		return do(recordRefusal).then(endWithCause)
 	case s.err != nil:
 		return keepRunning(s)
 	case s.standby && s.target.GetState().GetStepUnixMs() == 0:
 		return end(errOldStandby)
 	}
 	s.hold()
-	return do(copySource, copyChanges)
+	return do(copyChanges).then(copySource)
 }
 
 // guard keeps the old primary of a promoted standby fenced, until the promotion is undone.
@@ -107,37 +110,41 @@ func guard(s *state) plan {
 	if s.err != nil {
 		return end(s.err)
 	}
-	return s.call(fenceOldPrimary, func(s *state) plan {
-		known := s.guarded && s.last != raiseFence
-		switch s.guarded = s.err == nil; {
-		case s.guarded && !known:
-			return do(guard, reportFence, pauseGuard)
-		case s.guarded, errors.Is(s.err, errSilent), errors.Is(s.err, errEmptied):
-			return do(guard, pauseGuard)
-		}
-		return keepRunning(s)
-	})
+	return s.call(fenceOldPrimary, keepGuarding)
+}
+
+func keepGuarding(s *state) plan {
+	known := s.guarded && s.last != raiseFence
+	switch s.guarded = s.err == nil; {
+	case s.guarded && !known:
+		return do(reportFence, pauseGuard).then(guard)
+	case s.guarded, errors.Is(s.err, errSilent), errors.Is(s.err, errEmptied):
+		return do(pauseGuard).then(guard)
+	}
+	return keepRunning(s)
 }
 
 // fenceOldPrimary raises the fence of the promotion in seen, unless it is in effect. It reads the target after the
 // source, so that neither a long wait nor an abort can make it fence a cluster that has become the primary again. It
 // checks the source again before it fences it, because the fence is also missing if the site has been emptied.
 func fenceOldPrimary(*state) plan {
-	return do(func(s *state) plan {
-		switch listed := slices.Contains(s.alarms, s.own); {
-		case s.err != nil:
-			return end(s.err)
-		case s.claim().GetToken() != s.seen.GetClaim().GetToken():
-			return end(errDisplaced)
-		case s.replaced():
-			return end(errReplaced)
-		case listed && s.fenced:
-			return end(nil)
-		case listed: // etcd before 3.6 can list an alarm that it no longer enforces, and enforces only a new one
-			return do(endWithError, liftOwn, checkOldPrimary, raiseFence)
-		}
-		return do(endWithError, checkOldPrimary, raiseFence)
-	}, checkOldPrimary, readFences, readTarget)
+	return do(checkOldPrimary, readFences, readTarget).then(raiseIfMissing)
+}
+
+func raiseIfMissing(s *state) plan {
+	switch listed := slices.Contains(s.alarms, s.own); {
+	case s.err != nil:
+		return end(s.err)
+	case s.claim().GetToken() != s.seen.GetClaim().GetToken():
+		return end(errDisplaced)
+	case s.replaced():
+		return end(errReplaced)
+	case listed && s.fenced:
+		return end(nil)
+	case listed: // etcd before 3.6 can list an alarm that it no longer enforces, and enforces only a new one
+		return do(liftOwn, checkOldPrimary, raiseFence).then(endWithError)
+	}
+	return do(checkOldPrimary, raiseFence).then(endWithError)
 }
 
 // replaced reports whether the target has a fence itself, so that it is no longer the primary.

@@ -35,16 +35,16 @@ type targetReport struct {
 }
 
 // showStatus is "migrate status". It prints what it could read even if it returns an error.
-func showStatus(*state) plan {
-	return do(func(s *state) plan {
-		switch s.cause = s.err; {
-		case !s.hasSource():
-			return reportStatus(s)
-		case s.started() && !s.opened() && !s.claim().GetSourceRefused():
-			return do(reportStatus, readSource, readFences, checkIdentity)
-		}
-		return do(reportStatus, readSource, readFences)
-	}, readTarget)
+func showStatus(*state) plan { return do(readTarget).then(surveySource) }
+
+func surveySource(s *state) plan {
+	switch s.cause = s.err; {
+	case !s.hasSource():
+		return reportStatus(s)
+	case s.started() && !s.opened() && !s.claim().GetSourceRefused():
+		return do(readSource, readFences, checkIdentity).then(reportStatus)
+	}
+	return do(readSource, readFences).then(reportStatus)
 }
 
 func reportStatus(s *state) plan {

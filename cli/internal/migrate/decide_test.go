@@ -23,7 +23,7 @@ func commandLines(standby bool) []string {
 type scene struct {
 	world
 	commands [2]state
-	// failed is set once a request has timed out. late is that command, if the request is still in flight.
+	// failed is set once a request has timed out or a check has failed. late is the command whose request is in flight.
 	failed bool
 	late   *state
 	// previous and event say how the scene came about.
@@ -40,7 +40,7 @@ func (s *scene) String() string {
 
 // blocked reports whether a step continues for as long as the world stays as it is.
 func blocked(w world, s *state) bool {
-	return s.last == exit || s.last == copyChanges && s.own == fenceOf(w.target().GetState())
+	return s.last == exit || s.last == copyChanges && (w.cutOff || !w.restored) && s.own == fenceOf(w.target().GetState())
 }
 
 // successors returns the scenes after one step, one timeout, or one event.
@@ -63,18 +63,28 @@ func (s *scene) successors() (all []*scene) {
 	for i, c := range s.commands {
 		event := []string{"first: ", "second: "}[i] + string(c.last)
 		if c.last != exit {
+			var after world
+			var failures []state
 			add(event, func(next *scene) {
 				running := c
 				if running.err = next.apply(&running); !blocked(s.world, &c) {
-					next.commands[i] = advance(running)
+					next.commands[i], failures = next.advance(running)
 				}
+				after = next.world
 			})
+			for _, failure := range failures {
+				if !s.failed {
+					add(event+", and fails to "+string(failure.last), func(next *scene) {
+						next.world, next.failed, next.commands[i] = after, true, after.next(failure)
+					})
+				}
+			}
 		}
 		if !s.failed && (c.last == raiseFence || c.last == openTarget) {
 			add(event+" times out", func(next *scene) {
 				running := c
 				running.err, running.openSent = errSilent, c.last == openTarget
-				next.failed, next.late, next.commands[i] = true, &c, advance(running)
+				next.failed, next.late, next.commands[i] = true, &c, next.next(running)
 			})
 		}
 	}
@@ -92,6 +102,7 @@ func (w world) canonical() world {
 	}
 	w.forced = w.forced && (w.promotedByForce || w.opened && (w.sourceWritable() || w.behind))
 	w.expired = w.expired && !w.written
+	w.refusal = w.refusal && !w.opened
 	return w
 }
 
@@ -103,7 +114,8 @@ func explore(start world, first, second string, visit func(*scene)) {
 		failed   bool
 	}
 	seen := map[key]bool{}
-	queue := []*scene{{world: start, commands: [2]state{begin(first), begin(second)}, event: first + " and " + second}}
+	commands := [2]state{start.next(begin(first)), start.next(begin(second))}
+	queue := []*scene{{world: start, commands: commands, event: first + " and " + second}}
 	for ; len(queue) > 0; queue = queue[1:] {
 		visit(queue[0])
 		for _, s := range queue[0].successors() {
@@ -136,12 +148,17 @@ func TestEveryState(t *testing.T) {
 					t.Fatalf("both sites accept writes:\n%v", s)
 				case s.targetWritable() && s.behind, s.sourceWritable() && s.written:
 					t.Fatalf("the site that accepts writes lacks one:\n%v", s)
+				case s.restored && s.opened:
+					t.Fatalf("the target was opened for a source with another history:\n%v", s)
 				}
 				w := s.canonical()
 				for _, w.cutOff = range []bool{false, standby} {
-					if !known[w] {
-						known[w] = true
-						worlds = append(worlds, w)
+					for _, w.restored = range []bool{s.restored, s.restored || w.generation > 0} {
+						// Once the target is open, the source's history no longer matters.
+						if w.restored = w.restored && !w.opened; !known[w] {
+							known[w] = true
+							worlds = append(worlds, w)
+						}
 					}
 				}
 			}
@@ -154,12 +171,14 @@ func TestEveryState(t *testing.T) {
 				}
 				if !worlds[n].cutOff {
 					checkAdvice(t, worlds[n])
+					checkFailures(t, worlds[n])
 				}
 			}
 			t.Logf("%d worlds, %d scenes", len(worlds), scenes)
 			for name, reached := range map[string]func(world) bool{
 				"both writable":    func(w world) bool { return w.sourceWritable() && w.targetWritable() },
 				"neither writable": func(w world) bool { return !w.sourceWritable() && !w.targetWritable() },
+				"refused":          func(w world) bool { return w.refusal },
 				"retired":          func(w world) bool { return w.sourceWritable() && w.targetFences != 0 },
 			} {
 				require.True(t, slices.ContainsFunc(worlds, reached), name)
@@ -169,13 +188,32 @@ func TestEveryState(t *testing.T) {
 }
 
 // runAlone runs a command until it ends, copies or guards, and returns its error.
-func runAlone(w *world, line string) error {
-	for s := begin(line); ; s = advance(s) {
+func runAlone(w *world, line string) error { return finish(w, begin(line)) }
+
+// finish is runAlone for a command that has begun.
+func finish(w *world, s state) error {
+	for s = w.next(s); ; s = w.next(s) {
 		if s.last == exit || s.last == pauseGuard {
 			return s.result
 		}
-		if s.err = w.apply(&s); s.last == copyChanges {
+		if s.err = w.apply(&s); s.last == copyChanges && !w.restored {
 			return nil
+		}
+	}
+}
+
+// checkFailures requires that a command which runs alone ends with an error, whichever of its checks fails.
+func checkFailures(t *testing.T, start world) {
+	t.Helper()
+	for _, line := range append(commandLines(start.standby), "migrate status") {
+		w := start
+		for s := begin(line); s.last != exit && s.last != pauseGuard && s.last != copyChanges; {
+			var failures []state
+			s, failures = w.advance(s)
+			for _, failure := range failures {
+				require.Error(t, finish(new(w), failure), "%q fails to %s in %+v", line, failure.last, start)
+			}
+			s.err = w.apply(&s)
 		}
 	}
 }
@@ -210,4 +248,13 @@ func checkAdvice(t *testing.T, start world) {
 			require.True(t, w.sourceWritable() != w.targetWritable() || match[2] != "", context)
 		}
 	}
+}
+
+func TestAStepWithoutACaseIsNotRun(t *testing.T) {
+	require.Panics(t, func() { _ = new(executor).perform(t.Context(), &state{last: "a new step"}) })
+}
+
+func TestCallsDoNotNest(t *testing.T) {
+	nesting := func(s *state) plan { return s.call(endWithError, endWithError) }
+	require.Panics(t, func() { new(state).call(nesting, endWithError) })
 }

@@ -37,7 +37,7 @@ type executor struct {
 func (m *migrator) execute(ctx context.Context) error {
 	x := &executor{migrator: m}
 	defer x.cleanUp()
-	s := decide(state{options: m.options, plan: do(m.command.first)})
+	s := decide(state{options: m.options, plan: do().then(m.first)})
 	for ; s.last != exit; s = decide(s) {
 		x.nameClusters(ctx, s)
 		if x.cutover != nil && s.last != cleanUp {
@@ -153,8 +153,10 @@ func (x *executor) perform(ctx context.Context, s *state) (err error) {
 		return context.Cause(x.work)               //nolint:contextcheck // derived from ctx
 	case printLost:
 		return x.printLost(ctx, s.sites)
-	default: // cleanUp
+	case cleanUp:
 		x.cleanUp()
+	default:
+		panic("migrate: no case for the step: " + s.last)
 	}
 	return err
 }
@@ -180,7 +182,7 @@ func (x *executor) observe(ctx context.Context, read step, s *sites) (err error)
 		})
 	case readTarget:
 		s.target, err = within(ctx, x.migrator, "target", x.target.status)
-	default:
+	default: // awaitTarget
 		s.target, err = x.target.status(ctx)
 	}
 	s.targetAlarms = nil

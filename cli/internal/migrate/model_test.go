@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -40,6 +41,8 @@ type world struct {
 	fences, targetFences generations
 	// cutOff is set if no command reaches the source.
 	cutOff bool
+	// restored is set if the source no longer has the copied history, and refusal once the claim says so.
+	restored, refusal bool
 	// forced is set once a step that only --force allows has run.
 	forced bool
 }
@@ -69,6 +72,7 @@ func (w world) target() *migrationv1.ImportResponse {
 		return response
 	}
 	claim := &migrationv1.Claim{Generation: w.generation, Token: w.generation, Purpose: w.purpose, Standby: w.standby}
+	claim.SourceRefused = w.refusal
 	response.State = &migrationv1.State{Claim: claim, StepUnixMs: 1}
 	if w.opened {
 		response.State.Finished = &migrationv1.Finished{Revision: 5}
@@ -81,8 +85,14 @@ func (w world) target() *migrationv1.ImportResponse {
 
 var errChanged = errors.New("keys, leases or users have changed since the cutover")
 
+// comparing holds the steps that notice a source with another history.
+var comparing = []step{checkIdentity, checkHistory, copyChanges, compareKeys}
+
 // apply runs the step in s.last, as the executor and the sites would.
 func (w *world) apply(s *state) error {
+	if w.restored && !w.cutOff && slices.Contains(comparing, s.last) {
+		return follow.ErrDiverged
+	}
 	current := s.seen.GetClaim().GetGeneration() == w.generation && !w.opened
 	switch s.last {
 	case readSource, probeSource, readFences, raiseFence, liftEarlier, liftOwn, liftAll, checkOldPrimary, compareKeys:
@@ -178,6 +188,7 @@ func (w *world) claim(s *state) error {
 		return errChanged
 	}
 	w.generation++
+	w.refusal = s.last == recordRefusal || w.refusal && s.last != claimToFollow
 	w.purpose = map[step]migrationv1.Purpose{
 		claimToFollow: migrationv1.Purpose_PURPOSE_FOLLOW, claimToCutOver: migrationv1.Purpose_PURPOSE_CUTOVER,
 	}[s.last]
@@ -190,7 +201,7 @@ func (w *world) claim(s *state) error {
 	return nil
 }
 
-// begin returns a command, such as "standby promote --force", before its first step.
+// begin returns a command, such as "standby promote --force", before its first decision.
 func begin(line string) state {
 	name, force := strings.CutSuffix(line, " --force")
 	o := &options{from: &connect.Flags{Endpoints: []string{"source"}}, force: force}
@@ -199,20 +210,38 @@ func begin(line string) state {
 		"migrate run": runMigration, "migrate status": showStatus, "migrate cutover": cutover, "migrate abort": abort,
 		"standby run": runStandby, "standby promote": promote,
 	}[name]
-	return advance(state{options: o, plan: do(o.command.first)})
+	return state{options: o, plan: do().then(o.command.first)}
 }
 
-// passing holds the steps that always pass in the model, and change nothing.
-var passing = []step{
-	checkFlags, checkDirection, checkIdentity, checkHistory, checkRoom, checkV2, awaitLogin, awaitLoad, awaitPromotion,
-	confirmCutover, warnOfForce, confirmForce, download, returnLeases, startGuard, reportFence, cleanUp,
-}
-
-// advance is decide, but skips the passing steps, whose order among those of another command does not matter.
-func advance(s state) state {
-	for s = decide(s); slices.Contains(passing, s.last); s = decide(s) {
-		s.err = nil
+// These steps change nothing in the model, so their order among those of another command does not matter. The executor
+// returns no error for the infallible ones.
+var (
+	infallible = []step{awaitLogin, awaitPromotion, warnOfForce, startGuard, reportFence, cleanUp}
+	fallible   = []step{
+		checkFlags, checkDirection, checkIdentity, checkHistory, checkRoom, checkV2, awaitLoad,
+		confirmCutover, confirmForce, download, returnLeases,
 	}
+)
+
+var errStep = errors.New("the step failed")
+
+// advance is decide, but runs the steps that change nothing at once. failures holds what the command does instead if
+// one of those fails.
+func (w world) advance(s state) (next state, failures []state) {
+	for s = decide(s); slices.Contains(infallible, s.last) || slices.Contains(fallible, s.last); s = decide(s) {
+		if slices.Contains(fallible, s.last) {
+			failed := s
+			failed.err = errStep
+			failures = append(failures, failed)
+		}
+		s.err = w.apply(&s)
+	}
+	return s, failures
+}
+
+// next is advance without a failure.
+func (w world) next(s state) state {
+	s, _ = w.advance(s)
 	return s
 }
 
@@ -229,6 +258,7 @@ type summary struct {
 	alarms, targetAlarms          generations
 	opened, fenced, openSent      bool
 	displaced, guarded, confirmed bool
+	refusal                       bool
 }
 
 func summarize(s *state) summary {
@@ -242,16 +272,17 @@ func summarize(s *state) summary {
 		return g
 	}
 	sum := summary{
-		last: s.last, left: len(s.steps), then: reflect.ValueOf(s.then).Pointer(),
+		last: s.last, left: len(s.steps), then: reflect.ValueOf(s.next).Pointer(),
 		caller: reflect.ValueOf(s.caller).Pointer(), source: -1, target: s.target.GetRevision(),
 		generation: s.claim().GetGeneration(), seen: s.seen.GetClaim().GetGeneration(), purpose: s.claim().GetPurpose(),
 		own: s.own, alarms: set(s.alarms), targetAlarms: set(s.targetAlarms), opened: s.opened(), fenced: s.fenced,
 		openSent: s.openSent, displaced: s.displaced, guarded: s.guarded, confirmed: s.confirmed,
+		refusal: s.claim().GetSourceRefused(),
 	}
 	if s.source != nil {
 		sum.source = s.source.GetRevision()
 	}
-	for _, kind := range []error{errSilent, errDisplaced} {
+	for _, kind := range []error{errSilent, errDisplaced, follow.ErrDiverged} {
 		if errors.Is(s.cause, kind) {
 			sum.cause = kind
 		}
