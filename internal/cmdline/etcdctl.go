@@ -2,13 +2,14 @@ package cmdline
 
 import (
 	"slices"
+	"time"
 
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// DeclareEtcdctl declares the global flags of ctl, except for --debug. Only their names and types are of use.
+// DeclareEtcdctl declares the global flags of ctl, except for --debug, with etcdctl's defaults.
 func DeclareEtcdctl(f *pflag.FlagSet) {
 	declareConnection(f)
 	f.StringP("write-out", "w", "", "Output format: simple, table, json, fields or protobuf.")
@@ -17,7 +18,7 @@ func DeclareEtcdctl(f *pflag.FlagSet) {
 }
 
 func declareConnection(f *pflag.FlagSet) {
-	f.StringSlice("endpoints", nil, "Comma-separated client URLs or host:port addresses.")
+	f.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "Comma-separated client URLs or host:port addresses.")
 	f.String("cacert", "", "CA bundle that verifies the servers.")
 	f.String("cert", "", "Client certificate file.")
 	f.String("key", "", "Private key file of --cert.")
@@ -29,10 +30,10 @@ func declareConnection(f *pflag.FlagSet) {
 	f.StringP("discovery-srv", "d", "", "DNS domain whose SRV records list the endpoints.")
 	f.String("discovery-srv-name", "", "Suffix of the SRV service names.")
 	f.Bool("insecure-discovery", true, "Also use the SRV records of endpoints without TLS.")
-	f.Duration("dial-timeout", 0, "Time to wait for a connection.")
-	f.Duration("command-timeout", 0, "Time to wait for a response.")
-	f.Duration("keepalive-time", 0, "Idle time after which a connection is pinged.")
-	f.Duration("keepalive-timeout", 0, "Time to wait for the response to a ping.")
+	f.Duration("dial-timeout", 2*time.Second, "Time to wait for a connection.")
+	f.Duration("command-timeout", 5*time.Second, "Time to wait for a response.")
+	f.Duration("keepalive-time", 2*time.Second, "Idle time after which a connection is pinged.")
+	f.Duration("keepalive-timeout", 6*time.Second, "Time to wait for the response to a ping.")
 	f.Int("max-request-bytes", 0, "Size of the largest request.")
 	f.Int("max-recv-bytes", 0, "Size of the largest response.")
 }

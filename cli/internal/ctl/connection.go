@@ -15,16 +15,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
-)
-
-// The defaults of etcdctl's flags.
-const (
-	commandTimeout   = 5 * time.Second
-	dialTimeout      = 2 * time.Second
-	keepaliveTime    = 2 * time.Second
-	keepaliveTimeout = 6 * time.Second
 )
 
 // connection holds the settings with which etcdctl would connect.
@@ -39,72 +32,66 @@ type connection struct {
 // parse adds etcdctl's connection flags to f, and reads them. It returns false unless the settings are valid and the
 // arguments are the words of command, which may be abbreviated. Without those words, any command will do.
 func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...string) bool {
-	spec := &clientv3.ConfigSpec{}
 	f.SetOutput(io.Discard)
-	declareConnection(f, spec)
-	user, password := f.String("user", "", ""), f.String("password", "", "")
-	domain, service := f.StringP("discovery-srv", "d", "", ""), f.String("discovery-srv-name", "", "")
-	insecureDiscovery := f.Bool("insecure-discovery", true, "")
+	cmdline.DeclareEtcdctl(f)
 	if f.Parse(src.Args) != nil || !applyVariables(f, src.Env) {
 		return false
 	}
 	if command != nil && !slices.EqualFunc(command, f.Args(), strings.HasPrefix) {
 		return false
 	}
+	text, on := valueOf(f.GetString), valueOf(f.GetBool)
+	duration, size := valueOf(f.GetDuration), valueOf(f.GetInt)
+	spec := &clientv3.ConfigSpec{
+		Endpoints: valueOf(f.GetStringSlice)("endpoints"), DialTimeout: duration("dial-timeout"),
+		KeepAliveTime: duration("keepalive-time"), KeepAliveTimeout: duration("keepalive-timeout"),
+		MaxCallSendMsgSize: size("max-request-bytes"), MaxCallRecvMsgSize: size("max-recv-bytes"),
+		Secure: &clientv3.SecureConfig{
+			Cert: text("cert"), Key: text("key"), Cacert: text("cacert"),
+			InsecureTransport: on("insecure-transport"), InsecureSkipVerify: on("insecure-skip-tls-verify"),
+		},
+		Auth: &clientv3.AuthConfig{Token: text("auth-jwt-token")},
+	}
 	if spec.Auth.Token == "" {
-		spec.Auth.Username, spec.Auth.Password = *user, *password
+		spec.Auth.Username, spec.Auth.Password = text("user"), text("password")
 	}
 	if spec.Auth.Username != "" && spec.Auth.Password == "" {
 		var found bool
-		spec.Auth.Username, spec.Auth.Password, found = strings.Cut(*user, ":")
+		spec.Auth.Username, spec.Auth.Password, found = strings.Cut(text("user"), ":")
 		c.askPassword = !found
 	}
-	if *domain != "" && discover(spec, *domain, *service, *insecureDiscovery) != nil {
+	domain := text("discovery-srv")
+	if domain != "" && discover(spec, domain, text("discovery-srv-name"), on("insecure-discovery")) != nil {
 		return false
 	}
 	client, err := clientv3.NewClientConfig(spec, zap.NewNop())
 	if err != nil || len(spec.Endpoints) == 0 {
 		return false
 	}
-	c.client, c.timeout = *client, spec.RequestTimeout
+	c.client, c.timeout = *client, duration("command-timeout")
 	c.client.Logger = zap.NewNop()
 	return true
 }
 
-// declareConnection declares the flags of etcdctl that set a field of spec, and those without an effect here.
-func declareConnection(f *pflag.FlagSet, spec *clientv3.ConfigSpec) {
-	spec.Secure, spec.Auth = &clientv3.SecureConfig{}, &clientv3.AuthConfig{}
-	f.StringSliceVar(&spec.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "")
-	f.DurationVar(&spec.RequestTimeout, "command-timeout", commandTimeout, "")
-	f.DurationVar(&spec.DialTimeout, "dial-timeout", dialTimeout, "")
-	f.DurationVar(&spec.KeepAliveTime, "keepalive-time", keepaliveTime, "")
-	f.DurationVar(&spec.KeepAliveTimeout, "keepalive-timeout", keepaliveTimeout, "")
-	f.IntVar(&spec.MaxCallSendMsgSize, "max-request-bytes", 0, "")
-	f.IntVar(&spec.MaxCallRecvMsgSize, "max-recv-bytes", 0, "")
-	f.StringVar(&spec.Secure.Cert, "cert", "", "")
-	f.StringVar(&spec.Secure.Key, "key", "", "")
-	f.StringVar(&spec.Secure.Cacert, "cacert", "", "")
-	f.BoolVar(&spec.Secure.InsecureTransport, "insecure-transport", true, "")
-	f.BoolVar(&spec.Secure.InsecureSkipVerify, "insecure-skip-tls-verify", false, "")
-	f.StringVar(&spec.Auth.Token, "auth-jwt-token", "", "")
-	f.StringP("write-out", "w", "", "")
-	f.Bool("hex", false, "")
+// valueOf wraps a getter of pflag, which fails only for a flag that is not declared.
+func valueOf[T any](get func(string) (T, error)) func(string) T {
+	return func(name string) T {
+		value, _ := get(name)
+		return value
+	}
 }
 
 // applyVariables sets flags from etcdctl's environment variables. It returns false if they are invalid
 // or conflict with a flag.
 func applyVariables(f *pflag.FlagSet, env []string) bool {
-	for _, variable := range env {
-		name, value, _ := strings.Cut(variable, "=")
-		name, found := strings.CutPrefix(name, "ETCDCTL_")
-		name = strings.ToLower(strings.ReplaceAll(name, "_", "-"))
-		switch flag := f.Lookup(name); {
-		case !found, value == "", name == "cluster": // etcdctl has variables only for its global flags
-		case flag != nil && (flag.Changed || f.Set(name, value) != nil):
-			return false
+	valid := true
+	f.VisitAll(func(flag *pflag.Flag) {
+		value := cmdline.Getenv(env, cmdline.VariableName("ETCDCTL_", flag.Name))
+		if value != "" && flag.Name != "cluster" { // etcdctl has variables only for its global flags
+			valid = valid && !flag.Changed && f.Set(flag.Name, value) == nil
 		}
-	}
-	return true
+	})
+	return valid
 }
 
 // discover replaces the endpoints with those in the domain's SRV records, if it has any.

@@ -47,13 +47,13 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 // endpoints returns the addresses that etcdctl uses, or nil if it looks them up in DNS.
 func endpoints(src config.Source) []string {
 	flags := newLenientFlags()
-	addresses := flags.StringSlice("endpoints", []string{"127.0.0.1:2379"}, "")
-	domain := flags.StringP("discovery-srv", "d", "", "")
-	if flags.Parse(src.Args) != nil || *domain != "" || cmdline.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
+	cmdline.DeclareEtcdctl(flags)
+	if flags.Parse(src.Args) != nil || valueOf(flags.GetString)("discovery-srv") != "" ||
+		cmdline.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
 		return nil
 	}
 	if listed := cmdline.Getenv(src.Env, "ETCDCTL_ENDPOINTS"); listed != "" && !flags.Changed("endpoints") {
 		return strings.Split(listed, ",")
 	}
-	return *addresses
+	return valueOf(flags.GetStringSlice)("endpoints")
 }

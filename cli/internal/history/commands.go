@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -45,18 +44,6 @@ func Commands() []process.Command {
 			Summary: "Revert one revision, or return a prefix to an earlier revision or time.",
 		}),
 	}
-}
-
-// WithExitCodes returns a program's commands with the exit codes of diff applied. It is separate from [Commands] so
-// that it also covers the errors of package cmdline, which must not read as a difference.
-func WithExitCodes(commands []process.Command) []process.Command {
-	commands = slices.Clone(commands)
-	for i, c := range commands {
-		if strings.HasPrefix(c.Use, "diff ") {
-			commands[i] = withDiffExitCodes(c)
-		}
-	}
-	return commands
 }
 
 const whenDetails = `

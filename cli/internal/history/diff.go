@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 
@@ -31,17 +33,23 @@ const (
 
 var errDiffers = exit{code: exitDiffers}
 
-// withDiffExitCodes makes every error of a command, also one in its flags, exit with exitTrouble.
-func withDiffExitCodes(command process.Command) process.Command {
-	run := command.Run
-	command.Run = func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-		err := run(ctx, src, stdout, stderr)
-		if err == nil || errors.Is(err, errDiffers) {
-			return err
+// WithExitCodes returns a program's commands, of which diff exits with exitTrouble after every error. It is separate
+// from [Commands] so that it also covers the errors of package cmdline, which must not read as a difference.
+func WithExitCodes(commands []process.Command) []process.Command {
+	commands = slices.Clone(commands)
+	for i, c := range commands {
+		if !strings.HasPrefix(c.Use, "diff ") {
+			continue
 		}
-		return exit{exitTrouble, err.Error()}
+		commands[i].Run = func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+			err := c.Run(ctx, src, stdout, stderr)
+			if err == nil || errors.Is(err, errDiffers) {
+				return err
+			}
+			return exit{exitTrouble, err.Error()}
+		}
 	}
-	return command
+	return commands
 }
 
 type diffCommand struct {
