@@ -71,7 +71,8 @@ func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *proce
 	standby.stop(t)
 	primary.stop(t)
 	require.NotContains(t, primary.Output(), "standing by")
-	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket, "--timeline=3",
+	startProgram(t, "holdfast", "backup", "verify", "--from", bucket, "--endpoints=").succeeds(t)
+	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket,
 		"--output", filepath.Join(t.TempDir(), "db"))
 	require.Contains(t, restore.succeeds(t), fmt.Sprint("Restored revision ", revision, " "))
 }

@@ -31,6 +31,9 @@ func (r *Replayer) choose(ctx context.Context, all []archive.Timeline, t Target)
 		return newest, err
 	}
 	first, last := ends[0].timeline, ends[len(ends)-1].timeline
+	if t.Revision == 0 && r.endsWithPrimary(ctx, ends) {
+		return last, nil
+	}
 	between := slices.DeleteFunc(slices.Clone(all), func(c archive.Timeline) bool { return c.ID < first.ID || c.ID > last.ID })
 	if one, err := r.oneLineOfDescent(ctx, between); one || err != nil {
 		return last, err
@@ -41,6 +44,23 @@ func (r *Replayer) choose(ctx context.Context, all []archive.Timeline, t Target)
 	}
 	return archive.Timeline{}, fmt.Errorf("the cluster was restored or replaced, so %s differs between timelines; choose one with --timeline: %s",
 		t, strings.Join(choices, "; "))
+}
+
+// endsWithPrimary reports whether the last timeline is known to have the highest revision, and to be the one with
+// which a primary's backup took the bucket back from that of its standby.
+func (r *Replayer) endsWithPrimary(ctx context.Context, ends []end) bool {
+	last := ends[len(ends)-1]
+	if slices.ContainsFunc(ends, func(e end) bool { return e.LastRevision > last.LastRevision }) {
+		return false
+	}
+	first := last.timeline.Snapshots[0]
+	generation, err := r.generationOf(ctx, first)
+	if err != nil {
+		return false
+	}
+	before, err := r.Archive.Segment(ctx, first.Sequence-1)
+	primary := follow.Identity{ClusterID: last.ClusterID, Generation: generation}
+	return err == nil && before.CopyOf == primary
 }
 
 var errNoSnapshot = errors.New("its first snapshot is lost or not stored yet")
