@@ -13,13 +13,13 @@ advertise-peer-urls atomic-catch-up-bytes audit-log audit-log-maxbackups audit-l
 auto-defrag-delay auto-defrag-free-bytes auto-defrag-free-percent auto-membership avoid-degraded-members bump-revision
 bus-cert-file bus-key-file bus-listen bus-trusted-ca-file bus-users-file cacert cert client-cert-allowed-cn
 command-timeout compact compress-values consensus-endpoints console-fallback-urls console-hosts console-jaeger-url
-console-writes delete-extra dial-timeout discard-v2-keys drain-delay drain-timeout dry-run encryption-key-file
-endpoints events feed-buffer-bytes fence-timeout flush-interval from from-auth-jwt-token from-cacert from-cert
-from-insecure-skip-tls-verify from-insecure-transport from-key from-password from-password-file from-user from-wal-dir
-hex in-place include-leased initial-memory-map-size insecure-discovery insecure-skip-tls-verify insecure-transport
-keepalive-time keepalive-timeout key leader-priority lease-clock-drift-percent limit listen-admin-urls listen-all
-listen-console-proxy-protocol-urls listen-console-urls listen-proxy-protocol-urls load-prefix-depth mark-compacted
-max-connection-age max-connection-age-grace max-recv-bytes member-flag members memory
+console-writes delete-extra dial-timeout discard-v2-keys drain-delay drain-timeout dry-run early-commit
+encryption-key-file endpoints events feed-buffer-bytes fence-timeout flush-interval from from-auth-jwt-token
+from-cacert from-cert from-insecure-skip-tls-verify from-insecure-transport from-key from-password from-password-file
+from-user from-wal-dir hex in-place include-leased initial-memory-map-size insecure-discovery insecure-skip-tls-verify
+insecure-transport keepalive-time keepalive-timeout key leader-priority lease-clock-drift-percent limit
+listen-admin-urls listen-all listen-console-proxy-protocol-urls listen-console-urls listen-proxy-protocol-urls
+load-prefix-depth mark-compacted max-connection-age max-connection-age-grace max-recv-bytes member-flag members memory
 metrics-skip-client-san-verification nats-ca-file nats-cert-file nats-creds-file nats-key-file nats-nkey-file nats-url
 once otlp-endpoint otlp-sample-limit otlp-sample-ratio output password password-file peer-server-name port prefix
 proxy-protocol-from replica retention revision rows show-secrets since skip-hash-check snapshot-interval
