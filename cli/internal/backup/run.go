@@ -61,7 +61,8 @@ func (r *runFlags) check() error {
 	case r.Retention < 0:
 		return cmdline.BadInput("--retention is %v: must not be negative", r.Retention)
 	case r.TakeoverTimeout/flushesPerTimeoutMin < r.FlushInterval:
-		return cmdline.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval", r.TakeoverTimeout, flushesPerTimeoutMin)
+		return cmdline.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval",
+			r.TakeoverTimeout, flushesPerTimeoutMin)
 	}
 	if err := checkTempDir(*r.tempDir); err != nil {
 		return cmdline.BadInput("--temp-dir: %v", err)

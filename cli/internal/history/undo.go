@@ -57,13 +57,15 @@ func (u *undoCommand) check() (revision int64, _ error) {
 	case u.set.Changed("prefix") && u.prefix == "":
 		return 0, cmdline.BadInput("--prefix must not be empty")
 	case since && isRevision, !since && !hasArgument:
-		return 0, cmdline.BadInput(`pass either a revision or "last", or --since with a key or --prefix; "holdfast history" lists the revisions`)
+		return 0, cmdline.BadInput(`pass either a revision or "last", or --since with a key or --prefix; ` +
+			`"holdfast history" lists the revisions`)
 	case since && u.prefix == "" && !hasArgument:
 		return 0, cmdline.BadInput("--since needs --prefix or a key")
 	case since, argument == "last":
 		return 0, nil
 	case err != nil || revision < 1:
-		return 0, cmdline.BadInput(`the revision is %q: must be a positive number or "last"; for a time, use --prefix with --since; for a key, add --since`, argument)
+		return 0, cmdline.BadInput(`the revision is %q: must be a positive number or "last"; `+
+			`for a time, use --prefix with --since; for a key, add --since`, argument)
 	}
 	return revision, nil
 }
