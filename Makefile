@@ -201,12 +201,13 @@ release: bin/modsum
 	@tools/release.sh "$$VERSION" $(MODULES)
 
 # The programs never run, so the compiler need not optimize them. Only holdfast is linked; it contains the others.
-## cross-check: Compile the programs for every platform in PLATFORMS
+## cross-check: Compile the programs and the quick tests for every platform in PLATFORMS
 .PHONY: cross-check
 cross-check:
 	@host=$$(go env GOOS)/$$(go env GOARCH); for p in $(PLATFORMS); do echo "compiling for $$p"; \
 	export GOOS=$${p%/*} GOARCH=$${p#*/}; set --; [ $$p = $$host ] || set -- -gcflags='all=-N -l -dwarf=false'; \
 	go list "$$@" -export -f '{{""}}' ./deploy/embed/... $(foreach m,$(filter-out holdfast,$(OURS)),./$(m)/cmd/...); \
+	go list "$$@" -tags=simulation,invariants -test -export -f '{{""}}' $(addprefix ./,$(QUICK_RACED) $(QUICK_SUITES)); \
 	go build "$$@" -ldflags '$(LDFLAGS)' -o /dev/null ./deploy/holdfast; done
 
 # ---- Containers ---------------------------------------------------------------------------------

@@ -24,6 +24,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: actions/cache@v4
         with:
@@ -59,10 +60,14 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Start the system as the manual says
         run: |
           docker compose up --build --detach --wait
           curl --fail --retry 10 --retry-all-errors http://127.0.0.1:2379/health
           docker compose down --volumes
-      - run: make test-compose BASE_IMAGES=official
+      # One test drops the packets of a container, which needs root.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-compose BASE_IMAGES=official
+      - name: Let the runner save the caches
+        run: sudo chown -R "$USER" ~/.cache ~/go

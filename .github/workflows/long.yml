@@ -24,6 +24,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false
       - run: sudo apt-get update -qq
       - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
@@ -39,6 +40,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false
       - run: sudo apt-get update -qq
       - run: sudo --preserve-env env "PATH=$PATH" make --keep-going compat-check cross-check test-all ALL_RELEASES=1
@@ -58,6 +60,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false
       - uses: actions/cache@v4
         with:
@@ -84,6 +87,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq debootstrap debian-archive-keyring
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}

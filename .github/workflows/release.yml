@@ -53,6 +53,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
+          check-latest: true
           cache: false # a release must not contain what another workflow cached
       - name: Check the tag
         run: |

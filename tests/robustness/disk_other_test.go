@@ -4,7 +4,7 @@ package robustness
 
 import "testing"
 
-type disk struct{}
+type disk struct{ of string }
 
 func mountDisk(t *testing.T, _ string) *disk {
 	t.Helper()

@@ -5,7 +5,9 @@ import (
 	"context"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -16,7 +18,14 @@ import (
 
 // etcd's unit has Type=notify, and systemd stops a service that does not send READY=1 in time.
 func TestSystemdIsNotifiedOfReadiness(t *testing.T) {
-	for name, socket := range map[string]string{"path": filepath.Join(t.TempDir(), "notify"), "abstract": "@" + t.TempDir()} {
+	dir, err := os.MkdirTemp("", "notify") // the path of t.TempDir is too long for a socket on macOS
+	require.NoError(t, err)
+	defer os.RemoveAll(dir)
+	sockets := map[string]string{"path": filepath.Join(dir, "notify")}
+	if runtime.GOOS == "linux" { // no other system has abstract sockets
+		sockets["abstract"] = "@" + dir
+	}
+	for name, socket := range sockets {
 		t.Run(name, func(t *testing.T) {
 			systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 			require.NoError(t, err)
