@@ -27,6 +27,7 @@ type Machine struct {
 	// skew and sync are durations.
 	skew, sync atomic.Int64
 	freeBytes  atomic.Int64
+	diskHangs  atomic.Bool
 }
 
 // Machine returns the machine of that name, and creates it if there is none. A new machine has an address
@@ -57,6 +58,9 @@ func (m *Machine) SetClock(skew time.Duration) { m.skew.Store(int64(skew)) }
 
 // SetSyncTime makes each later disk sync take from one to two times d, which must be positive.
 func (m *Machine) SetSyncTime(d time.Duration) { m.sync.Store(int64(d)) }
+
+// SetDiskHangs starts or ends a period in which no sync returns. Unlike a long sync time, it can end at any moment.
+func (m *Machine) SetDiskHangs(hangs bool) { m.diskHangs.Store(hangs) }
 
 // SetFreeSpace sets the free space that the disk reports. Writes do not change it, and never fail for lack of space.
 func (m *Machine) SetFreeSpace(bytes int64) { m.freeBytes.Store(bytes) }

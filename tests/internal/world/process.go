@@ -178,6 +178,10 @@ func (p *Process) sync(sync func() error) error {
 	if !p.dead.Load() {
 		time.Sleep(p.machine.syncTime())
 	}
+	const poll = 20 * time.Millisecond
+	for p.machine.diskHangs.Load() && !p.dead.Load() {
+		time.Sleep(poll)
+	}
 	p.awake()
 	return sync()
 }
