@@ -43,7 +43,8 @@ func shortPass(kind string, simulated bool) (plans []plan) {
 	}
 	if simulated {
 		plans = append(plans, plan{"plain", "frozen:leader,frozen:all,swap-addresses:leader"},
-			plan{"plain,small-memory=on", "slow-readers:*"})
+			plan{"plain,small-memory=on", "slow-readers:*"},
+			plan{"plain,distance=regional,auth=on", "hung:follower+mute:follower:leader"})
 	}
 	return plans
 }

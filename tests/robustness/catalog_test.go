@@ -22,12 +22,17 @@ func (s scenario) isFault() bool { return len(s.conditions) > 0 }
 // catalog is everything that can happen to one kind of system.
 type catalog struct {
 	links, processes []condition
+	// early is set if followers can commit early.
+	early bool
 	// actions and disasters have the variants of each.
 	actions, disasters [][]scenario
 }
 
 func newCatalog(kind string) catalog {
-	return catalog{linkFaults(kind != "split"), processFaults(kind != "split"), operatorActions(kind), disasters()}
+	return catalog{
+		links: linkFaults(kind != "split"), processes: processFaults(kind != "split"),
+		actions: operatorActions(kind), disasters: disasters(),
+	}
 }
 
 // within returns what is possible in a configuration.
@@ -43,7 +48,10 @@ func (c catalog) within(kind string, choices config) catalog {
 		}
 		return possible
 	}
-	return catalog{conditions(c.links), conditions(c.processes), actions(c.actions), actions(c.disasters)}
+	return catalog{
+		links: conditions(c.links), processes: conditions(c.processes), early: choices.commitsEarly(),
+		actions: actions(c.actions), disasters: actions(c.disasters),
+	}
 }
 
 // dealt counts how often each action or variant has been drawn.
@@ -63,12 +71,19 @@ func (c catalog) random(rng *rand.Rand, counts dealt, count int) (list []scenari
 	variant := func(group []scenario) scenario {
 		return deal(rng, counts, group, func(s scenario) string { return s.name })
 	}
-	for range count {
+	// This leaves the leader behind a follower for longest, so a cluster that commits early always plays it.
+	if c.early {
+		list = append(list, c.matching("hung:follower+mute:follower:leader")...)
+	}
+	hung, oneWay := c.conditions("hung:*"), slices.Concat(c.conditions("mute:*"), c.conditions("deaf:*"))
+	for len(list) < count {
 		n := rng.IntN(100)
 		if len(c.links) == 0 { // a single process
 			n = 55 + n%45
 		}
 		switch {
+		case n < 5 && len(hung) > 0:
+			list = append(list, overlap(pick(rng, hung), pick(rng, oneWay)))
 		case n < 25:
 			list = append(list, overlap(pick(rng, c.links)))
 		case n < 45:
@@ -89,21 +104,25 @@ func (c catalog) random(rng *rand.Rand, counts dealt, count int) (list []scenari
 	return list
 }
 
+func matches(pattern, name string) bool {
+	ok, _ := path.Match(pattern, name) // a malformed pattern matches nothing
+	return ok
+}
+
+// conditions returns the faults whose names match a shell pattern.
+func (c catalog) conditions(pattern string) []condition {
+	differs := func(f condition) bool { return !matches(pattern, f.name()) }
+	return slices.DeleteFunc(slices.Concat(c.links, c.processes), differs)
+}
+
 // matching returns the scenarios whose names match a shell pattern. Two patterns joined by + select pairs.
 func (c catalog) matching(pattern string) (list []scenario) {
-	matches := func(pattern, name string) bool {
-		ok, _ := path.Match(pattern, name) // a malformed pattern matches nothing
-		return ok
-	}
-	conditions := func(pattern string) []condition {
-		return slices.DeleteFunc(slices.Concat(c.links, c.processes), func(f condition) bool { return !matches(pattern, f.name()) })
-	}
 	first, second, paired := strings.Cut(pattern, "+")
-	for _, a := range conditions(first) {
+	for _, a := range c.conditions(first) {
 		if !paired {
 			list = append(list, overlap(a))
 		}
-		for _, b := range conditions(second) {
+		for _, b := range c.conditions(second) {
 			list = append(list, overlap(a, b))
 		}
 	}

@@ -153,6 +153,11 @@ func (c config) scale() time.Duration {
 	return max(1, 10*most/time.Second)
 }
 
+// commitsEarly reports whether followers can apply a write before the leader has committed it.
+func (c config) commitsEarly() bool {
+	return c["distance"] != "near" && (c.voters() == 2 || c.voters() == 3) && !c.on("late-commit")
+}
+
 // scenarios returns how many faults and actions a cluster plays. Those of far members take longer.
 func (c config) scenarios() int {
 	if c.scale() > 1 {
@@ -212,7 +217,7 @@ func (c config) allows(kind, scenario string) bool {
 		return c.voters() == 3 && !c.on("auto-membership")
 	case "change-address": // of two voters, the one that has yet to restart is not reached
 		return c.voters() != 2
-	case "clock":
+	case "clock", "hung":
 		return c.on("simulated")
 	case "move", "swap-addresses": // the relay of real processes accepts connections at the old address, so that never looks vacant
 		return c.on("simulated") && c.voters() >= 3

@@ -45,6 +45,9 @@ type situation struct {
 	leader string                 // of the highest term, or ""
 	up     []string               // the running services and members
 	links  map[relay.Link]quality // by dialler and target
+	// hung are the members whose disks hang. With keepsDegraded, the other processes keep using them.
+	hung          []string
+	keepsDegraded bool
 }
 
 // link returns the quality of the connection from one process to another. Nodes dial each other.
@@ -53,6 +56,9 @@ func (s situation) link(from, to string) quality {
 		return dead
 	}
 	q := s.links[relay.Link{From: from, To: to}]
+	if slices.Contains(s.hung, from) || slices.Contains(s.hung, to) { // it answers, but stores nothing
+		q = max(q, doubtful)
+	}
 	if kindOf(from) == "node" {
 		q = max(q, s.links[relay.Link{From: to, To: from}])
 	}
@@ -74,12 +80,33 @@ func (s situation) quorum(voter string) quality {
 
 // reach returns the quality of a process's path to a quorum. As in etcd, the path goes through the leader.
 // If the leader has to be replaced, it is the worst of the paths through its possible successors.
-func (s situation) reach(name string) quality {
-	if q := s.quorum(s.leader); q < dead {
+func (s situation) reach(name string) quality { return max(s.path(name), s.disks()) }
+
+// disks returns the best quality that any path can have while a voter's disk hangs. The others need time to find that
+// member, and may depend on it until then.
+func (s situation) disks() quality {
+	switch {
+	case len(except(s.hung, s.nonvoters...)) == 0:
+		return intact
+	case s.keepsDegraded:
+		return doubtful
+	}
+	return impaired
+}
+
+// path is reach without the time that it takes to find a hung disk.
+func (s situation) path(name string) quality {
+	// A leader whose disk hangs must hand over, if it can reach the others.
+	replaced := slices.Contains(s.hung, s.leader) && len(s.links) == 0 && len(except(s.voters, s.hung...)) > 0
+	if q := s.quorum(s.leader); q < dead && !replaced {
 		return max(q, s.link(name, s.leader))
 	}
+	candidates := s.voters
+	if replaced {
+		candidates = except(s.voters, s.hung...)
+	}
 	var paths []quality
-	for _, voter := range s.voters {
+	for _, voter := range candidates {
 		if q := s.quorum(voter); q < dead {
 			paths = append(paths, max(q, s.link(name, voter)))
 		}
@@ -103,7 +130,7 @@ func (s situation) calm(endpoint string) bool {
 			return false
 		}
 	}
-	return len(except(s.voters, s.up...)) == 0
+	return len(except(s.voters, s.up...)) == 0 && len(except(s.hung, ignored...)) == 0
 }
 
 // best returns the best quality among the running processes of a kind.
@@ -151,6 +178,9 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		suspect(!works && path == intact, text, serviceBound)
 		suspect(!works && path <= flapping, text, impairedBound)
 	}
+	if slices.Contains(s.hung, name) {
+		return nil
+	}
 	reach := s.reach(name)
 	if kind := kindOf(name); kind == "hub" || kind == "lease" {
 		// A lease-service stays passive for up to five minutes after a fault.
@@ -184,6 +214,8 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		suspect(e.slow && s.calm(name), "stays slower than before the faults", impairedBound)
 		serves, failing = e.reads && e.writes && e.watches, !e.reads || !e.writes || !e.watches && hubs == intact
 	}
+	// As in etcd, a health check reads, and a read needs no disk.
+	failing = failing && (!e.reads || s.disks() == intact)
 	suspect(e.healthy && failing, "is healthy although its clients fail", healthBound)
 	suspect(!e.healthy && serves, "is unhealthy although it serves its clients", healthBound)
 	suspect(e.ready && failing, "is ready although its clients fail", healthBound)

@@ -62,3 +62,24 @@ func TestExpectations(t *testing.T) {
 		require.Equal(t, without, s.suspicions(c.process, c.got), "%s: a broken replica excuses nothing", name)
 	}
 }
+
+func TestExpectationsWhileADiskHangs(t *testing.T) {
+	nodes, mute := []string{"s1", "s2", "s3"}, relay.Link{From: "s2", To: "s1"}
+	for name, c := range map[string]struct {
+		situation
+		want quality // at s2
+	}{
+		"the other follower's":  {situation{hung: nodes[2:]}, impaired},
+		"its own":               {situation{hung: nodes[1:2]}, doubtful},
+		"the leader's":          {situation{hung: nodes[:1]}, impaired},
+		"a kept leader's":       {situation{hung: nodes[:1], keepsDegraded: true}, doubtful},
+		"those of a majority":   {situation{hung: []string{"s1", "s3"}}, doubtful},
+		"all":                   {situation{hung: nodes}, doubtful},
+		"a replica's":           {situation{hung: []string{"s6"}, nonvoters: []string{"s6"}}, intact},
+		"beside a one-way link": {situation{hung: nodes[2:], links: map[relay.Link]quality{mute: doubtful}}, doubtful},
+	} {
+		c.standalone, c.voters, c.up, c.leader = true, nodes, nodes, "s1"
+		require.Equal(t, c.want, c.reach("s2"), name)
+		require.False(t, c.leaderless(), name)
+	}
+}

@@ -60,6 +60,11 @@ type monitor struct {
 	mixed, full bool
 	// acknowledged is the highest revision that a probe has written.
 	acknowledged int64
+	// shown is the highest revision that a probe has received in any way, and ended has the leases whose end one has.
+	shown int64
+	ended map[int64]bool
+	// early is set if followers can commit early in simulated time, and keepsDegraded if no slow member is avoided.
+	early, keepsDegraded bool
 	// authSince is when authentication was enabled, or never.
 	authSince time.Duration
 	// authAfter is the last revision before that. A member that was cut off may still deliver changes up to it.
@@ -76,7 +81,8 @@ func startMonitor(ctx context.Context, t *testing.T, x *trial) *monitor {
 	r := x.run
 	m := &monitor{
 		run: r, outage: x.outage, starved: x.starved, report: func(text string) { x.violation(t, text) }, now: recent, acknowledged: 1, mixed: x.config.on("mixed"),
-		probes: map[string]*probe{}, leases: map[int64]*keptLease{},
+		probes: map[string]*probe{}, leases: map[int64]*keptLease{}, ended: map[int64]bool{},
+		early: x.config.commitsEarly() && x.config.on("simulated"), keepsDegraded: x.config.on("keep-degraded"),
 	}
 	_, m.roundTrip = x.config.roundTrips()
 	m.ticked = sync.NewCond(&m.mu)
@@ -117,6 +123,7 @@ func (m *monitor) situation() situation {
 	return situation{
 		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader, mixed: m.mixed,
 		up: except(running, idle...), links: m.outage.qualities(),
+		hung: m.outage.hungDisks(), keepsDegraded: m.keepsDegraded,
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -28,6 +29,8 @@ type outage struct {
 	links map[relay.Link]quality // by dialler and target; the monitor reads it
 	// frozen are the processes that are paused. Nothing is expected of them, as if they had stopped.
 	frozen []string
+	// hung are the members whose disks hang.
+	hung []string
 }
 
 func (o *outage) choose(t *testing.T, rng *rand.Rand, r role, unwanted ...string) []string {
@@ -53,6 +56,12 @@ func (o *outage) qualities() map[relay.Link]quality {
 	return maps.Clone(o.links)
 }
 
+func (o *outage) hungDisks() []string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.hung)
+}
+
 // awake returns the processes that run and are not frozen.
 func (o *outage) awake() []string {
 	o.mu.Lock()
@@ -60,14 +69,14 @@ func (o *outage) awake() []string {
 	return except(o.Running(), o.frozen...)
 }
 
-// heal ends all link faults and pauses. Distances and bandwidths stay.
+// heal ends all link faults, pauses and hung disks. Distances and bandwidths stay.
 func (o *outage) heal() {
 	for _, undo := range o.undo {
 		undo()
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.links, o.frozen, o.undo, o.firstLeader = nil, nil, nil, ""
+	o.links, o.frozen, o.hung, o.undo, o.firstLeader = nil, nil, nil, nil, ""
 }
 
 // condition is a fault that lasts until the outage is repaired, and can overlap with any other.
@@ -172,8 +181,15 @@ func linkFaults(standalone bool) (list []condition) {
 func (f linkFault) name() string { return f.effect + ":" + f.from.name + ":" + f.to.name }
 
 func (f linkFault) begin(t *testing.T, o *outage, rng *rand.Rand) {
-	from := o.choose(t, rng, f.from)
-	to := o.choose(t, rng, f.to)
+	choose := func(r role) []string {
+		if r.name == "follower" { // two faults of one follower would be no worse than one
+			if others := o.choose(t, rng, r, o.hungDisks()...); len(others) > 0 {
+				return others
+			}
+		}
+		return o.choose(t, rng, r)
+	}
+	from, to := choose(f.from), choose(f.to)
 	if f.from == f.to {
 		to = o.choose(t, rng, f.to, from...)
 	}
@@ -194,6 +210,9 @@ type processFault struct {
 func processFaults(standalone bool) (list []condition) {
 	for _, r := range roles(standalone) {
 		list = append(list, processFault{syscall.SIGKILL, r}, processFault{syscall.SIGTERM, r}, freeze{r}, clockFault{r})
+		if r.kind == "node" {
+			list = append(list, hungDisk{r})
+		}
 	}
 	return list
 }
@@ -225,5 +244,22 @@ func (f freeze) begin(t *testing.T, o *outage, rng *rand.Rand) {
 	for _, name := range names {
 		o.Signal(name, syscall.SIGSTOP)
 		o.frozen, o.undo = append(o.frozen, name), append(o.undo, func() { o.Signal(name, syscall.SIGCONT) })
+	}
+}
+
+// hungDisk keeps the syncs of a role's members from returning. They still answer heartbeats, and so confirm reads.
+type hungDisk struct{ role role }
+
+func (f hungDisk) name() string { return "hung:" + f.role.name }
+
+func (f hungDisk) begin(t *testing.T, o *outage, rng *rand.Rand) {
+	names := o.choose(t, rng, f.role)
+	t.Logf("  the disks of %v hang; %s leads", names, o.firstLeader)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, name := range names {
+		machine := world.Current().Machine(name)
+		machine.SetDiskHangs(true)
+		o.hung, o.undo = append(o.hung, name), append(o.undo, func() { machine.SetDiskHangs(false) })
 	}
 }

@@ -32,6 +32,9 @@ type probe struct {
 	name     string
 	endpoint bool
 	client   workload.Client
+	// guest is a connection as that user. It and crossChecks are set for an endpoint if followers can commit early.
+	guest       *grpc.ClientConn
+	crossChecks chan crossCheck
 
 	read, written, delivered, answered time.Duration // the last successes
 	// latency is the real time that the latest write took. usual is the least of the first few, under usualLeader.
@@ -75,6 +78,9 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	}
 	p.client = r.dial(t, "probe-"+name, url)
 	p.repeat("read", p.get)
+	if m.early {
+		p.repeat("serializable read", p.peek)
+	}
 	if !endpoint {
 		return
 	}
@@ -95,8 +101,16 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	plain, admin, file := r.ConnAs(t, worker().Name, url), r.ClientAs(t, root, url), filepath.Join(t.TempDir(), "snapshot")
 	p.repeat("require-leader", func(ctx context.Context) error { return p.requireLeader(ctx, plain) })
 	p.repeat("snapshot", func(ctx context.Context) error { return p.checkSnapshot(ctx, admin, file) })
+	if m.early {
+		p.guest = r.ConnAs(t, guest, url)
+		p.startCrossChecks()
+		p.repeat("revoke", p.revokeLease)
+	}
 	if !r.authEnabled {
 		return
+	}
+	if m.early {
+		p.repeat("permission", func(ctx context.Context) error { return p.revokePermission(ctx, admin) })
 	}
 	for _, user := range []string{"", guest} {
 		conn := r.ConnAs(t, user, url)
@@ -194,18 +208,20 @@ func (p *probe) noteLeader(ctx context.Context, n *node) error {
 	return nil
 }
 
-// get makes a linearizable read. One that misses an acknowledged write shows a second cluster.
+// get makes a linearizable read. One that misses an acknowledged write shows a second cluster or a stale read.
 func (p *probe) get(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, workload.OpTimeout)
 	defer cancel()
-	var least int64
-	p.locked(func() { least = p.acknowledged })
+	var least, shown int64
+	p.locked(func() { least, shown = p.acknowledged, p.shown })
 	got, err := p.client.Get(ctx, "probe/"+p.name)
 	if err != nil {
 		return err
 	}
 	if got.Header.Revision < least {
 		p.report(fmt.Sprintf("%s answers from another generation: revision %d after a write at %d", p.name, got.Header.Revision, least))
+	} else if revision := got.Header.Revision; revision < shown {
+		p.report(fmt.Sprintf("%s misses a write that a client has seen: revision %d after %d", p.name, revision, shown))
 	}
 	p.locked(func() { p.read = p.now })
 	return nil
@@ -241,7 +257,10 @@ func (p *probe) put(ctx context.Context, key string, lease int64) error {
 	if op.Outcome != history.Done {
 		return errors.New(op.Err)
 	}
-	p.locked(func() { p.written, p.acknowledged = p.now, max(p.acknowledged, op.Response.Revision) })
+	p.locked(func() {
+		p.written, p.acknowledged = p.now, max(p.acknowledged, op.Response.Revision)
+		p.showRevision(op.Response.Revision)
+	})
 	return nil
 }
 
@@ -256,8 +275,13 @@ func (p *probe) watch(ctx context.Context) error {
 		p.watching = true
 		for _, e := range events {
 			p.seen, p.delivered = e.Kv.ModRevision, p.now
-			if e.Type == mvccpb.Event_DELETE {
-				p.leaseEnded(e.PrevKv.GetLease())
+			p.showRevision(p.seen)
+			if e.Type != mvccpb.Event_DELETE {
+				continue
+			}
+			p.leaseEnded(e.PrevKv.GetLease())
+			if strings.HasPrefix(string(e.Kv.Key), "probe/") { // only the end of a lease deletes such a key
+				p.showLeaseEnd(e.PrevKv.GetLease())
 			}
 		}
 	})
