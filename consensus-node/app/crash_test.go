@@ -21,7 +21,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
-	"github.com/holdfastdb/holdfast/internal/budget"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/testseed"
@@ -301,7 +300,7 @@ func TestAnyCrashIsRecoveredFrom(t *testing.T) {
 	rng := newRand(t)
 	v := newVictim(t, rng)
 	tried := map[string]int{}
-	for range budget.Rounds(6, *durationFlag) {
+	for round, began := 0, time.Now(); round < 6 || time.Since(began) < *durationFlag; round++ {
 		v.call = newCaller(t, v.node.direct) // a stream does not live as long as a long run
 		var dbSnapshots []dbSnapshot
 		for range 1 + rng.IntN(30) {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/internal/budget"
 	"github.com/holdfastdb/holdfast/tests/differential"
+	"github.com/holdfastdb/holdfast/tests/internal/budget"
 )
 
 // Random auth changes, and requests by random users, get the same responses as from etcd.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/budget"
+	"github.com/holdfastdb/holdfast/tests/internal/budget"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
