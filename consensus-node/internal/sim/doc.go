@@ -63,7 +63,7 @@
 //   - failed sync, failed write (with all, some or none of the data written), full disk: the process
 //     must exit by itself. The disk is repaired later.
 //   - failed database commit: the process exits and uncommitted data is lost.
-//   - flip: one bit of a closed, confirmed log is inverted. Open must report damage or return the
+//   - flip: one bit of a killed, confirmed log is inverted. Open must report damage or return the
 //     original content. The bit is then restored.
 //   - leadership transfer, graceful stop, and membership changes: add a voter or a learner on a new
 //     machine, promote, remove. A leader is never asked to remove itself. If its log is ahead of the

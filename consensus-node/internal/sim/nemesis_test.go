@@ -146,6 +146,9 @@ func (w *world) flip() {
 		return
 	}
 	held := fmt.Sprint(m.log.log.LastIndex(), m.log.term, m.log.vote)
+	if synced := w.check.hard[m.id]; held != fmt.Sprint(synced.last, synced.term, synced.vote) {
+		return // only what was synced is confirmed
+	}
 	m.crash(false)
 	all, err := m.fs.List(logDir)
 	if err != nil {

@@ -75,7 +75,7 @@ type Config struct {
 	// for each sync and must be fast. Nil means false.
 	OffersSaveTime func(followers []uint64) bool
 	// ConfirmAfter is how long the log must be idle before Log.Confirm is called, which makes corruption of
-	// the last write detectable (default 50 ms).
+	// the last synced write detectable (default 50 ms). That call does not sync.
 	ConfirmAfter time.Duration
 
 	// AvoidDegraded makes the voters compare their latencies, and keeps one that is much slower than the

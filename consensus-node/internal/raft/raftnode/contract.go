@@ -22,8 +22,8 @@ type Log interface {
 	RecordSnapshot(m wal.SnapshotRecord) error
 	// Release frees the space of entries at or below index, which a snapshot record must cover.
 	Release(index uint64) error
-	// Confirm makes everything durable and protects the last record, so that corruption in it can
-	// be distinguished from a torn write.
+	// Confirm protects the last synced record, so that corruption in it can be distinguished from a
+	// torn write. It makes nothing durable.
 	Confirm() error
 }
 

@@ -110,7 +110,6 @@ func (l *testLog) Confirm() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.confirms++
-	l.durable = l.now
 	return l.fail
 }
 

@@ -60,6 +60,7 @@ func TestLogIsConfirmedAfterAQuietStart(t *testing.T) {
 			m = c.members[1]
 		}
 		time.Sleep(time.Second) // it knows all that is committed, and has written it down
+		require.NoError(t, m.log.Append(nil, nil, true))
 		require.NoError(t, m.crash())
 		_, before, _ := m.log.counts()
 		m.start(nil) // it hears heartbeats alone

@@ -3,7 +3,7 @@
 //
 // # Guarantees
 //
-//   - Once Append with sync, RecordSnapshot or Confirm returns nil, its data and everything appended
+//   - Once Append with sync, RecordSnapshot or Close returns nil, its data and everything appended
 //     before it survive any crash. Data appended without sync may be lost in a power failure, but
 //     only from the end: Open always returns the result of a prefix of the calls.
 //   - Open distinguishes a torn tail from corruption. A power failure during an append leaves a torn
@@ -21,8 +21,8 @@
 //   - Exit the process on the first error, calling nothing but Close.
 //   - Call Prepare from another goroutine whenever Wanted signals. Otherwise appends block while a
 //     rotation creates the next segment's file.
-//   - Call Confirm when idle (about 100 ms without an append), so that corruption of the last group
-//     is detectable too.
+//   - Call Confirm when idle (about 100 ms without an append), so that corruption of the last
+//     synced group is detectable too.
 //   - Call RecordSnapshot(m) only once everything up to m.Index is durable in the database, or in a
 //     received snapshot that the next start will find. Then call Release with the highest index
 //     that followers allow.
@@ -62,6 +62,13 @@
 // group in the segment claims durability beyond it; otherwise the log ends there. The segment
 // header claims the opening group. Every segment but the last is claimed in full by its own seal
 // and by its successor's header.
+//
+// The claim for the last synced group is in the next group, which usually holds the commit index.
+// If none follows, Confirm appends an empty group. Neither is synced, so a write costs one flush.
+// That is safe because a claim covers only what was synced before the claim was written, and a torn
+// claim is a torn tail like any other. A claim survives the end of the process, and reaches the disk
+// with the next sync or the kernel's writeback. If the power fails before that, and the last synced
+// group is also damaged, that group passes for a torn tail. Close claims everything and syncs the claim.
 //
 // A new segment is written and synced under a temporary name and then renamed. Only then is the old
 // segment sealed. A segment with its final name and a bad header is therefore corrupt, as is a

@@ -103,6 +103,7 @@ func TestFlipAndPowerCut(t *testing.T) {
 			add(true)
 		}
 		require.NoError(t, log.Confirm())
+		require.NoError(t, log.Append(nil, nil, true)) // the next sync stores the claim
 		require.NoError(t, wal.Dump(fsys, dir, func(r wal.Record) error { durable = r.Durable; return nil }))
 		for range rng.IntN(5) {
 			add(false)

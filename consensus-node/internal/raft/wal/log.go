@@ -44,7 +44,7 @@ type Log struct {
 	// entries than without compression, and a start takes no longer.
 	size    int64
 	durable int64 // everything before this offset is on the disk
-	claimed int64 // highest offset that a synced header records as durable
+	claimed int64 // highest offset that a header records as durable; that header may not be synced yet
 	dataEnd int64 // end of the last group with records
 }
 
@@ -99,7 +99,7 @@ func (l *Log) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync bool) e
 			return err
 		}
 	}
-	if err := l.write(sync, false); err != nil {
+	if err := l.write(sync); err != nil {
 		return err
 	}
 	for _, e := range entries {
@@ -148,7 +148,7 @@ func (l *Log) RecordSnapshot(m SnapshotRecord) error {
 	if err := l.group.addMessage(kind, m.message()); err != nil {
 		return err
 	}
-	if err := l.write(true, false); err != nil {
+	if err := l.write(true); err != nil {
 		return err
 	}
 	if reset {
@@ -158,9 +158,9 @@ func (l *Log) RecordSnapshot(m SnapshotRecord) error {
 	return nil
 }
 
-// Confirm syncs the log and then writes and syncs a header that records the log as durable, so that a flipped
-// bit in the last write is detected as corruption instead of truncated as a torn tail. It does nothing if
-// such a header already exists.
+// Confirm writes a header that records the synced records as durable, so that a flipped bit in the last of
+// them is detected as corruption instead of truncated as a torn tail. It does nothing if such a header
+// already exists. It does not sync: the header is true whenever it reaches the disk.
 func (l *Log) Confirm() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -171,41 +171,60 @@ func (l *Log) Confirm() error {
 }
 
 func (l *Log) confirm() error {
-	if l.durable < l.end {
-		if err := l.sync(); err != nil {
-			return err
-		}
+	if l.confirmed() {
+		return nil
 	}
-	if l.claimed >= l.dataEnd {
+	if err := l.reserve(groupHeaderSize, false); err != nil {
+		return err
+	}
+	if l.confirmed() { // by the header of a new segment
 		return nil
 	}
 	l.group.reset()
-	return l.write(true, true)
+	return l.put(false)
 }
 
-// write appends the group, rotating first if necessary, and syncs if asked. An empty group
-// is written only if confirm is set, to record in its header that the earlier data is durable.
-func (l *Log) write(sync, confirm bool) error {
-	if l.group.count > 0 || confirm {
+// confirmed reports whether a header records all synced records as durable.
+func (l *Log) confirmed() bool { return l.claimed >= min(l.durable, l.dataEnd) }
+
+// confirmDurably syncs all records, and then a header that records them as durable.
+func (l *Log) confirmDurably() error {
+	if err := l.sync(); err != nil {
+		return err
+	}
+	if err := l.confirm(); err != nil {
+		return err
+	}
+	return l.sync()
+}
+
+// write appends the group unless it is empty, and syncs if asked.
+func (l *Log) write(sync bool) error {
+	if l.group.count > 0 {
 		need := l.group.size()
 		compress := l.compressor != nil && !l.opts.Confidential() && l.compressor.encoder.Wants(int(need-groupHeaderSize))
 		if compress {
 			need = packedBound(&l.group)
 		}
-		if l.end+need+sealSize > l.size || compress && l.version < versionCompressed {
-			if err := l.rotate(need); err != nil {
-				return l.fail("start a new segment of the raft log", err)
-			}
-			// The new segment's header records everything before it as durable.
+		if err := l.reserve(need, compress); err != nil {
+			return err
 		}
-		if !confirm || l.claimed < l.dataEnd {
-			if err := l.put(compress); err != nil {
-				return err
-			}
+		if err := l.put(compress); err != nil {
+			return err
 		}
 	}
-	if sync && l.durable < l.end {
+	if sync {
 		return l.sync()
+	}
+	return nil
+}
+
+// reserve starts a new segment if the last one cannot take a group of need bytes.
+func (l *Log) reserve(need int64, compress bool) error {
+	if l.end+need+sealSize > l.size || compress && l.version < versionCompressed {
+		if err := l.rotate(need); err != nil {
+			return l.fail("start a new segment of the raft log", err)
+		}
 	}
 	return nil
 }
@@ -229,6 +248,7 @@ func (l *Log) put(compress bool) (err error) {
 		l.opts.ObserveWrite(int(g.size()), time.Since(start))
 	}
 	l.end, l.chain = l.end+g.size(), chain
+	l.claimed = l.durable
 	if g.count > 0 {
 		l.dataEnd = l.end
 	}
@@ -236,7 +256,11 @@ func (l *Log) put(compress bool) (err error) {
 	return nil
 }
 
+// sync makes everything that was written durable, unless it already is.
 func (l *Log) sync() error {
+	if l.durable == l.end {
+		return nil
+	}
 	start := time.Now()
 	if err := l.file.Datasync(); err != nil {
 		return l.fail("sync the raft log", err)
@@ -244,8 +268,7 @@ func (l *Log) sync() error {
 	if l.opts.ObserveSync != nil {
 		l.opts.ObserveSync(time.Since(start))
 	}
-	// The newly synced group headers record the old l.durable as the durable offset.
-	l.claimed, l.durable = max(l.claimed, l.durable), l.end
+	l.durable = l.end
 	return nil
 }
 
@@ -271,8 +294,8 @@ func (l *Log) LastIndex() uint64 {
 	return l.last
 }
 
-// Close syncs the log as Confirm does and releases the lock. After a failure it skips the sync and returns
-// that failure. A second Close returns ErrClosed.
+// Close syncs and confirms the whole log, syncs the confirmation and releases the lock. After a failure it
+// writes nothing and returns that failure. A second Close returns ErrClosed.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -281,7 +304,7 @@ func (l *Log) Close() error {
 	}
 	err := l.err
 	if err == nil {
-		err = l.confirm()
+		err = l.confirmDurably()
 	}
 	l.err = ErrClosed
 	return errors.Join(err, l.file.Close(), l.lock.Close())

@@ -29,10 +29,8 @@ func (l *Log) create() error {
 // (its end marker) is written last, so that it marks only synced data as durable and a seal without a
 // successor proves that a file was lost.
 func (l *Log) rotate(need int64) error {
-	if l.durable < l.end {
-		if err := l.sync(); err != nil {
-			return err
-		}
+	if err := l.sync(); err != nil {
+		return err
 	}
 	old, at := l.file, l.place
 	if err := l.startSegment(segmentHeader{md: l.md, seq: l.seq + 1, prevEnd: l.end, prevChain: l.chain}, need); err != nil {

@@ -219,7 +219,7 @@ func (s *sim) step() error {
 	case 12:
 		return s.log.Prepare()
 	case 0:
-		return s.done(s.log.Confirm(), true)
+		return s.done(s.log.Confirm(), false)
 	case 1:
 		return s.log.Release(now.base[0])
 	case 2:
