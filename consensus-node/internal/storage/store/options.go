@@ -14,12 +14,13 @@ import (
 // triggers commits, which keeps the nodes committing at different times (see SetCommitSlot).
 //
 // A commit writes about ten pages however little has changed, so a few small changes wait for QuietInterval.
+// At quietBytes those pages are 4% of a commit, so a higher limit would only cost memory.
 const (
 	DefaultMapBytes        = 10 << 30
 	DefaultCommitInterval  = 250 * time.Millisecond
 	QuietInterval          = 5 * time.Second
-	DefaultQuietOps        = 256
-	quietBytes             = 256 << 10
+	DefaultQuietOps        = 1024
+	quietBytes             = 1 << 20
 	DefaultCommitOps       = 20_000
 	DefaultCommitBytes     = 8 << 20
 	DefaultMaxPendingBytes = 64 << 20

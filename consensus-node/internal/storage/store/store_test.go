@@ -162,6 +162,7 @@ func TestFewChangesWaitLonger(t *testing.T) {
 		within  time.Duration
 	}{
 		"few":     {Options{}, write(1), QuietInterval},
+		"medium":  {Options{}, write(900 << 10), QuietInterval},
 		"many":    {Options{QuietOps: 2}, write(1), pause + DefaultCommitInterval},
 		"large":   {Options{}, write(quietBytes), pause + DefaultCommitInterval},
 		"members": {Options{}, Batch{Index: 2, Term: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1}}}, pause + DefaultCommitInterval},
