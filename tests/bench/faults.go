@@ -48,6 +48,7 @@ func (f *faultSettings) check() error {
 // rig holds the parts of faults that must be in place before the nodes start.
 type rig struct {
 	disks      map[string]*impair.Disk
+	volumes    []*impair.Volume
 	network    *relay.Network
 	collector  *grpc.Server // of traces; may be nil
 	stopJaeger func() error // may be nil
@@ -73,6 +74,14 @@ func (g *rig) layOut(ctx context.Context, sys system, s settings, r row, data st
 				return runner.Layout{}, err
 			}
 			g.disks[name] = disk
+		}
+		if r.ownVolumes {
+			volume, err := impair.MountVolume(ctx, filepath.Join(data, name))
+			if err != nil {
+				return runner.Layout{}, err
+			}
+			g.volumes = append(g.volumes, volume)
+			g.disks[name].Slow(cheapSync, 1)
 		}
 	}
 	layout := sys.layout(s, r, data, ports)
@@ -146,6 +155,9 @@ func (g *rig) close() (err error) {
 	}
 	for _, disk := range g.disks {
 		err = errors.Join(err, disk.Close())
+	}
+	for _, volume := range g.volumes {
+		err = errors.Join(err, volume.Close())
 	}
 	return err
 }

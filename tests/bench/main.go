@@ -207,6 +207,12 @@ func compare(ctx context.Context, s settings, chosen []row, stdout, stderr io.Wr
 			_, _ = fmt.Fprintf(stdout, "%-24s skipped: %v (run make recording, or set -recording=FILE)\n", r.name, err)
 			continue
 		}
+		if r.ownVolumes {
+			if err := checkVolumes(ctx, s.tmpfs); err != nil {
+				_, _ = fmt.Fprintf(stdout, "%-24s skipped: %v\n", r.name, err)
+				continue
+			}
+		}
 		possible = append(possible, r)
 	}
 	limits := map[[2]string]int{} // the latest result of each limit row and build

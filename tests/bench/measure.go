@@ -58,6 +58,7 @@ type stage struct {
 	fault faultFigures
 
 	cgroups *cgroups
+	volumes []*impair.Volume
 
 	network *relay.Network
 	links   linkFigures
@@ -189,7 +190,7 @@ func measure(ctx context.Context, s settings, r row, name string, n int, stderr 
 		settings: s, system: name, meter: &meter{}, nodes: sys.nodes(), away: away, installed: sys.installs.of, owner: sys.owner,
 		profiles: sys.profiles, databases: sys.databases(), title: fmt.Sprintf("%s-%s-%d", r.name, name, n),
 		sample: func() (sample, error) { return takeSample(s, sys) },
-		disks:  sys.rig.disks, pids: sys.pids, network: sys.rig.network, cgroups: sys.cgroups,
+		disks:  sys.rig.disks, pids: sys.pids, network: sys.rig.network, cgroups: sys.cgroups, volumes: sys.rig.volumes,
 		endpoints: sys.endpoints,
 		target:    target, held: sys.held, admin: func(name string) *grpc.ClientConn { return sys.admins[name] },
 	}
@@ -251,11 +252,15 @@ type sample struct {
 	nodes         map[string]float64 // CPU seconds of each consensus node
 	busySeconds   float64            // total use of the servers' CPU by any program; 0 if not pinned
 	relayedBytes  int64
+	volumes       []impair.Writes
 }
 
 func takeSample(s settings, sys *running) (now sample, err error) {
 	now.at, now.relayedBytes = time.Now(), sys.rig.network.Carried()
 	if now.servers, err = sys.usage(); err != nil {
+		return now, err
+	}
+	if now.volumes, err = volumeWrites(sys.rig.volumes); err != nil {
 		return now, err
 	}
 	if now.nodes, err = sys.nodesTime(); err != nil {
@@ -307,6 +312,7 @@ func figures(m *meter, spans []span) (result, error) {
 		CommitP99Ms: milliseconds(m.inCommits.quantile(0.99)), LoginsPerS: float64(m.logins) / seconds,
 	}
 	r.DiskBytesPerOp, r.PeerBytesPerOp = written/ops, relayed/ops
+	r.volumeFigures = volumeFiguresOf(spans)
 	r.AnonymousMB = float64(spans[len(spans)-1].after.servers.anonymousBytes) / 1e6
 	r.WatchP99Ms, r.ListsPerS = milliseconds(m.deliveries.quantile(0.99)), float64(m.lists)/seconds
 	for _, h := range m.atEndpoint {

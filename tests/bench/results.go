@@ -64,6 +64,7 @@ type result struct {
 	lightFigures
 	linkFigures
 	loneFigures
+	volumeFigures
 	// NodesUsPerOp is CPUUsPerOp for the consensus nodes alone. It is set only for the split
 	// system.
 	NodesUsPerOp float64 `json:"nodes_cpu_us_per_op,omitempty"`
@@ -150,6 +151,7 @@ func (r result) String() string {
 	line += r.commandFigures.describe()
 	line += r.backupFigures.describe() + r.largeFigures.describe() + r.trafficFigures.describe() + r.linkFigures.describe() + r.faultFigures.describe()
 	line += r.lightFigures.describe() + r.storedFigures.describe() + r.loneFigures.describe()
+	line += r.volumeFigures.describe()
 	if r.loadLimited() {
 		line += "  THE LOAD WAS THE LIMIT"
 	}

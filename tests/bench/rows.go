@@ -28,6 +28,7 @@ type row struct {
 	identity    identity                  // turns on TLS and authentication unless it is anonymous
 	tmpfs       bool                      // store the data on a tmpfs
 	slowSyncs   bool                      // the steps can delay the nodes' syncs
+	ownVolumes  bool                      // each node has an ext4 volume, whose syncs take cheapSync longer
 	relayed     bool                      // the processes reach each other through relays
 	roundTrip   time.Duration             // between the sites of a relayed row; see siteOf
 	distant     bool                      // the nodes' peer ports are -distance away
@@ -115,6 +116,7 @@ func rows() []row {
 	three = append(append(three, farRows()...), thinRows()...)
 	three = append(three, loneRows()...)
 	three = append(three, lightRows()...)
+	three = append(three, cheapDiskRows()...)
 	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)
 	three = append(append(three, backupRows()...), undoRows()...)

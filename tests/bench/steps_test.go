@@ -334,7 +334,10 @@ func TestLoadEndsTheSteps(t *testing.T) {
 
 func TestFiguresOfSeveralSpans(t *testing.T) {
 	at := func(seconds, cpu, load, busy float64, peak int64) sample {
-		return sample{time.Unix(0, int64(seconds*1e9)), usage{cpuSeconds: cpu, peakBytes: peak}, usage{cpuSeconds: load}, nil, busy, 0}
+		return sample{
+			at: time.Unix(0, int64(seconds*1e9)), busySeconds: busy,
+			servers: usage{cpuSeconds: cpu, peakBytes: peak}, load: usage{cpuSeconds: load},
+		}
 	}
 	m := &meter{open: true}
 	for range 600 {

@@ -114,6 +114,7 @@ func columns(results []result) []column {
 		{"restore_short_mb", "%.0f", func(r result) float64 { return r.RestoreShortMB }, true},
 	}
 	all = append(all, loneColumns()...)
+	all = append(all, volumeColumns()...)
 	return slices.DeleteFunc(all, func(c column) bool { return !c.filled(results) })
 }
 

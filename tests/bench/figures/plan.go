@@ -32,6 +32,7 @@ func parts() []part {
 		{"replay", "replay-highest(-compressed)?", ""},
 		{"control-plane", "control-plane(-flood)?", ""}, // a shorter run would end before the first compaction
 		{"idle", "light-watch", "-warmup=6 -seconds=10"},
+		{"cheap-disk", "cheap-disk-(5|30|150)", "-systems=etcd,standalone"},
 		{"slow-leader", "sick-disk", ""},
 		{"restart", "large", "-large-gb=1 -runs=1"},
 		{"dev", "dev-start(-one)?", "-systems=etcd,standalone"},
@@ -92,6 +93,14 @@ func tables() map[string]table {
 		"idle": {head: systems, lines: []line{
 			versus("CPU time per second", "light-watch", "cpu_ms_per_s", " ms"),
 			versus("Traffic between servers", "light-watch", "peer_kb_per_s", " kB/s"),
+		}},
+		"cheap-disk": {head: "Measure | etcd | Standalone", lines: []line{
+			onCheapDisk("5 puts a second: flushes", "5", "flushes_per_s", ""),
+			onCheapDisk("5 puts a second: data written", "5", "volume_kb_per_s", " kB"),
+			onCheapDisk("5 puts a second: p99", "5", p99, " ms"),
+			onCheapDisk("30 puts a second: flushes", "30", "flushes_per_s", ""),
+			onCheapDisk("30 puts a second: data written", "30", "volume_kb_per_s", " kB"),
+			onCheapDisk("150 puts a second: median latency", "150", "p50_ms", " ms"),
 		}},
 		"faults": {head: systems, lines: []line{
 			versus("Calls and events over 100 ms, with a slow leader", "sick-disk", "bad_percent", "%"),
@@ -182,6 +191,13 @@ func asShipped(row, system string) string {
 func firstStart(label, row string) line {
 	base := series{row, etcd, "start_ms"}
 	return line{label, " ms", []cell{{value: base}, {series{row, standalone, "start_ms"}, base}}}
+}
+
+// onCheapDisk compares standalone members with etcd, at a number of puts per second.
+func onCheapDisk(label, perSecond, field, unit string) line {
+	row := "cheap-disk-" + perSecond
+	base := series{row, etcd, field}
+	return line{label, unit, []cell{{value: base}, {series{row, standalone, field}, base}}}
 }
 
 // withSmallHeap shows what GOGC=33 changes for standalone members.
