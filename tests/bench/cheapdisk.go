@@ -37,7 +37,7 @@ func cheapDiskRows() []row {
 		},
 		{
 			name: "cheap-disk-30", about: "the same with 30 a second, after 330 MB of writes",
-			prepare: ageLog, load: randomPuts(30), steps: afterSetup(0, 2*cheapPeriod),
+			prepare: ageLog, load: randomPuts(30), steps: afterSetup(cheapPeriod, 2*cheapPeriod),
 		},
 		{
 			name: "cheap-disk-150", about: "the same with 150 a second, on a new cluster",
@@ -87,7 +87,7 @@ func ageLog(ctx context.Context, t *target) error {
 	if err := putNewKeys(ctx, t, 660, 500_000, 8); err != nil {
 		return err
 	}
-	return putNewKeys(ctx, t, 1000, cheapValueBytes, 100)
+	return putNewKeys(ctx, t, 100, cheapValueBytes, 100)
 }
 
 func putNewKeys(ctx context.Context, t *target, puts, bytes, atOnce int) error {
