@@ -36,7 +36,7 @@ GO_TEST_FLAGS := -shuffle=on $(CACHEABLE_TEST_FLAGS)
 # run has a new TMPDIR, so Go does not reuse cached results.
 GO_TEST = '$(CURDIR)/tools/in-memory.sh' $(if $(TEST_REPORTS),$(RECORDED_TEST),go test)
 # `make ci` sets TEST_REPORTS to a directory, in which each target records the output of `go test -json`.
-RECORDED_TEST = '$(CURDIR)/bin/gotestsum' --format standard-quiet --hide-summary skipped --jsonfile '$(TEST_REPORTS)/$@.json' --
+RECORDED_TEST = '$(CURDIR)/bin/gotestsum' --format pkgname --format-hide-empty-pkg --hide-summary skipped --jsonfile '$(TEST_REPORTS)/$@.json' --
 
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
 skip = { echo 'cannot run $@: $(1)' >&2; [ -z "$${CI:-}" ] || exit 1; echo 'SKIPPED: $@' >&2; exit 0; }

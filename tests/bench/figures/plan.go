@@ -28,7 +28,8 @@ func parts() []part {
 		{"calls", "put-1000-equal|range-1000|(put|range)-shipped|put-small-heap", short},
 		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
 		{"one-client", "lone-(0|2)-.*|lone-resume.*", short},
-		{"one-client-far", "lone-50-.*", short + " -pin=false"},
+		{"one-client-far", "lone-50-(leader|follower)", short + " -pin=false"},
+		{"one-client-shared", "lone-50-.*-shared", short + " -pin=false -systems=etcd,standalone"},
 		{"replay", "replay-highest(-compressed)?", ""},
 		{"control-plane", "control-plane(-flood)?", ""}, // a shorter run would end before the first compaction
 		{"idle", "light-watch", "-warmup=6 -seconds=10"},
