@@ -24,6 +24,14 @@ func backUpInto(t *testing.T, bucket string, site *side, flags ...string) *proce
 	}, flags...)...)
 }
 
+func requireRestores(t *testing.T, bucket string, revision int64, flags ...string) {
+	t.Helper()
+	restore := startProgram(t, "holdfast", append([]string{
+		"backup", "restore", "--from", bucket, "--output", filepath.Join(t.TempDir(), "db"),
+	}, flags...)...)
+	require.Contains(t, restore.succeeds(t), fmt.Sprint("Restored revision ", revision, " "))
+}
+
 // handOverBucket promotes a standby while both sites run a backup into one bucket.
 func handOverBucket(t *testing.T, m *migration, force bool) {
 	t.Helper()
@@ -46,9 +54,7 @@ func handOverBucket(t *testing.T, m *migration, force bool) {
 	promoted.stop(t)
 	time.Sleep(3 * takeover) // the time in which the old backup must not take over
 	require.NotContains(t, old.Output(), "taking over")
-	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket, "--timeline=2",
-		"--output", filepath.Join(t.TempDir(), "db"))
-	require.Contains(t, restore.succeeds(t), fmt.Sprint("Restored revision ", revision, " "))
+	requireRestores(t, bucket, revision, "--timeline=2")
 }
 
 // takeBucketBack stops the primary's backup until that of its standby has taken the bucket, and starts it again.
@@ -72,9 +78,7 @@ func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *proce
 	primary.stop(t)
 	require.NotContains(t, primary.Output(), "standing by")
 	startProgram(t, "holdfast", "backup", "verify", "--from", bucket, "--endpoints=").succeeds(t)
-	restore := startProgram(t, "holdfast", "backup", "restore", "--from", bucket,
-		"--output", filepath.Join(t.TempDir(), "db"))
-	require.Contains(t, restore.succeeds(t), fmt.Sprint("Restored revision ", revision, " "))
+	requireRestores(t, bucket, revision)
 }
 
 func TestThePrimarysBackupGetsTheBucketBackFromAStandby(t *testing.T) {
@@ -95,6 +99,47 @@ func TestThePrimarysBackupGetsTheBucketBackFromAStandby(t *testing.T) {
 	t.Run("etcd", func(t *testing.T) {
 		t.Parallel()
 		takeBucketBack(t, between(startEtcd(t, framework.Options{}), member(t)), func(*process) {})
+	})
+}
+
+// A timeline of the stale standby would hide the primary's last revisions, and retention would then delete them.
+func TestTheBackupOfAStaleStandbyWaits(t *testing.T) {
+	t.Parallel()
+	// stale returns once the primary's backup has stopped at a revision that the standby lacks.
+	stale := func(t *testing.T) (m *migration, standby *process, bucket string) {
+		t.Helper()
+		m, bucket = between(member(t), member(t)), t.TempDir()
+		m.source.put(t, "key", "old", 0)
+		primary := backUpInto(t, bucket, m.source)
+		primary.Await(t, "stored a snapshot")
+		m.runStandby(t).stop(t)
+		standby = backUpInto(t, bucket, m.target, "--retention=1s")
+		revision := m.source.put(t, "key", "new", 0)
+		primary.stop(t)
+		time.Sleep(5 * takeover) // the time in which it must not take over
+		require.NotContains(t, standby.Output(), "taking over")
+		require.Equal(t, 1, strings.Count(standby.Output(), "waiting until it has caught up or is promoted"))
+		requireRestores(t, bucket, revision)
+		return m, standby, bucket
+	}
+	sim.Run(t, "until it has caught up", func(t *testing.T) {
+		m, standby, _ := stale(t)
+		m.runStandby(t)
+		standby.Await(t, "stored a snapshot")
+	})
+	sim.Run(t, "until it is promoted", func(t *testing.T) {
+		m, standby, _ := stale(t)
+		startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+		standby.Await(t, "stored a snapshot")
+	})
+	sim.Run(t, "while the primary's backup continues its timeline", func(t *testing.T) {
+		m, standby, bucket := stale(t)
+		primary := backUpInto(t, bucket, m.source)
+		primary.Await(t, "continuing the backup")
+		revision := m.source.put(t, "key", "last", 0)
+		primary.stop(t)
+		requireRestores(t, bucket, revision)
+		require.NotContains(t, standby.Output(), "started a timeline")
 	})
 }
 

@@ -89,7 +89,8 @@ func newListedRange(r archive.Range, earlier []listedRange) listedRange {
 	}
 	switch previous := earlier[len(earlier)-1]; {
 	case r.Reason == segment.Diverged && previous.Timeline != r.Timeline:
-		l.Gap = fmt.Sprintf("the cluster was restored or replaced after revision %d of timeline %d", previous.LastRevision, previous.Timeline)
+		l.Gap = fmt.Sprintf("after revision %d of timeline %d, the cluster was restored or replaced, "+
+			"or the bucket passed between a primary and its standby", previous.LastRevision, previous.Timeline)
 	case previous.LastRevision+1 < r.FirstRevision:
 		l.Gap = fmt.Sprintf("revisions %d to %d cannot be restored", previous.LastRevision+1, r.FirstRevision-1)
 	}

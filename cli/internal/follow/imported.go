@@ -22,6 +22,8 @@ type Import struct {
 	Complete time.Time
 	// Source is the other cluster while the import is active, and otherwise zero.
 	Source Identity
+	// FirstComplete is the revision at which an active import has its first complete copy, or 0 if that is unknown.
+	FirstComplete int64
 }
 
 // Active reports whether the source still copies another cluster.
@@ -46,7 +48,8 @@ func (s *Source) Import(ctx context.Context) (Import, error) {
 	}
 	return Import{
 		Last: math.MaxInt64, Complete: time.UnixMilli(state.GetProgress().GetCurrentUnixMs()),
-		Source: Identity{state.GetSourceClusterId(), state.GetClaim().GetSourceGeneration()},
+		Source:        Identity{state.GetSourceClusterId(), state.GetClaim().GetSourceGeneration()},
+		FirstComplete: state.GetClaim().GetSnapshotRevision(),
 	}, nil
 }
 

@@ -5,6 +5,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -68,8 +69,8 @@ func (e *Exporter) Run(ctx context.Context) error {
 	return err
 }
 
-// errMustWait is returned by lead instead of starting a timeline in a log that may be growing.
-var errMustWait = errors.New("another instance may be writing to the bucket")
+// errMustWait is returned by lead instead of starting a timeline in a log that may be growing, or from a stale standby.
+var errMustWait = errors.New("this instance must not start a timeline yet")
 
 // lead appends segments as the active instance until an error occurs. It starts a new timeline when the
 // source's history no longer continues the stored one, but only after a segment of its own or after segment
@@ -105,6 +106,9 @@ func (e *Exporter) lead(ctx context.Context, writer, quiet uint64) error {
 			if at.header.Sequence == located && located != quiet && !at.displaces {
 				logger.WarnContext(ctx, problem+"; waiting until no instance writes to the bucket")
 				return errMustWait
+			}
+			if stale, err := e.staleStandby(ctx, max(at.header.LastRevision, at.snapshot.Revision)); stale || err != nil {
+				return cmp.Or(err, errMustWait)
 			}
 			logger.WarnContext(ctx, "the backup cannot continue its timeline and starts another")
 		}

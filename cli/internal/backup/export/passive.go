@@ -21,19 +21,21 @@ type passive struct {
 	// that the empty segments of an idle clone do not pass for progress.
 	due int64
 	// dueAt is when due was read.
-	dueAt  time.Time
-	warned bool
+	dueAt time.Time
+	// stored is the last revision in the log or in its newest snapshot, whichever is higher.
+	stored              int64
+	warned, warnedStale bool
 }
 
-// awaitTakeover returns the last segment once the log has not grown for the takeover timeout. A fenced source
-// never takes over, because the bucket may have passed to the cluster that has replaced it. It returns 0 without
-// waiting any longer if the log is being written by the backup of the source's standby.
+// awaitTakeover returns the last segment once the log has not grown for the takeover timeout, and the source is fit
+// to take over. It returns 0 without waiting any longer if the log is being written by the backup of the source's
+// standby.
 func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 	const checksPerTimeout = 10
 	e.Metrics.active.Set(0)
 	e.Metrics.setProblem(nil) // the active instance checks the bucket
 	s := &passive{Exporter: e}
-	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout || e.sourceFenced(ctx, checkTimeout); {
+	for changed := time.Now(); time.Since(changed) < e.TakeoverTimeout || s.sourceUnfit(ctx); {
 		if err := clock.Pause(ctx, e.TakeoverTimeout/checksPerTimeout); err != nil {
 			return 0, err
 		}
@@ -53,6 +55,20 @@ func (e *Exporter) awaitTakeover(ctx context.Context) (last uint64, _ error) {
 	return last, nil
 }
 
+// sourceUnfit reports whether the source is known to be a stale standby, or to be fenced, in which case the bucket
+// may have passed to the cluster that has replaced it.
+func (s *passive) sourceUnfit(ctx context.Context) bool {
+	limited, cancel := context.WithTimeout(ctx, s.Source.Client.Wait(checkTimeout))
+	defer cancel()
+	stale, _ := s.staleStandby(limited, s.stored) // lead asks again, and reports the error
+	if stale && !s.warnedStale {
+		s.Logger.WarnContext(ctx, "no instance writes to the bucket, but this cluster is a standby that is behind "+
+			"the backup; waiting until it has caught up or is promoted", "last_revision", s.stored)
+	}
+	s.warnedStale = stale
+	return stale || s.sourceFenced(ctx, checkTimeout)
+}
+
 // observe returns the number of the last segment, searching from segment number known on. If another instance
 // is backing up this source, its progress counts in the metrics.
 func (s *passive) observe(ctx context.Context, known uint64) (uint64, error) {
@@ -66,6 +82,7 @@ func (s *passive) observe(ctx context.Context, known uint64) (uint64, error) {
 		return last, err
 	}
 	header, _, err := s.Archive.Header(ctx, last)
+	s.stored = max(header.LastRevision, newest.Revision)
 	if err == nil {
 		err = s.readEnd(ctx, header)
 	}

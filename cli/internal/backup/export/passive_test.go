@@ -19,13 +19,22 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
 // fakeHead is cluster 1 at a revision.
 type fakeHead struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedMaintenanceServer
+	migrationv1.UnimplementedMigrationServer
 	revision atomic.Int64
+	imported *migrationv1.State
+}
+
+func (h *fakeHead) ImportStatus(
+	context.Context, *migrationv1.ImportStatusRequest,
+) (*migrationv1.ImportResponse, error) {
+	return &migrationv1.ImportResponse{State: h.imported}, nil
 }
 
 func (h *fakeHead) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
@@ -43,6 +52,7 @@ func newPassive(t *testing.T, head *fakeHead) *passive {
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, head)
 	pb.RegisterMaintenanceServer(server, head)
+	migrationv1.RegisterMigrationServer(server, head)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	logger := slog.New(slog.DiscardHandler)

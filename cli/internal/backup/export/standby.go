@@ -30,6 +30,17 @@ func (e *Exporter) writtenByStandby(ctx context.Context, sequence uint64) bool {
 	return err == nil && !fenced && e.hasHistory(ctx, end)
 }
 
+// staleStandby reports whether the source is an unpromoted standby, or the target of a migration, that lacks a
+// revision or a part of its first copy. Its timeline would hide newer data, which retention would then delete.
+func (e *Exporter) staleStandby(ctx context.Context, revision int64) (bool, error) {
+	imported, err := e.Source.Import(ctx)
+	if err != nil || !imported.Active() {
+		return false, err
+	}
+	head, err := e.Source.Head(ctx)
+	return err == nil && head.GetRevision() < max(revision, imported.FirstComplete), err
+}
+
 // skipStandbySegments moves to the end of the log, which the standby's backup has extended. It returns
 // archive.ErrTaken if the last segment is not from a standby of the cluster, as after a promotion.
 func (l *segmentLog) skipStandbySegments(ctx context.Context, cluster follow.Identity) error {

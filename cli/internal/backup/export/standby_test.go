@@ -8,7 +8,33 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
+
+func TestWhichSourceIsAStaleStandby(t *testing.T) {
+	const stored = 5
+	firstCopyAt := func(revision int64) *migrationv1.State {
+		return &migrationv1.State{Claim: &migrationv1.Claim{SnapshotRevision: revision}}
+	}
+	for _, c := range []struct {
+		name     string
+		imported *migrationv1.State
+		revision int64
+		stale    bool
+	}{
+		{"a restored primary", nil, stored - 1, false},
+		{"behind", firstCopyAt(2), stored - 1, true},
+		{"up to date", firstCopyAt(2), stored, false},
+		{"ahead, but in its first copy", firstCopyAt(stored + 2), stored + 1, true},
+		{"at the end of its first copy", firstCopyAt(stored + 2), stored + 2, false},
+	} {
+		head := &fakeHead{imported: c.imported}
+		head.revision.Store(c.revision)
+		stale, err := newPassive(t, head).staleStandby(t.Context(), stored)
+		require.NoError(t, err, c.name)
+		require.Equal(t, c.stale, stale, c.name)
+	}
+}
 
 // The primary's backup has read segment 1, and the standby's has stored two more during the download of a snapshot.
 func TestATimelineBeginsAfterTheStandbysLastSegment(t *testing.T) {

@@ -42,7 +42,8 @@ func (r *Replayer) choose(ctx context.Context, all []archive.Timeline, t Target)
 	for i, e := range ends {
 		choices[i] = e.String()
 	}
-	return archive.Timeline{}, fmt.Errorf("the cluster was restored or replaced, so %s differs between timelines; choose one with --timeline: %s",
+	return archive.Timeline{}, fmt.Errorf("the cluster was restored or replaced, or the bucket passed between a "+
+		"primary and its standby, so %s differs between timelines; choose one with --timeline: %s",
 		t, strings.Join(choices, "; "))
 }
 
