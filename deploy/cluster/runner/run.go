@@ -80,14 +80,15 @@ func (r *run) signal(s os.Signal) error {
 	return nil
 }
 
-// end sends SIGTERM and waits for the process to exit. It sends SIGKILL if timeout is closed
-// first.
-func (r *run) end(timeout <-chan struct{}) {
-	_ = r.signal(syscall.SIGTERM)
-	_ = r.signal(syscall.SIGCONT) // a stopped process must resume to handle SIGTERM
+// end returns once the process has exited. It sends SIGTERM unless ctx is done, and SIGKILL once it is.
+func (r *run) end(ctx context.Context) {
+	if ctx.Err() == nil {
+		_ = r.signal(syscall.SIGTERM)
+		_ = r.signal(syscall.SIGCONT) // a stopped process must resume to handle SIGTERM
+	}
 	select {
 	case <-r.done:
-	case <-timeout:
+	case <-ctx.Done():
 		_ = r.signal(syscall.SIGKILL)
 		<-r.done
 	}

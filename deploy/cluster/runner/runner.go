@@ -259,8 +259,8 @@ func (r *Runner) Processes() []Status {
 }
 
 // Stop stops all processes, last tier first. It sends SIGTERM, and then SIGKILL once Options.Grace
-// elapses or ctx is done. It waits for all processes to exit and returns an error that names those
-// it had to kill. Later calls wait for the first to finish and return nil.
+// elapses or ctx is done. If ctx is already done, it sends only SIGKILL. It waits for all processes to exit and
+// returns an error that names those it had to kill. Later calls wait for the first to finish and return nil.
 func (r *Runner) Stop(ctx context.Context) error {
 	r.mu.Lock()
 	first := !r.stopping
@@ -293,7 +293,7 @@ func (r *Runner) stopTier(ctx context.Context, tier []Process) error {
 		if life.running() {
 			lives[i] = life
 		}
-		wg.Go(func() { life.end(ctx.Done()) }) // also waits for a pending exit report
+		wg.Go(func() { life.end(ctx) }) // also waits for a pending exit report
 	}
 	wg.Wait()
 	var errs []error

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -97,6 +98,34 @@ func TestStopKillsWhatDoesNotEnd(t *testing.T) {
 	require.False(t, r.Processes()[0].Running)
 	_, err := r.StartAgain(bounded(t), "deaf")
 	require.ErrorIs(t, err, runner.ErrStopped)
+}
+
+// A graceful shutdown could create files in a directory that the caller is about to delete.
+func TestStopWithoutTimeOnlyKills(t *testing.T) {
+	child := &signalRecorder{}
+	layout := runner.Layout{Tiers: [][]runner.Process{{fakeProcess(t, "a", "serve "+addresses(t, 1)[0])}}}
+	r := runner.New(layout, runner.Options{Launcher: child})
+	require.NoError(t, r.Start(bounded(t)))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.ErrorContains(t, r.Stop(ctx), "was killed")
+	require.Equal(t, []os.Signal{syscall.SIGKILL}, child.signals)
+}
+
+// signalRecorder launches one child, and records the signals that it gets.
+type signalRecorder struct {
+	runner.Child
+	signals []os.Signal
+}
+
+func (s *signalRecorder) Launch(cmd *exec.Cmd) (_ runner.Child, err error) {
+	s.Child, err = runner.System{}.Launch(cmd)
+	return s, err
+}
+
+func (s *signalRecorder) Signal(signal os.Signal) error {
+	s.signals = append(s.signals, signal)
+	return s.Child.Signal(signal)
 }
 
 func TestStartThatFailsStopsTheRest(t *testing.T) {

@@ -66,7 +66,8 @@ type cluster struct {
 }
 
 // run starts the members, calls ready, and returns when ctx is done or an embedded member has stopped.
-// The data is about to be deleted, so members get no time to shut down. An embedded one ends with the process.
+// Members do not shut down gracefully, which could create files while the command's caller deletes TMPDIR. An
+// embedded one ends with the process.
 func (c *cluster) run(ctx context.Context, ready func() error) error {
 	if err := c.plan(ctx); err != nil {
 		return err
