@@ -141,6 +141,9 @@ func checkMemberFlags(flags []string) error {
 		switch {
 		case !strings.HasPrefix(flag, "-"):
 			return cmdline.BadInput("--member-flag takes one whole flag, as in --member-flag=--max-txn-ops=1024")
+		case slices.Contains([]string{"h", "help", "version"}, strings.TrimLeft(name, "-")):
+			return cmdline.BadInput("--member-flag cannot be %s, with which a member exits at once: "+
+				"holdfast --help lists the members' flags", name)
 		case ownFlag.MatchString(flag):
 			return cmdline.BadInput("--member-flag cannot set %s, because dev chooses the members' names, "+
 				"directories and addresses: use --port, --listen-all or TMPDIR", name)

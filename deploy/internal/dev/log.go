@@ -2,16 +2,19 @@ package dev
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 )
 
 // warningsMax limits the warnings that one run prints.
 const warningsMax = 50
+
+// recordStart matches the level and the message of a log line, as JSON or as the pairs of --log-format=console.
+var recordStart = regexp.MustCompile(`\blevel(?:=|":")(\w+).*?\bmsg(?:=|":)("(?:[^"\\]|\\.)*"|\S+)`)
 
 // warnings prints the members' warnings and errors, each message once. The guard cannot learn the command's
 // exit code, and its caller does not wait for the guard, so they are printed as they occur.
@@ -33,17 +36,20 @@ func (w *warnings) showAll(on bool) {
 
 // add takes one line of a member's log.
 func (w *warnings) add(member string, line []byte) {
-	var record struct{ Level, Msg string }
-	if json.Unmarshal(line, &record) != nil || record.Level == "info" || record.Level == "debug" ||
-		record.Level == "" || strings.HasPrefix(record.Msg, "--unsafe-no-fsync ") { // dev sets that itself
+	record := recordStart.FindSubmatch(line)
+	if record == nil {
+		return
+	}
+	level, message := string(record[1]), strings.TrimPrefix(string(record[2]), `"`)
+	if level == "info" || level == "debug" || strings.HasPrefix(message, "--unsafe-no-fsync ") { // dev sets that itself
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.all && !strings.HasPrefix(record.Msg, "--") || w.seen[record.Msg] || len(w.seen) == warningsMax {
+	if !w.all && !strings.HasPrefix(message, "--") || w.seen[message] || len(w.seen) == warningsMax {
 		return
 	}
-	w.seen[record.Msg] = true
+	w.seen[message] = true
 	fmt.Fprintf(w.out, "%s | %s\n", member, line)
 	if len(w.seen) == warningsMax {
 		fmt.Fprintln(w.out, "holdfast: further warnings are only in the members' logs")

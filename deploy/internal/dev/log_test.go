@@ -2,13 +2,36 @@ package dev
 
 import (
 	"fmt"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/logging"
 )
+
+func TestWarningsAreFoundInEachFormat(t *testing.T) {
+	for _, newLogger := range []func(io.Writer, slog.Level, string) *slog.Logger{logging.New, logging.NewConsole} {
+		var out strings.Builder
+		w := &warnings{out: &out, seen: map[string]bool{}}
+		logger := newLogger(&memberLog{name: "m1", warnings: w}, slog.LevelDebug, "")
+		logger.Warn("too early")
+		logger.Warn("--unsafe-no-fsync is set")
+		logger.Warn("--max-snapshots is ignored")
+		w.showAll(true)
+		logger.Info("a", "key", `level=warn msg=a "level":"warn","msg":"a"`)
+		for i := range 2 {
+			logger.Warn(`the "b" key`, "attempt", i)
+			logger.Warn(`the "c" key`, "attempt", i)
+			logger.Error("d", "attempt", i)
+		}
+		require.Regexp(t, `^m1 \| .*--max-snapshots.*\n.*"b.*\n.*"c.*\n.*error.*\n$`, out.String())
+	}
+}
 
 func TestEachWarningIsPrintedOnce(t *testing.T) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
