@@ -57,7 +57,7 @@ func (c *call) applyVariables() error {
 			if err := c.apply(flag, name, value); err != nil {
 				return err
 			}
-		case prefix == etcdctl && c.passesOn(): // etcdctl reports its own
+		case prefix == etcdctl && c.passesOn() && flagName != "password-file": // etcdctl reports its own
 		case name == "ETCDCTL_WRITE_OUT":
 			if flag != nil && !c.given(flagName) && c.get("HOLDFAST_WRITE_OUT") == "" && ignoresFormat(flag, value) {
 				c.warn("%s is %q, which this command ignores: use --write-out", name, value)

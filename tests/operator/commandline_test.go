@@ -181,6 +181,14 @@ func TestCtlReadsAPasswordFile(t *testing.T) {
 	s.fails("ctl get k --user root --password-file missing", "cannot read --password-file")
 	s.fails("ctl get k --password-file plain", "needs --user")
 	s.fails("ctl get k --user root --password secret --password-file plain", "excludes --password")
+	for _, line := range []string{"ctl --help", "ctl options"} {
+		stdout, stderr := s.run(0, line)
+		require.Equal(t, 1, strings.Count(stdout+stderr, "--password-file"), line)
+	}
+	misnamed := s
+	misnamed.env = append([]string{"ETCDCTL_PASSWORD_FILE=plain"}, s.env...)
+	_, warning := misnamed.run(0, "ctl get k --user root:secret")
+	require.Contains(t, warning, "the variable of --password-file is HOLDFAST_PASSWORD_FILE")
 
 	s.env = append(s.env, "ETCDCTL_USER=root", "ETCDCTL_PASSWORD=old", "HOLDFAST_PASSWORD_FILE=plain")
 	stdout, stderr := s.run(0, "ctl lock l -- /usr/bin/env PASSED=--password-file")

@@ -46,6 +46,7 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env)); err != nil {
 		return err
 	}
+	listPasswordFile()
 	src, err := usePasswordFile(ctx, src)
 	if err != nil {
 		return err

@@ -53,6 +53,14 @@ func usePasswordFile(ctx context.Context, src config.Source) (config.Source, err
 	return src, os.Unsetenv("ETCDCTL_PASSWORD")
 }
 
+// listPasswordFile adds --password-file to etcdctl's help. Cobra counts the flags of pflag.CommandLine among the
+// global ones of every root command.
+func listPasswordFile() {
+	f := newLenientFlags()
+	declareGlobal(f)
+	pflag.CommandLine.AddFlag(f.Lookup("password-file"))
+}
+
 // cutPasswordFile returns the last value of --password-file, and the other arguments.
 func cutPasswordFile(args []string) (file string, rest []string) {
 	for i := 0; i < len(args); i++ {
