@@ -141,7 +141,8 @@ func TestLibraries(t *testing.T) {
 				Because: "the consensus node alone is durable; backup and migration work on snapshot files, and tests damage what it stored",
 			})
 			only([]string{
-				"tests", "deploy/embed/embedtest", "cli/internal/ctl", "proxy/internal/edge/locks", "consensus-node/internal/peers/initialcluster",
+				"tests", "deploy/embed/embedtest", "cli/internal/ctl", "proxy/internal/edge/locks",
+				"consensus-node/internal/peers/initialcluster",
 			}, deptest.Rule{
 				Import: "go.etcd.io/etcd/client/v3", TestsMay: true,
 				Because: "a service is not a client of etcd's API, except to run clientv3's recipes for Lock and Election and to register with a discovery service",

@@ -84,7 +84,8 @@ func startTimeline(t *testing.T, c *framework.Cluster, bucket string) {
 func TestForcedReleasedClusterContinuesItsBackup(t *testing.T) {
 	t.Parallel()
 	first := framework.Releases()[0]
-	eachOf(t, append(releasesWithAncestors(), first, lastWithoutAncestors()), func(t *testing.T, release framework.Release) {
+	releases := append(releasesWithAncestors(), first, lastWithoutAncestors())
+	eachOf(t, releases, func(t *testing.T, release framework.Release) {
 		c, bucket := framework.Standalone(t, framework.Options{Build: release.Program}), t.TempDir()
 		write := func() int64 {
 			put, err := c.Client(t).Put(bounded(t), "key", "value")
