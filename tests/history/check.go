@@ -12,7 +12,7 @@ func Check(r *Record, within time.Duration) (*Joined, []Violation) {
 	for _, list := range [][]Violation{
 		more, CheckReads(ops, j), CheckOrder(resolved), CheckFuture(ops, resolved), CheckWatches(r, j),
 		CheckLeases(leases, resolved, j), CheckHashes(r.Hashes()), CheckLinearizable(resolved, within),
-		CheckShown(ops, r.Watches()),
+		checkShown(ops, r.Watches()),
 	} {
 		violations = append(violations, list...)
 	}

@@ -19,7 +19,7 @@
 //   - Revision order respects real time (CheckOrder), and the history is linearizable against a
 //     model of the key space (CheckLinearizable).
 //   - No linearizable operation lacks a revision that any client had been shown, even by an event or
-//     a serializable read (CheckShown).
+//     a serializable read (checkShown).
 //   - Each watch is ordered, unique, reliable, atomic and bookmarkable, and has correct previous
 //     values (CheckWatches).
 //   - No lease expires less than its TTL after the last acknowledged keepalive was sent

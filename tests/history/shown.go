@@ -15,10 +15,10 @@ type sighting struct {
 	by       string
 }
 
-// CheckShown reports linearizable operations that lack a revision that any client had been shown before their call:
+// checkShown reports linearizable operations that lack a revision that any client had been shown before their call:
 // in an event, a progress notification or any response, even that of a serializable read. A follower can show a write
 // before the leader has acknowledged it.
-func CheckShown(ops []Op, watches []*Watch) []Violation {
+func checkShown(ops []Op, watches []*Watch) []Violation {
 	f := &findings{check: "shown"}
 	shown := firstSightings(ops, watches)
 	for i := range ops {

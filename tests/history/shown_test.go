@@ -27,7 +27,7 @@ func TestAReadMustCoverWhatAnyClientWasShown(t *testing.T) {
 	} {
 		w := &Watch{}
 		w.Add(shown.delivery)
-		check := func(op Op) []Violation { return CheckShown(append([]Op{op}, shown.ops...), []*Watch{w}) }
+		check := func(op Op) []Violation { return checkShown(append([]Op{op}, shown.ops...), []*Watch{w}) }
 		require.Len(t, check(read(21, 30, 4, false)), 1, name)
 		require.Empty(t, check(read(21, 30, 5, false)), name)
 		require.Empty(t, check(read(19, 30, 4, false)), "%s: a concurrent read", name)
