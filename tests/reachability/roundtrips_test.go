@@ -221,10 +221,11 @@ func TestResumingWatchesCostsNoRoundTripEach(t *testing.T) {
 	})
 }
 
-// The proxy at the follower's site learns of the revocation after it has answered the request.
+// The proxy at the follower's site learns of the revocation after it has answered the request. An early
+// commit would let it know in time.
 func TestAResumedWatchGetsNoEventAfterARevocation(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
-		s := startSites(t, start, 50*time.Millisecond)
+		s := startSites(t, start, 50*time.Millisecond, "--early-commit=false")
 		admin, ctx := s.client(0), bounded(t)
 		read := clientv3.PermissionType(clientv3.PermRead)
 		must := func(_ any, err error) { require.NoError(t, err) }
@@ -284,9 +285,9 @@ func TestTheHeaderOfAResumedWatchHasTheProxysWrites(t *testing.T) {
 			require.Equal(t, put.Header.ClusterId, created.Header.ClusterId)
 		}
 		if s.Name != "split" { // as in etcd, a member also reports the writes that it has applied for others
-			put, err := s.client(1).Put(ctx, "k", "")
+			put, err := s.client(0).Put(ctx, "k", "") // the follower applies it before the leader answers
 			require.NoError(t, err)
-			created := <-s.client(0).Watch(ctx, "other", clientv3.WithRev(1), clientv3.WithCreatedNotify())
+			created := <-s.client(1).Watch(ctx, "other", clientv3.WithRev(1), clientv3.WithCreatedNotify())
 			require.Equal(t, put.Header.Revision, created.Header.Revision)
 		}
 	})

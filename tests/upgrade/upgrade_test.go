@@ -61,7 +61,7 @@ func flagsStillParse(t *testing.T, release framework.Release) {
 	values := map[string]string{
 		"": "true", "string": "x", "file": "", "urls": "http://127.0.0.1:1", "duration": "1s", "float": "0.5",
 		"int": "1", "uint": "1", "uint8": "1", "uint32": "1", "priority": "1", "name,...": "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
-		"name=true|false,...": "InitialCorruptCheck=true",
+		"name=true|false,...": "InitialCorruptCheck=true", "limit": "1",
 	}
 	for _, program := range []string{"holdfast", "consensus-node", "proxy", "watch-hub", "lease-service"} {
 		help, err := run(t, release.Program(t, program), "--help")
