@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -44,6 +45,7 @@ func TestUndoLastFinishesAfterInterruptions(t *testing.T) {
 			require.NoError(t, undo.Signal(syscall.SIGINT))
 			require.Equal(t, failed, undo.ExitCode(t))
 		}
+		time.Sleep(time.Second) // simulated; a transaction that was on its way could otherwise follow the put
 		s.put("/other", "kept")
 		want["/other"] = "kept"
 		require.Contains(t, s.run(failed, "undo", "last", "--yes"), fmt.Sprintf("with revision %d to finish", deleted))
