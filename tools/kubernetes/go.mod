@@ -306,3 +306,6 @@ tool (
 	k8s.io/kubernetes/test/images/agnhost
 	k8s.io/sample-apiserver
 )
+
+// With this, the API server's storage tests run a program instead of an embedded etcd. No other package here imports it.
+replace go.etcd.io/etcd/server/v3 => ./etcd-server
