@@ -114,7 +114,7 @@ func TestAWipedFirstMemberStopsAlthoughItHasTakenWrites(t *testing.T) {
 	})
 }
 
-// The steps are those of docs/recovery.md. The file is the only change that 0.8 makes when it stops a member.
+// The steps are those of CHANGELOG.md. The file is the only change that 0.8 makes when it stops a member.
 func TestAMemberThatWasStoppedByMistakeStartsAgain(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c, survivor, removed := shrunkToFirst(t)
