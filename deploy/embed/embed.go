@@ -5,6 +5,8 @@
 // logger, OpenTelemetry globals and Prometheus registry alone, and does not notify systemd. Several
 // members can run in one process. HOLDFAST_ and ETCD_ variables are ignored; OTEL_ variables apply.
 //
+// Start runs two garbage collections, to release the memory that loading the data has used.
+//
 // Importing this package also imports net/http/pprof, which adds handlers to http.DefaultServeMux.
 // Do not serve that mux to untrusted clients.
 package embed
