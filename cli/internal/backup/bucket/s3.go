@@ -253,6 +253,20 @@ func (s *s3) List(ctx context.Context, dir, after string) iter.Seq2[Object, erro
 }
 
 func (s *s3) Delete(ctx context.Context, names ...string) error {
+	if err := s.deleteBatch(ctx, names); !errors.Is(err, errDenied) {
+		return err
+	}
+	// Ceph 16 denies every batch if s3:DeleteObject is limited to a prefix, but allows single deletions.
+	for _, name := range names {
+		err := s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+		if err = translate("s3:DeleteObject", name, err); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *s3) deleteBatch(ctx context.Context, names []string) error {
 	objects := func(yield func(minio.ObjectInfo) bool) {
 		for _, name := range names {
 			if !yield(minio.ObjectInfo{Key: s.prefix + name}) {

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -98,4 +99,31 @@ func TestANumberedBucketOfATenantCanBeNamed(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.Equal(t, "s3.test", requests[0].URL.Host)
 	require.Equal(t, "/tenant:2024/a/segments/1", requests[0].URL.Path)
+}
+
+// Ceph 16 denies a request for several objects as a whole if s3:DeleteObject is limited to a prefix.
+func TestADeniedBatchIsDeletedOneByOne(t *testing.T) {
+	requests := make(chan string, 10)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests <- r.Method + " " + r.URL.Path
+		if r.Method == http.MethodDelete && strings.HasPrefix(r.URL.Path, "/backups/allowed/") {
+			w.WriteHeader(http.StatusNoContent)
+		} else {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	env := map[string]string{"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+	b, err := Open("s3://backups?region=test&endpoint="+server.URL, func(name string) string { return env[name] })
+	require.NoError(t, err)
+
+	require.NoError(t, b.Delete(t.Context(), "allowed/1", "allowed/2"))
+	require.ErrorContains(t, b.Delete(t.Context(), "other/1", "other/2"), "other/1: s3:DeleteObject was denied")
+	for _, want := range []string{
+		"POST /backups/", "DELETE /backups/allowed/1", "DELETE /backups/allowed/2",
+		"POST /backups/", "DELETE /backups/other/1",
+	} {
+		require.Equal(t, want, <-requests)
+	}
+	require.Empty(t, requests, "the first denial ends the call")
 }
