@@ -604,6 +604,12 @@ test-drop-in: bin/released-99730ecd
 test-clients: build bin/etcd bin/nats-server bin/haproxy
 	$(GO_TEST) -count=1 -v -vet=off -timeout 10m ./tests/clients -clients
 
+## test-s3: Test backup, retention, takeover and restore on Ceph's S3 gateway; needs Docker, root and debootstrap
+.PHONY: test-s3
+test-s3: bin/holdfast
+	@deploy/images/debian.sh ceph ceph-mon ceph-osd radosgw
+	TESTS_BIN='$(CURDIR)/bin' go test -count=1 -v -vet=off -timeout 15m -tags ceph ./tests/backup -run TestCeph -ceph holdfast-offline/ceph
+
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed
 patroni-installed:

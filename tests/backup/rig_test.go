@@ -43,6 +43,7 @@ const (
 	timeout   = 90 * time.Second
 	poll      = 20 * time.Millisecond
 	accessKey = "test-access-key"
+	secretKey = "test-secret"
 )
 
 var bounded = testctx.Factory(timeout)
@@ -62,7 +63,8 @@ func command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(ctx, framework.Program(t, "holdfast"), append([]string{"backup"}, args...)...)
 	cmd.Env = []string{
-		"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=test-secret", "AWS_EC2_METADATA_DISABLED=true", "TMPDIR=" + t.TempDir(),
+		"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey, "AWS_EC2_METADATA_DISABLED=true",
+		"TMPDIR=" + t.TempDir(),
 	}
 	return cmd
 }

@@ -81,34 +81,40 @@ func TestTwoInstancesOnOneBucket(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, bucket := framework.Standalone(t, framework.Options{}), newBucket(t)
-			client := c.Client(t)
-			pair := []*instance{startBackup(t, c, bucket, "--takeover-timeout=1s"), startBackup(t, c, bucket, "--takeover-timeout=1s")}
-			var active, passive *instance
-			settle := func() bool {
-				put(t, client, "k", time.Now().String())
-				pair[0], pair[1] = pair[1], pair[0]
-				active, passive = pair[0], pair[1]
-				return active.metric("active") == 1 && passive.metric("active") == 0 &&
-					strings.Contains(passive.Output(), "standing by")
-			}
-			pair[0].await(t, "one stood by", settle)
-			passive.catchUp(t)
-			require.NoError(t, active.Signal(syscall.SIGSTOP))
-			put(t, client, "k", "while paused")
-			passive.await(t, "it took over", func() bool { return passive.metric("active") == 1 })
-			passive.catchUp(t)
-			require.NoError(t, active.Signal(syscall.SIGCONT))
-			pair[0].await(t, "one stood by again", settle)
-			active.Kill()
-			put(t, client, "k", "after the kill")
-			passive.stop(t)
-			ranges := list(t, bucket)
-			require.Len(t, ranges, 1)
-			require.Equal(t, liveState(t, client).Revision, ranges[0].Last)
-			succeeds(t, "verify", "--from", bucket, endpoints(c))
+			checkTakeover(t, newBucket(t))
 		})
 	}
+}
+
+// checkTakeover pauses and then kills the active one of two instances.
+func checkTakeover(t *testing.T, bucket string) {
+	c := framework.Standalone(t, framework.Options{})
+	client := c.Client(t)
+	const quickly = "--takeover-timeout=1s"
+	pair := []*instance{startBackup(t, c, bucket, quickly), startBackup(t, c, bucket, quickly)}
+	var active, passive *instance
+	settle := func() bool {
+		put(t, client, "k", time.Now().String())
+		pair[0], pair[1] = pair[1], pair[0]
+		active, passive = pair[0], pair[1]
+		return active.metric("active") == 1 && passive.metric("active") == 0 &&
+			strings.Contains(passive.Output(), "standing by")
+	}
+	pair[0].await(t, "one stood by", settle)
+	passive.catchUp(t)
+	require.NoError(t, active.Signal(syscall.SIGSTOP))
+	put(t, client, "k", "while paused")
+	passive.await(t, "it took over", func() bool { return passive.metric("active") == 1 })
+	passive.catchUp(t)
+	require.NoError(t, active.Signal(syscall.SIGCONT))
+	pair[0].await(t, "one stood by again", settle)
+	active.Kill()
+	put(t, client, "k", "after the kill")
+	passive.stop(t)
+	ranges := list(t, bucket)
+	require.Len(t, ranges, 1)
+	require.Equal(t, liveState(t, client).Revision, ranges[0].Last)
+	succeeds(t, "verify", "--from", bucket, endpoints(c))
 }
 
 func TestAnotherClusterWaitsForTheBucket(t *testing.T) {
