@@ -5,7 +5,7 @@ run:
   # Lint test files too.
   tests: true
   # With the tags of the tests, the linters reuse their compiled packages.
-  build-tags: [browser, ceph, dockerfile, simulation, invariants]
+  build-tags: [browser, ceph, dockerfile, systemd, simulation, invariants]
 
 linters:
   default: none

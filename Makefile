@@ -610,6 +610,15 @@ test-s3: bin/holdfast
 	@deploy/images/debian.sh ceph ceph-mon ceph-osd radosgw
 	TESTS_BIN='$(CURDIR)/bin' go test -count=1 -v -vet=off -timeout 15m -tags ceph ./tests/backup -run TestCeph -ceph holdfast-offline/ceph
 
+## test-systemd: Install, restart and upgrade the packages under systemd, and replace Debian's etcd; needs Docker, root and debootstrap
+.PHONY: test-systemd
+test-systemd: bin/released-bde1a334.deb
+	@$(MAKE) --no-print-directory dist VERSION= PLATFORMS="linux/$$(go env GOARCH)"
+	@deploy/images/debian.sh systemd systemd dbus etcd-server etcd-client
+	go test -count=1 -v -vet=off -timeout 30m -tags systemd ./tests/systemd -image holdfast-offline/systemd -earlier '$(CURDIR)/$<'
+bin/released-bde1a334.deb: bin/source-bde1a334
+	@tools/cached.sh $@ "$$(git hash-object tools/released-deb.sh)" tools/released-deb.sh $<
+
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed
 patroni-installed:

@@ -74,7 +74,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-compose, test-balancers, test-compose-update, test-dockerfile, test-s3]
+        target: [test-compose, test-balancers, test-compose-update, test-dockerfile, test-s3, test-systemd]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     env:
