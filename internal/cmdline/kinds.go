@@ -11,6 +11,8 @@ const (
 	Harmless Kind = "cmdline-harmless"
 	// OneOfTwoClusters names the endpoints of one cluster, in a command that has two.
 	OneOfTwoClusters Kind = "cmdline-one-of-two"
+	// LocalPath names a file or directory, so a value that looks like a URL is refused.
+	LocalPath Kind = "cmdline-local-path"
 
 	ownFormat Kind = "cmdline-own-format"
 	needs     Kind = "cmdline-needs"

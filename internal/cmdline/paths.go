@@ -27,7 +27,7 @@ func LooksLikeURL(path string) bool {
 // checkPaths returns an error if the command would create a file or directory whose path looks like a URL.
 func (c *call) checkPaths() error {
 	for _, w := range c.words {
-		if w.flag == nil || w.flag.Name != "output" && !strings.HasSuffix(w.flag.Name, "-dir") {
+		if w.flag == nil || LocalPath.of(w.flag) == nil {
 			continue
 		}
 		if _, err := os.Stat(w.value); err != nil && LooksLikeURL(w.value) {

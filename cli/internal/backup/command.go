@@ -52,7 +52,10 @@ func DeclareLocation(f *pflag.FlagSet, flag string) *Location {
 }
 
 func declareTempDir(f *pflag.FlagSet) *string {
-	return f.String("temp-dir", "", "Existing `directory` for temporary copies of the database. Defaults to TMPDIR or /tmp.")
+	dir := f.String("temp-dir", "",
+		"Existing `directory` for temporary copies of the database. Defaults to TMPDIR or /tmp.")
+	cmdline.Mark(f, cmdline.LocalPath, "temp-dir")
+	return dir
 }
 
 // checkDirectory returns an error for a directory that was probably meant as a URL. Earlier releases wrote to
@@ -97,6 +100,7 @@ func (l *Location) Replayer(c subcommand.Console) (*replay.Replayer, error) {
 
 func declareKeygen(f *pflag.FlagSet) subcommand.Action {
 	output := f.String("output", "", "New key `file`. Keep a copy outside the cluster: without it the backup cannot be read.")
+	cmdline.Mark(f, cmdline.LocalPath, "output")
 	return func(context.Context, subcommand.Console) error {
 		if *output == "" {
 			return cmdline.BadInput("--output is required")

@@ -47,6 +47,7 @@ func declareRestore(f *pflag.FlagSet) subcommand.Action {
 	f.DurationVar(&r.timeout, "command-timeout", 0,
 		"With --prefix, time to wait for each response of the cluster, including retries; 0 means no limit.")
 	cmdline.Mark(f, cmdline.Harmless, "compact", "dry-run")
+	cmdline.Mark(f, cmdline.LocalPath, "output")
 	return r.run
 }
 

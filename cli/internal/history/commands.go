@@ -73,6 +73,7 @@ func declareOptions(f *pflag.FlagSet, sinceUsage string) *options {
 	f.StringVar(&o.since, "since", "", sinceUsage)
 	f.Uint32Var(&o.timeline, "timeline", 0, "With --from, the timeline to read, as numbered by backup list.")
 	f.StringVar(&o.tempDir, "temp-dir", "", "Existing `directory` for temporary files. Defaults to TMPDIR or /tmp.")
+	cmdline.Mark(f, cmdline.LocalPath, "temp-dir")
 	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout, "Time to wait for each response of the cluster, including retries.")
 	return o
 }

@@ -92,6 +92,7 @@ func declareFormat(f *pflag.FlagSet, o *options) {
 func declareTempDir(f *pflag.FlagSet, o *options) {
 	f.StringVar(&o.tempDir, "temp-dir", "",
 		"Directory for snapshots of the source, each as large as its database. Defaults to the system's.")
+	cmdline.Mark(f, cmdline.LocalPath, "temp-dir")
 }
 
 func declareCopying(f *pflag.FlagSet, o *options) {

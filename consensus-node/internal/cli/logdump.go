@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -37,6 +38,7 @@ func DumpLog(src config.Source, stdout io.Writer) error { return runDump("log du
 func declareDataDir(f *pflag.FlagSet, dir *datadir.Dir) {
 	f.StringVar(&dir.Path, "data-dir", "", "Data directory of a stopped node.")
 	f.StringVar(&dir.WALDir, "wal-dir", "", "Directory of the node's Raft log, if it was started with --wal-dir.")
+	cmdline.Mark(f, cmdline.LocalPath, "data-dir", "wal-dir")
 }
 
 // runDump is DumpLog with the command name to show in the help text.
@@ -44,14 +46,10 @@ func runDump(name string, src config.Source, stdout io.Writer) error {
 	set := config.NewSet(name)
 	var dir datadir.Dir
 	set.Group("Log", func(f *pflag.FlagSet) { declareDataDir(f, &dir) })
-	src.Env = nil // a Set would read the member's variables; package cmdline applies the command's
-	outcome, err := set.Parse(src)
-	switch {
-	case err != nil:
+	if ok, err := parseAsServer(set, src, stdout); !ok {
 		return err
-	case outcome.Help:
-		return set.WriteHelp(stdout)
-	case dir.Path == "" && dir.WALDir == "":
+	}
+	if dir.Path == "" && dir.WALDir == "" {
 		return failure.New(failure.Config, "--data-dir is empty: set it to the data directory of a stopped node")
 	}
 	return dumpLog(dir, stdout)

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcddir"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/logging"
@@ -27,6 +28,7 @@ func (m *migrateFlags) declare(f *pflag.FlagSet) {
 	f.StringVar(&m.To, "data-dir", "", "Path to the data directory to create.")
 	f.StringVar(&m.ToWAL, "wal-dir", "", "Directory in which to create the Raft log (default \"${data-dir}/member/log\").")
 	f.BoolVar(&m.DiscardV2Keys, "discard-v2-keys", false, "Convert even if etcd 3.4 or 3.5 has keys of its v2 API, which are not copied.")
+	cmdline.Mark(f, cmdline.LocalPath, "from-wal-dir", "data-dir", "wal-dir")
 }
 
 // migrateDataDir runs "migrate data-dir". name is the command's name in the help text.
@@ -34,14 +36,10 @@ func migrateDataDir(ctx context.Context, name string, src config.Source, stdout,
 	set := config.NewSet(name)
 	var m migrateFlags
 	set.Group("Migration", m.declare)
-	src.Env = nil // a Set would read the member's variables; package cmdline applies the command's
-	outcome, err := set.Parse(src)
-	switch {
-	case err != nil:
+	if ok, err := parseAsServer(set, src, stdout); !ok {
 		return err
-	case outcome.Help:
-		return set.WriteHelp(stdout)
-	case m.From == "":
+	}
+	if m.From == "" {
 		return failure.New(failure.Config, "--from is empty: set it to the data directory of a stopped etcd member")
 	}
 	log := logging.New(stderr, slog.LevelInfo, "")

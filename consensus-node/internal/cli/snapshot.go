@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -22,9 +21,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // Snapshot runs "export", or "restore" or "status" with etcdutl's arguments and flags. It reads no
@@ -34,33 +35,30 @@ func Snapshot(ctx context.Context, program string, args []string, stdout, stderr
 	if len(args) > 0 {
 		command = args[0]
 	}
-	switch command {
-	case "restore":
-		return restoreSnapshot(ctx, program, args[1:], stdout, stderr)
-	case "export":
-		return exportSnapshot(ctx, program, args[1:], stdout, stderr)
-	case "status":
-		return snapshotStatus(program, args[1:], stdout)
+	for _, c := range snapshotCommands(program) {
+		if c.Use == command+" FILE" {
+			return c.Run(ctx, config.Source{Args: args[1:]}, stdout, stderr)
+		}
 	}
 	return failure.New(failure.Config, fmt.Sprintf("unknown snapshot command %q: use \"restore\", \"status\" or \"export\"", command))
 }
 
-// parseFile parses the flags of a command that takes one file. For --help it prints the usage and
-// returns an empty name.
-func parseFile(flags *pflag.FlagSet, usage string, args []string, stdout io.Writer) (file string, err error) {
-	flags.SetOutput(io.Discard)
-	flags.Usage = func() {}
-	err = flags.Parse(args)
-	switch {
-	case errors.Is(err, pflag.ErrHelp):
-		_, err := fmt.Fprintf(stdout, "Usage: %s\n\n%s", usage, flags.FlagUsages())
-		return "", err
-	case err != nil:
-		return "", failure.New(failure.Config, fmt.Sprintf("%s (see --help)", err))
-	case flags.NArg() != 1:
-		return "", failure.New(failure.Config, fmt.Sprintf("%s requires exactly one argument, the snapshot file (see --help)", flags.Name()))
+// snapshotCommands returns the commands that take one snapshot file.
+func snapshotCommands(program string) []process.Command {
+	command := func(name, flags, summary string, declare func(*pflag.FlagSet) cmdline.Action) process.Command {
+		path := "snapshot " + name
+		return cmdline.Spec{
+			Program: program, Path: path, Argument: "FILE", Required: "the snapshot file",
+			Usage: path + " FILE " + flags, Summary: summary,
+		}.Command(declare)
 	}
-	return flags.Arg(0), nil
+	return []process.Command{
+		command("restore", "--data-dir DIR [flags]",
+			"Create a member's data directory from a snapshot of Holdfast or etcd.", declareRestore),
+		command("status", "[flags]", "Print the hash, revision, key count and size of a snapshot.", declareStatus),
+		command("export", "--output FILE",
+			"Write an uncompressed copy of a snapshot, which etcd and earlier releases can restore.", declareExport),
+	}
 }
 
 // restoreFlags are the flags of snapshot restore.
@@ -72,8 +70,8 @@ type restoreFlags struct {
 	quotaBytes                            int64
 }
 
-func (r *restoreFlags) declare(f *pflag.FlagSet) {
-	r.peers = config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)
+func declareRestore(f *pflag.FlagSet) cmdline.Action {
+	r := &restoreFlags{peers: config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)}
 	f.StringVar(&r.name, "name", bootstrap.DefaultName, "Human-readable name of this member.")
 	f.StringVar(&r.dataDir, "data-dir", "", "Path to the data directory to create (default \"${name}.holdfast\").")
 	f.StringVar(&r.walDir, "wal-dir", "", "Directory in which to create the Raft log (default \"${data-dir}/member/log\").")
@@ -85,6 +83,8 @@ func (r *restoreFlags) declare(f *pflag.FlagSet) {
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "Mark all revisions up to the bumped one as compacted; required with --bump-revision.")
 	f.Int64Var(&r.quotaBytes, "quota-backend-bytes", 0, "Quota of the new cluster. The restore is refused if the database would exceed it (0: not checked).")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
+	cmdline.Mark(f, cmdline.LocalPath, "data-dir", "wal-dir")
+	return func(ctx context.Context, _ []string, _, stderr io.Writer) error { return r.run(ctx, f.Arg(0), stderr) }
 }
 
 func declareSkipHash(f *pflag.FlagSet, skip *bool) {
@@ -125,13 +125,7 @@ func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, err
 	}, nil
 }
 
-func restoreSnapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
-	flags, r := pflag.NewFlagSet("snapshot restore", pflag.ContinueOnError), restoreFlags{}
-	r.declare(flags)
-	file, err := parseFile(flags, program+" snapshot restore FILE --data-dir DIR [flags]", args, stdout)
-	if err != nil || file == "" {
-		return err
-	}
+func (r *restoreFlags) run(ctx context.Context, file string, stderr io.Writer) error {
 	plan, err := r.plan(ctx, file)
 	if err != nil {
 		return err
@@ -172,17 +166,15 @@ func logLost(logger *slog.Logger, lost []store.LostValue) {
 	}
 }
 
-func declareFormat(f *pflag.FlagSet, format *string) {
-	f.StringVarP(format, "write-out", "w", "simple", "Output format: simple, json, fields or table.")
+func declareStatus(f *pflag.FlagSet) cmdline.Action {
+	format := f.StringP("write-out", "w", "simple", "Output format: simple, json, fields or table.")
+	cmdline.IgnoresEtcdctlFormat(f) // as etcdutl does
+	return func(_ context.Context, _ []string, stdout, _ io.Writer) error {
+		return snapshotStatus(f.Arg(0), *format, stdout)
+	}
 }
 
-func snapshotStatus(program string, args []string, stdout io.Writer) error {
-	flags, format := pflag.NewFlagSet("snapshot status", pflag.ContinueOnError), ""
-	declareFormat(flags, &format)
-	file, err := parseFile(flags, program+" snapshot status FILE [flags]", args, stdout)
-	if err != nil || file == "" {
-		return err
-	}
+func snapshotStatus(file, format string, stdout io.Writer) error {
 	write, ok := map[string]func(io.Writer, restore.Status) error{
 		"simple": writeSimple, "json": writeJSON, "fields": writeFields, "table": writeTable,
 	}[format]

@@ -242,6 +242,17 @@ func TestNoFlagIsTakenForAValue(t *testing.T) {
 	})
 }
 
+func TestNoURLIsTakenForAPath(t *testing.T) {
+	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
+		flags.VisitAll(func(flag *pflag.Flag) {
+			if flag.Name == "output" || strings.HasSuffix(flag.Name, "-dir") {
+				o := try(t, nil, append(slices.Clone(path), "--"+flag.Name+"=s3://bucket/x")...)
+				require.ErrorContains(t, o.err, "--"+flag.Name+" looks like a URL", "mark it as a cmdline.LocalPath")
+			}
+		})
+	})
+}
+
 func TestEachCommandTakesEtcdctlsFlagsBeforeItsName(t *testing.T) {
 	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
 		for _, line := range []string{
