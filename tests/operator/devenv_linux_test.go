@@ -41,7 +41,7 @@ func requireOutput(t *testing.T, cmd *exec.Cmd, want string) {
 
 func TestDevRunsACommandAsEnvDoes(t *testing.T) {
 	t.Parallel()
-	// status prints how its child has ended, which a shell's $? does not tell from an exit code.
+	// status prints how its child has ended, which a shell's $? cannot distinguish from an exit code.
 	const status = `status() { perl -e 'system @ARGV; printf "signal %d code %d\n", $? & 127, $? >> 8' "$@"; }; `
 	for name, test := range map[string]struct{ script, want string }{
 		"death by a signal": {
