@@ -95,7 +95,7 @@ func (m *model) store(b dbformat.Batch) {
 // compact does all that compactions have left to do.
 func (m *model) compact() {
 	for m.machine.Compacting() {
-		batch, _ := m.machine.CompactStep(1000)
+		batch, _ := m.machine.CompactStep(1000, 1000)
 		m.store(batch)
 	}
 }

@@ -89,7 +89,7 @@ func (n *Node) compactStep() error {
 	} else if n.machine.Compacting() {
 		n.waits, n.written, n.behind = 0, 0, max(0, n.behind-n.cfg.CompactBatch)
 		before := n.machine.Compacted()
-		batch, done := n.machine.SmallCompactStep(n.cfg.CompactBatch, gapsMax)
+		batch, done := n.machine.CompactStep(n.cfg.CompactBatch, gapsMax)
 		if err := n.cfg.Store.Apply(batch); err != nil {
 			return err
 		}

@@ -67,7 +67,7 @@ func TestPreviousValuesOutliveTheirCompaction(t *testing.T) {
 
 	for done := false; !done; {
 		var drop []mvcc.Drop
-		drop, done = state.CompactStep(1)
+		drop, done = state.CompactStep(1, 1)
 		require.NoError(t, database.Apply(store.Batch{Index: index, Term: 1, Drop: drop}))
 	}
 	require.Nil(t, at("changed", 2))

@@ -40,18 +40,14 @@ func (m *Machine) Compacted() int64 { return m.finished }
 // CompactStep removes up to limit revisions that compaction has made unreadable. The Batch has the
 // index and term of the last applied entry, and done reports whether no work remains. The Batch
 // that drops the last obsolete revision of a compaction also records that compaction as finished.
+// For gapsMax, see mvcc.State.CompactStep.
 //
 // Views taken before the call can still read the revisions that the Batch drops, so they must be used with a
 // database snapshot from before the Batch.
-func (m *Machine) CompactStep(limit int) (b dbformat.Batch, done bool) {
-	return m.SmallCompactStep(limit, limit)
-}
-
-// SmallCompactStep is CompactStep with the further limit of mvcc.State.SmallCompactStep.
-func (m *Machine) SmallCompactStep(limit, gapsMax int) (b dbformat.Batch, done bool) {
+func (m *Machine) CompactStep(limit, gapsMax int) (b dbformat.Batch, done bool) {
 	m.view = nil
 	b.Index, b.Term = m.index, m.term
-	b.Drop, done = m.kv.SmallCompactStep(limit, gapsMax)
+	b.Drop, done = m.kv.CompactStep(limit, gapsMax)
 	if rev := m.kv.Compacted(); m.finished < rev {
 		m.finished = rev
 		b.Put(MetaBucket, []byte(FinishedCompactKey), compactRow(rev))

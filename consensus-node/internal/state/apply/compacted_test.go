@@ -34,7 +34,7 @@ func TestCompactedReadInATxnFailsAlikeEverywhere(t *testing.T) {
 				compact := &journalv1.Command{Command: &journalv1.Command_Compact{Compact: marshal(t, &pb.CompactionRequest{Revision: 3})}}
 				step(t, m, db, compact)
 				if steps {
-					b, _ := m.CompactStep(100)
+					b, _ := m.CompactStep(100, 100)
 					db.store(t, b)
 				}
 				txn := func(revision int64) apply.Result {

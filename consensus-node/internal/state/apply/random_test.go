@@ -37,7 +37,7 @@ func (n *node) apply(t *testing.T, e *journalv1.Entry) apply.Result {
 
 func (n *node) compact(t *testing.T, limit int) (done bool) {
 	t.Helper()
-	b, done := n.m.CompactStep(limit)
+	b, done := n.m.CompactStep(limit, limit)
 	n.db.store(t, b)
 	return done
 }

@@ -62,7 +62,7 @@ func (h *harness) run(t *testing.T, d *datadriven.TestData) string {
 	case "compact-step":
 		var limit int
 		d.ScanArgs(t, "limit", &limit)
-		b, done := h.m.CompactStep(limit)
+		b, done := h.m.CompactStep(limit, limit)
 		h.db.store(t, b)
 		var out strings.Builder
 		writeBatch(&out, b)

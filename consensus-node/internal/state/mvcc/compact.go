@@ -66,6 +66,9 @@ func (s *State) Compacted() int64 { return s.freed.gone }
 // limit. Removal from the index is far cheaper than deletion from the bucket.
 const indexShare = 8
 
+// backlogSteps is the number of small steps that would drop the buffered revisions at the current pace.
+const backlogSteps = 2048
+
 // CompactStep advances physical compaction and reports in done whether it is finished. Steps first remove
 // obsolete revisions from the index and buffer them, visiting up to limit keys each. Once the scan of the
 // keys ends or freedMax revisions are buffered, steps return the entries to delete from the bucket, up to
@@ -77,16 +80,10 @@ const indexShare = 8
 //
 // Each key keeps its last change at or below the compact revision, unless that is a tombstone below
 // it. A tombstone at the compact revision is kept for watchers that start there.
-func (s *State) CompactStep(limit int) (drop []Drop, done bool) {
-	return s.SmallCompactStep(limit, limit)
-}
-
-// backlogSteps is the number of small steps that would drop the buffered revisions at the current pace.
-const backlogSteps = 2048
-
-// SmallCompactStep is CompactStep with a limit on the gaps between the returned revisions. Dropping consecutive revisions
-// frees whole pages, but each gap is a revision that stays, whose page must be rewritten. A large backlog raises the limit.
-func (s *State) SmallCompactStep(limit, gapsMax int) (drop []Drop, done bool) {
+//
+// gapsMax limits the gaps between the returned revisions. Dropping consecutive revisions frees whole pages,
+// but each gap is a revision that stays, whose page must be rewritten. A large backlog raises the limit.
+func (s *State) CompactStep(limit, gapsMax int) (drop []Drop, done bool) {
 	limit = max(limit, 1)
 	if s.sweep.active && !s.freed.draining {
 		s.sweepStep(limit)

@@ -14,7 +14,7 @@ func TestSweepsEndWhileCompactionsCome(t *testing.T) {
 	for i := range 20 * keys {
 		put(t, s, b, fmt.Sprint("k", i%keys), "v")
 		require.NoError(t, s.Compact(s.Revision()))
-		drop, _ := s.CompactStep(limit)
+		drop, _ := s.CompactStep(limit, limit)
 		require.True(t, b.drop(drop))
 		require.Less(t, len(b.writes), 2*keys, "after %d compactions", i+1)
 	}

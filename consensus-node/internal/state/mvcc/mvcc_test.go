@@ -67,7 +67,7 @@ func TestViewsWhileWriting(t *testing.T) {
 		if i%100 == 50 {
 			require.NoError(t, s.Compact(s.Revision()-20))
 		}
-		s.CompactStep(3)
+		s.CompactStep(3, 3)
 		if i%20 != 0 {
 			continue
 		}
@@ -165,7 +165,7 @@ func TestLoaderRaisedRevision(t *testing.T) {
 
 	hash, err := s.View().Hash(0, b.stored())
 	require.NoError(t, err)
-	drop, done := s.CompactStep(100)
+	drop, done := s.CompactStep(100, 100)
 	require.True(t, done)
 	require.Equal(t, []Drop{{Revision{2, 0}, false}}, drop)
 	require.True(t, b.drop(drop))
@@ -201,7 +201,7 @@ func TestHoles(t *testing.T) {
 	full.apply(eff)
 	put(t, s, full, "last", "v")
 	require.NoError(t, s.Compact(4))
-	drop, _ := s.CompactStep(100)
+	drop, _ := s.CompactStep(100, 100)
 	require.True(t, full.drop(drop))
 
 	v := s.View()
@@ -424,7 +424,7 @@ func TestALongReadHoldsUpNobody(t *testing.T) {
 	b.apply(eff)
 	require.NoError(t, s.Compact(s.Revision()))
 	for s.Compacting() {
-		s.CompactStep(100)
+		s.CompactStep(100, 100)
 	}
 	now, rangeErr := s.View().Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, b)
 	require.NoError(t, rangeErr)
@@ -452,7 +452,7 @@ func TestOlderViewsAfterCompaction(t *testing.T) {
 	}
 	v := s.View()
 	require.NoError(t, s.Compact(4))
-	dropped, done := s.CompactStep(100)
+	dropped, done := s.CompactStep(100, 100)
 	require.Len(t, dropped, 2)
 	require.True(t, done)
 	put(t, s, b, "a", "v")

@@ -120,7 +120,7 @@ func TestSmallCompactStepsLimitGapsButNotRuns(t *testing.T) {
 		require.NoError(t, s.Compact(s.View().Revision()))
 		var sizes []int
 		for s.Compacting() {
-			drop, _ := s.SmallCompactStep(1000, 20)
+			drop, _ := s.CompactStep(1000, 20)
 			sizes = append(sizes, len(drop))
 		}
 		require.Equal(t, want, sizes)

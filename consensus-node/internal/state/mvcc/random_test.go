@@ -180,7 +180,8 @@ func (p *pair) step(c chance) {
 		}
 	case n < 19:
 		before := p.hash()
-		drop, _ := p.s.CompactStep(1 + c.IntN(5))
+		limit := 1 + c.IntN(5)
+		drop, _ := p.s.CompactStep(limit, limit)
 		require.True(p.t, p.b.drop(drop), "dropped what is not stored")
 		require.Equal(p.t, before, p.hash(), "after dropping %v", drop)
 		if len(drop) > 0 {

@@ -135,7 +135,7 @@ func (m *machine) command(verb string, args []string) string {
 		}
 		return ""
 	case "step":
-		drop, done := m.s.CompactStep(int(num(0)))
+		drop, done := m.s.CompactStep(int(num(0)), int(num(0)))
 		require.True(m.t, m.b.drop(drop), "dropped what is not stored")
 		require.Equal(m.t, done, !m.s.Compacting())
 		return fmt.Sprintf("drop %s done=%v\n", showDrops(drop), done)

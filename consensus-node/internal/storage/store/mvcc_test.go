@@ -67,7 +67,7 @@ func TestWithTheIndex(t *testing.T) {
 	require.NotZero(t, want.Hash)
 	for done := false; !done; {
 		var drops []mvcc.Drop
-		drops, done = state.CompactStep(20)
+		drops, done = state.CompactStep(20, 20)
 		require.NoError(t, s.Apply(Batch{Index: index, Drop: drops}))
 		require.Equal(t, want, kvHash(t, s, state.View()))
 	}

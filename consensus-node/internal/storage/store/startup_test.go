@@ -76,7 +76,7 @@ func (s *indexed) compact(whole bool) {
 	require.NoError(s.t, s.state.Compact(at))
 	for done := false; !done; {
 		var drops []mvcc.Drop
-		drops, done = s.state.CompactStep(20)
+		drops, done = s.state.CompactStep(20, 20)
 		require.NoError(s.t, s.Apply(Batch{Index: s.Durable(), Drop: drops, Rows: []Row{ScheduledCompact(at)}}))
 		done = done || !whole && len(drops) > 0
 	}
