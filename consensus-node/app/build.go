@@ -292,7 +292,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	run := uint64(host.Now().UnixNano())
 	n.processors = load.NewMeter(load.OfAllowed)
 	n.packer = propose.New(propose.Config{
-		Raft: node.Proposer{Node: n.raft}, FirstID: n.memberID<<memberShift ^ run, Timeout: n.cfg.limits().RequestTimeout,
+		Raft: n.raft, FirstID: n.memberID<<memberShift ^ run, Timeout: n.cfg.limits().RequestTimeout,
 		Now:         func() time.Duration { return time.Since(began) },
 		Follows:     func() bool { return !n.leads() },
 		Full:        func() bool { return database.Pressure() >= 1 },

@@ -254,30 +254,30 @@ func boolNumber(b bool) uint64 {
 type proposer struct{ m *machine }
 
 // Propose implements propose.Raft.
-func (p proposer) Propose(_ context.Context, data []byte) (propose.Position, error) {
+func (p proposer) Propose(_ context.Context, data []byte) (raftnode.Position, error) {
 	return p.answer(p.m.stepper.Propose(data)) //nolint:contextcheck // a step does not wait
 }
 
 // ProposeConfChange implements propose.Raft.
-func (p proposer) ProposeConfChange(_ context.Context, cc raftpb.ConfChangeI) (propose.Position, error) {
+func (p proposer) ProposeConfChange(_ context.Context, cc raftpb.ConfChangeI) (raftnode.Position, error) {
 	return p.answer(p.m.stepper.ProposeConfChange(cc)) //nolint:contextcheck // a step does not wait
 }
 
-func (p proposer) answer(proposal *raftnode.Proposal, err error) (propose.Position, error) {
+func (p proposer) answer(proposal *raftnode.Proposal, err error) (raftnode.Position, error) {
 	if err != nil {
-		return propose.Position{}, err
+		return raftnode.Position{}, err
 	}
 	position, err, ok := proposal.Answer()
 	if !ok {
 		if !proposal.Withdraw() {
 			p.m.w.fail("member %d: a proposal without an answer cannot be withdrawn", p.m.id)
 		}
-		return propose.Position{}, context.DeadlineExceeded
+		return raftnode.Position{}, context.DeadlineExceeded
 	}
 	if err == nil {
 		p.m.w.note(p.m, evPropose, position.Index, position.Term, 0)
 	}
-	return propose.Position(position), err
+	return position, err
 }
 
 // Term implements propose.Raft.

@@ -209,9 +209,9 @@ type taking struct {
 	entries int
 }
 
-func (r *taking) Propose(context.Context, []byte) (propose.Position, error) {
+func (r *taking) Propose(context.Context, []byte) (raftnode.Position, error) {
 	r.entries++
-	return propose.Position{}, nil
+	return raftnode.Position{}, nil
 }
 
 func (r *taking) Term() uint64 { return 1 }

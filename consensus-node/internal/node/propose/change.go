@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 )
 
@@ -32,7 +33,7 @@ func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.
 		done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCStopped}, NotProposed: true})
 		return 0
 	}
-	var position Position
+	var position raftnode.Position
 	change, err := build(b.first)
 	if err == nil {
 		bounded, cancel := context.WithTimeout(ctx, p.cfg.Timeout)

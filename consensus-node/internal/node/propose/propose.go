@@ -48,6 +48,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,6 +59,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -106,9 +108,6 @@ type Write struct {
 	Progress *Progress
 }
 
-// Position is the position of a proposal in the log of the leader that accepted it.
-type Position struct{ Index, Term uint64 }
-
 var (
 	// ErrLost means that Raft accepted a write and lost it in a leader change. It implies
 	// NotProposed.
@@ -123,13 +122,13 @@ var (
 	ErrElsewhere = errors.New("propose: this node is not the leader")
 )
 
-// Raft accepts proposals.
+// Raft accepts proposals. raftnode.Node implements it.
 type Raft interface {
 	// Propose returns the entry's position once Raft has accepted it. An error guarantees that it
 	// was not accepted.
-	Propose(ctx context.Context, data []byte) (Position, error)
+	Propose(ctx context.Context, data []byte) (raftnode.Position, error)
 	// ProposeConfChange is like Propose for a membership change.
-	ProposeConfChange(ctx context.Context, cc raftpb.ConfChangeI) (Position, error)
+	ProposeConfChange(ctx context.Context, cc raftpb.ConfChangeI) (raftnode.Position, error)
 	// Term returns the current Raft term.
 	Term() uint64
 }
@@ -171,8 +170,8 @@ type pack struct {
 	first, n uint64
 	open     int
 	bytes    int
-	term     uint64   // required term, or 0
-	position Position // zero until Raft has accepted the pack
+	term     uint64            // required term, or 0
+	position raftnode.Position // zero until Raft has accepted the pack
 	times    entrytimes.Entry
 }
 
@@ -336,10 +335,12 @@ func (p *Packer) dropUnwanted() {
 }
 
 // proposed handles Raft's response to a pack.
-func (p *Packer) proposed(b *pack, position Position, err error) {
-	switch {
+func (p *Packer) proposed(b *pack, position raftnode.Position, err error) {
+	switch _, elsewhere := errors.AsType[*raftnode.NotLeaderError](err); {
 	case err == nil:
 		p.stands(b, position)
+	case elsewhere:
+		p.refuse(b, fmt.Errorf("%w: %w", ErrElsewhere, err))
 	case errors.Is(err, context.DeadlineExceeded):
 		p.refuse(b, rpctypes.ErrGRPCTimeout)
 	default:

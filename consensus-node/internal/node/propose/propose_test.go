@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -29,32 +30,32 @@ type raft struct {
 	hangs   bool // as with a disk that hangs; set before the packer runs
 }
 
-func (r *raft) Propose(ctx context.Context, data []byte) (propose.Position, error) {
+func (r *raft) Propose(ctx context.Context, data []byte) (raftnode.Position, error) {
 	if r.hangs {
 		<-ctx.Done()
-		return propose.Position{}, fmt.Errorf("raft: not proposed: %w", ctx.Err())
+		return raftnode.Position{}, fmt.Errorf("raft: not proposed: %w", ctx.Err())
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.err != nil {
-		return propose.Position{}, r.err
+		return raftnode.Position{}, r.err
 	}
 	entry := &journalv1.Entry{}
 	if err := entry.UnmarshalVT(data); err != nil {
-		return propose.Position{}, err
+		return raftnode.Position{}, err
 	}
 	r.entries = append(r.entries, entry)
-	return propose.Position{Index: uint64(len(r.entries)), Term: r.term}, nil
+	return raftnode.Position{Index: uint64(len(r.entries)), Term: r.term}, nil
 }
 
-func (r *raft) ProposeConfChange(_ context.Context, cc raftpb.ConfChangeI) (propose.Position, error) {
+func (r *raft) ProposeConfChange(_ context.Context, cc raftpb.ConfChangeI) (raftnode.Position, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.err != nil {
-		return propose.Position{}, r.err
+		return raftnode.Position{}, r.err
 	}
 	r.changes = append(r.changes, cc.AsV2())
-	return propose.Position{Index: uint64(len(r.entries) + len(r.changes)), Term: r.term}, nil
+	return raftnode.Position{Index: uint64(len(r.entries) + len(r.changes)), Term: r.term}, nil
 }
 
 func (r *raft) Term() uint64 {

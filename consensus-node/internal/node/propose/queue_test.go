@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -313,9 +314,9 @@ type counting struct {
 	taken atomic.Uint64
 }
 
-func (c *counting) Propose(context.Context, []byte) (propose.Position, error) {
+func (c *counting) Propose(context.Context, []byte) (raftnode.Position, error) {
 	c.taken.Add(1)
-	return propose.Position{}, nil
+	return raftnode.Position{}, nil
 }
 
 // What is in flight in a slow log is little enough for writes to be done in time that had to wait for their entry.

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 )
 
@@ -29,7 +30,7 @@ func (p *Packer) Jumped(index uint64) {
 
 // stands records the log position at which Raft accepted a pack. It also fails the pack if a snapshot or an
 // entry of a later term has meanwhile made its outcome unavailable.
-func (p *Packer) stands(b *pack, position Position) {
+func (p *Packer) stands(b *pack, position raftnode.Position) {
 	p.mu.Lock()
 	b.position = position
 	p.settle()
@@ -52,7 +53,7 @@ func (p *Packer) settle() {
 	var lost, open []*waiter
 	for b := range p.packs {
 		switch {
-		case b.position == Position{}:
+		case b.position == raftnode.Position{}:
 		case b.position.Index <= p.jumped:
 			open = append(open, p.take(b)...)
 		case b.position.Term < p.term:

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -73,7 +74,7 @@ type raftLate struct {
 	packer *propose.Packer
 }
 
-func (r *raftLate) Propose(ctx context.Context, data []byte) (propose.Position, error) {
+func (r *raftLate) Propose(ctx context.Context, data []byte) (raftnode.Position, error) {
 	position, err := r.raft.Propose(ctx, data)
 	r.packer.Applied(9)
 	return position, err

@@ -70,6 +70,9 @@ func (n *Node) Status() Status {
 	return Status{ID: n.cfg.ID, Leadership: now, Commit: s.commit.Load(), Applied: s.applied.Load(), Learner: s.learner.Load()}
 }
 
+// Term returns the current term.
+func (n *Node) Term() uint64 { return n.Status().Term }
+
 // Peers returns the replication progress of all members, including this one, or nil if this node is
 // not the leader.
 func (n *Node) Peers(ctx context.Context) (map[uint64]Peer, error) {
