@@ -57,7 +57,6 @@ func (p *Packer) admit(done Done) (*pack, bool) {
 	b := &pack{first: p.nextID, n: 1, open: 1}
 	w := &waiter{id: p.nextID, done: done, pack: b, at: now, term: term}
 	p.packs[b] = struct{}{}
-	p.inFlight++
 	p.waiting[w.id] = w
 	p.order = append(p.order, w)
 	return b, true

@@ -91,7 +91,7 @@ func (p *Packer) awaitsTurn() bool {
 	if p.linger.saturated != nil && p.linger.saturated() {
 		return true // until the next outcome
 	}
-	return p.waitsUntil(p.packedAt + time.Duration(p.inFlight)*packGap)
+	return p.waitsUntil(p.packedAt + time.Duration(len(p.packs))*packGap)
 }
 
 // waitsUntil reports whether a time is still to come, and if so wakes Run then. The caller holds the lock.

@@ -141,14 +141,13 @@ type Packer struct {
 	backlog       backlog
 	linger        linger
 	packing       []queued      // reused by pack
-	inFlight      int           // packs that await their outcome
-	inFlightBytes int           // size of their commands
-	packedAt      time.Duration // when the latest was made
+	inFlightBytes int           // size of the commands in packs
+	packedAt      time.Duration // when the latest pack was made
 	nextID        uint64
 	waiting       map[uint64]*waiter
 	// order holds the waiters, oldest first, for Sweep to time them out.
 	order  []*waiter
-	packs  map[*pack]struct{} // packs with writes that await their outcome
+	packs  map[*pack]struct{} // the packs in flight: some of their writes await the outcome
 	closed bool
 	// term is the highest applied term, and jumped the index of the last installed snapshot.
 	term, jumped uint64
@@ -354,13 +353,13 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	leads := !p.cfg.Follows()
-	if leads && p.inFlight >= PacksInFlightMax {
+	if leads && len(p.packs) >= PacksInFlightMax {
 		return nil, nil, 0
 	}
 	urgents, ordinaries, bytes := p.backlog.next(leads && (p.inFlightBytes >= InFlightBytesMax || p.cfg.Full()))
 	n := urgents + ordinaries
 	grows := leads && bytes < PackBytesMax && n == p.backlog.len() // waiting could enlarge the pack
-	if n == 0 || grows && (p.inFlight >= PacksInFlight && p.awaitsTurn() || urgents == 0 && p.lingers()) {
+	if n == 0 || grows && (len(p.packs) >= PacksInFlight && p.awaitsTurn() || urgents == 0 && p.lingers()) {
 		return nil, nil, 0
 	}
 	writes := p.backlog.takeNext(p.packing[:0], urgents, ordinaries)
@@ -369,7 +368,6 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 	waiters := make([]waiter, n) // one allocation, because they end together
 	batch := &pack{first: p.nextID + 1, n: uint64(n), open: n, bytes: bytes, term: writes[0].Term}
 	p.packs[batch] = struct{}{}
-	p.inFlight++
 	p.packedAt = p.cfg.Now()
 	p.inFlightBytes += bytes
 	term := p.cfg.Raft.Term()
@@ -436,7 +434,6 @@ func (p *Packer) forget(w *waiter) {
 	w.pack.open--
 	if w.pack.open == 0 {
 		delete(p.packs, w.pack)
-		p.inFlight--
 		p.inFlightBytes -= w.pack.bytes
 		p.Resume()
 	}
