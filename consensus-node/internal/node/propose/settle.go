@@ -9,6 +9,20 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 )
 
+// Resolve delivers an outcome from apply. It drops one without a waiter, such as another node's or
+// one that timed out.
+func (p *Packer) Resolve(outcome apply.Outcome) {
+	p.mu.Lock()
+	w, ok := p.waiting[outcome.ID]
+	if ok {
+		p.forget(w)
+	}
+	p.mu.Unlock()
+	if ok {
+		w.done(Outcome{Outcome: outcome})
+	}
+}
+
 // Applied records that an entry of term was applied and that all outcomes up to it were resolved.
 // Writes that still wait from an earlier term are lost; see the package comment.
 func (p *Packer) Applied(term uint64) {
@@ -64,6 +78,74 @@ func (p *Packer) settle() {
 	p.failed.Add(uint64(len(open) + len(lost)))
 	answer(open, rpctypes.ErrGRPCTimeoutDueToLeaderFail, false)
 	answer(lost, ErrLost, true)
+}
+
+// Sweep fails the proposed and queued writes that have timed out.
+func (p *Packer) Sweep() {
+	now, term := p.cfg.Now(), p.cfg.Raft.Term()
+	var late []*waiter
+	p.mu.Lock()
+	keep := p.order[:0]
+	for _, w := range p.order {
+		if _, open := p.waiting[w.id]; !open {
+			continue
+		}
+		if now-w.at > p.cfg.Timeout {
+			p.forget(w)
+			late = append(late, w)
+			continue
+		}
+		keep = append(keep, w)
+	}
+	clear(p.order[len(keep):])
+	p.order = keep
+	queuedLate := p.backlog.takeOlder(now - p.cfg.Timeout)
+	p.mu.Unlock()
+	p.failed.Add(uint64(len(late) + len(queuedLate)))
+	for _, w := range late {
+		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: timeoutError(term != w.term)}})
+	}
+	for _, q := range queuedLate {
+		q.Done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCTimeout}, NotProposed: true})
+	}
+}
+
+// timeoutError returns etcd's error for a write without an outcome.
+func timeoutError(leaderChanged bool) error {
+	if leaderChanged {
+		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
+	}
+	return rpctypes.ErrGRPCTimeout
+}
+
+// errEnded is returned for writes in flight when the node stops. Their outcome is unknown.
+var errEnded = errors.New("the node stopped before the outcome was known")
+
+// End fails all waiting writes. Run calls it when it returns.
+func (p *Packer) End() {
+	p.mu.Lock()
+	p.closed = true
+	waiting, queue := p.waiting, p.backlog.takeAll()
+	p.waiting, p.order, p.packs = map[uint64]*waiter{}, nil, map[*pack]struct{}{}
+	p.mu.Unlock()
+	for _, w := range waiting {
+		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: errors.Join(rpctypes.ErrGRPCStopped, errEnded)}})
+	}
+	for _, q := range queue {
+		q.Done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCStopped}, NotProposed: true})
+	}
+}
+
+// forget removes a waiter, and releases its pack's in-flight budget if it was the last. The caller
+// holds the lock.
+func (p *Packer) forget(w *waiter) {
+	delete(p.waiting, w.id)
+	w.pack.open--
+	if w.pack.open == 0 {
+		delete(p.packs, w.pack)
+		p.inFlightBytes -= w.pack.bytes
+		p.Resume()
+	}
 }
 
 // take removes and returns the waiters of a pack, in order. The caller holds the lock.
