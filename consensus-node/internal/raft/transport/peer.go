@@ -42,7 +42,6 @@ type peer struct {
 	cfg    *Config
 	counts peerMetrics
 
-	gone            func(id uint64) // called when all addresses refuse connections
 	urgent, appends *sendQueue
 	cancel          context.CancelFunc
 	ended           chan struct{}
@@ -63,10 +62,10 @@ type peer struct {
 	firstFailure time.Time
 }
 
-func newPeer(cfg *Config, id uint64, targets []target, gone func(id uint64)) *peer {
+func newPeer(cfg *Config, id uint64, targets []target) *peer {
 	return &peer{
-		id: id, cfg: cfg, gone: gone, counts: cfg.Metrics.peer(cfg.ID, id), targets: targets, current: targets[0], ended: make(chan struct{}),
-		loggedDown: true, clockWarnings: logging.Limiter{Interval: sameReasonEvery},
+		id: id, cfg: cfg, counts: cfg.Metrics.peer(cfg.ID, id), targets: targets, current: targets[0],
+		ended: make(chan struct{}), loggedDown: true, clockWarnings: logging.Limiter{Interval: sameReasonEvery},
 		urgent:  newSendQueue(urgentCountMax, urgentBytesMax),
 		appends: newSendQueue(appendCountMax, appendBytesMax),
 	}
@@ -173,8 +172,8 @@ func (p *peer) noteRefused(refused bool) {
 		p.refusals = 0
 		return
 	}
-	if p.refusals++; p.refusals >= len(p.addresses()) {
-		p.gone(p.id)
+	if p.refusals++; p.refusals >= len(p.addresses()) && p.cfg.Reporter != nil {
+		p.cfg.Reporter.ReportGone(p.id)
 	}
 }
 

@@ -58,7 +58,7 @@ func (t *Transport) AddPeer(id uint64, urls []string) error {
 		}
 		return nil
 	}
-	p := newPeer(&t.cfg, id, targets, t.reportGone)
+	p := newPeer(&t.cfg, id, targets)
 	ctx, cancel := context.WithCancel(t.ctx)
 	p.cancel = cancel
 	t.peers[id] = p
@@ -92,12 +92,6 @@ func (t *Transport) Send(msgs []*raftpb.Message) {
 		if n := t.cfg.Reporter; n != nil {
 			n.ReportUnreachable(m.GetTo())
 		}
-	}
-}
-
-func (t *Transport) reportGone(id uint64) {
-	if n := t.cfg.Reporter; n != nil {
-		n.ReportGone(id)
 	}
 }
 
