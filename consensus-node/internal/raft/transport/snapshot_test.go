@@ -203,15 +203,3 @@ func TestUrgentSnapshots(t *testing.T) {
 		}
 	}
 }
-
-func TestBucket(t *testing.T) {
-	now := time.Unix(1000, 0)
-	b := newBucket(1 << 20)
-	require.Zero(t, b.take(burstBytes, now), "the burst")
-	require.Equal(t, 500*time.Millisecond, b.take(512<<10, now))
-	require.Equal(t, time.Second, b.take(512<<10, now), "what waits already comes first")
-	now = now.Add(time.Hour)
-	require.Zero(t, b.take(burstBytes, now), "a pause makes up for no more than the burst")
-	require.Equal(t, 500*time.Millisecond, b.take(512<<10, now))
-	require.Zero(t, newBucket(0).take(1<<40, now), "no bound")
-}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"golang.org/x/time/rate"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
@@ -16,11 +17,13 @@ import (
 
 // Transport is the sending side. It is safe for concurrent use.
 type Transport struct {
-	cfg         Config
-	ctx         context.Context // canceled by Close
-	cancel      context.CancelFunc
-	dbSnapshots *bucket // rate limit shared by all snapshots
-	pacer       pacer   // sets that limit unless it is configured
+	cfg    Config
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+	// dbSnapshots is a token bucket shared by all outgoing snapshots, so that their disk, network and CPU
+	// cost does not grow with the number of lagging members.
+	dbSnapshots *rate.Limiter
+	pacer       pacer // sets its rate unless it is configured
 
 	mu    sync.RWMutex
 	peers map[uint64]*peer // nil once closed
@@ -31,7 +34,7 @@ var _ raftnode.Transport = (*Transport)(nil)
 // New returns a Transport with no peers.
 func New(cfg Config) *Transport {
 	t := &Transport{cfg: cfg.withDefaults(), peers: map[uint64]*peer{}}
-	t.dbSnapshots = newBucket(t.cfg.SnapshotBytesPerSecond)
+	t.dbSnapshots = rate.NewLimiter(rate.Limit(t.cfg.SnapshotBytesPerSecond), burstBytes)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.cfg.Metrics.known.WithLabelValues(label(t.cfg.ID), label(t.cfg.ID)).Set(1)
 	return t
