@@ -80,28 +80,28 @@ type Backend struct {
 	// Joining returns why the member has not finished joining its cluster, or nil.
 	Joining func() error
 	Absence Absence // may be nil
-	// Compared, if set, is closed once services may use this member; see peers.HashChecker.Compared.
+	// Compared is closed once services may use this member; see peers.HashChecker.Compared.
 	Compared <-chan struct{}
 	// Unverified, if set, returns an error while another program's changes to the database are not confirmed by other members.
 	Unverified func() error
-	// UnlistedURLs, if set, returns the URLs that a member announces and the list lacks.
+	// UnlistedURLs returns the URLs that a member announces and the list lacks.
 	UnlistedURLs func(member.Member) []string
 	// InitialPeerURLs is the value of Topology.InitialPeerUrls.
 	InitialPeerURLs []string
 	// Disputed, if set, reports whether this member's data differs from a voter's while neither has a majority.
 	Disputed func() bool
-	// Conflict, if set, returns the Topology fields of these names.
+	// Conflict returns the Topology fields of these names.
 	Conflict func() (conflict string, outnumbered bool)
 	// Replica and Zone are the flags of those names. Replica has an effect only on a learner.
 	Replica bool
 	Zone    string
 	// Compress is --compress-values.
 	Compress bool
-	// RoundTrip, if set, returns the round trip to a member, or 0 if it is not known.
+	// RoundTrip returns the round trip to a member, or 0 if it is not known. Timing also works without it.
 	RoundTrip func(id uint64) time.Duration
 	// Name is the member's name, for the slow log.
 	Name string
-	// RanAsReplica, if set, reports whether a member had --replica when this node last reached it.
+	// RanAsReplica reports whether a member had --replica when this node last reached it.
 	RanAsReplica func(id uint64) bool
 }
 
@@ -110,14 +110,6 @@ func (b *Backend) Header(revision int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{
 		ClusterId: b.ClusterID, MemberId: b.MemberID, Revision: revision, RaftTerm: b.Raft.Status().Term,
 	}
-}
-
-// RoundTripTo is RoundTrip, or 0 if that is not set.
-func (b *Backend) RoundTripTo(id uint64) time.Duration {
-	if b.RoundTrip == nil {
-		return 0
-	}
-	return b.RoundTrip(id)
 }
 
 // Verified returns an error if the member must serve no stored values; see Unverified.

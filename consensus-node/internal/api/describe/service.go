@@ -38,9 +38,9 @@ type Service struct {
 	AutoMembership bool
 	AutoCompaction bool
 	QuotaBytes     int64
-	// Warnings, if set, returns those about the data directory and the members' addresses.
+	// Warnings returns those about the data directory and the members' addresses.
 	Warnings func(context.Context) []string
-	// ClockOffset, if set, returns how far a member's wall clock is ahead.
+	// ClockOffset returns how far a member's wall clock is ahead.
 	ClockOffset func(id uint64) time.Duration
 	Events      *Events
 	Disk        *space.Monitor
@@ -89,15 +89,11 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))
 	}
-	if s.Warnings != nil {
-		response.Warnings = append(response.Warnings, s.Warnings(ctx)...)
-	}
+	response.Warnings = append(response.Warnings, s.Warnings(ctx)...)
 	if inUse := s.Backend.Store.SizeInUse() + s.Backend.Store.PendingStored(); s.QuotaBytes > 0 && inUse >= s.QuotaBytes/2 {
 		response.NoHistory = noHistory(view.KV, view.Values.Row, inUse)
 	}
-	if s.Backend.Conflict != nil {
-		response.Conflict, _ = s.Backend.Conflict()
-	}
+	response.Conflict, _ = s.Backend.Conflict()
 	alarms := s.Backend.Alarms(view, pb.AlarmType_NONE)
 	response.Causes = causesOf(cmp.Or(s.Backend.Raft.Fault(), s.Backend.Joining()), alarms)
 	for _, alarm := range alarms {
@@ -108,7 +104,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 		var urls []string
 		moved := false // the flag may be right, and the member list out of date
 		for _, m := range view.Members.Members() {
-			moved = moved || s.Backend.UnlistedURLs != nil && len(s.Backend.UnlistedURLs(m)) > 0
+			moved = moved || len(s.Backend.UnlistedURLs(m)) > 0
 			if !m.Learner || m.Started() && strings.Contains(","+s.InitialCluster, ","+m.Name+"=") { // voters do not list replicas
 				urls = append(urls, m.PeerURLs...)
 			}
@@ -137,10 +133,8 @@ func (s *Service) describeTiming(response *statusv1.DescribeResponse, members []
 	response.HeartbeatMs, response.ElectionMs = uint32(model.Heartbeat.Milliseconds()), uint32(model.Election.Milliseconds())
 	response.RoundTripUs, response.ClockOffsetMs = map[uint64]uint64{}, map[uint64]int64{}
 	for _, m := range members {
-		if s.ClockOffset != nil {
-			response.ClockOffsetMs[m.ID] = s.ClockOffset(m.ID).Milliseconds()
-		}
-		if trip := s.Backend.RoundTripTo(m.ID); trip > 0 {
+		response.ClockOffsetMs[m.ID] = s.ClockOffset(m.ID).Milliseconds()
+		if trip := s.Backend.RoundTrip(m.ID); trip > 0 {
 			response.RoundTripUs[m.ID] = uint64(trip.Microseconds())
 		}
 	}

@@ -68,14 +68,12 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 }
 
 func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer, caller *consensusv1.Announcement) error {
-	if compared := s.backend.Compared; compared != nil {
-		select {
-		case <-compared:
-		case <-s.backend.Raft.Stopped():
-			return rpctypes.ErrGRPCStopped
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	select {
+	case <-s.backend.Compared:
+	case <-s.backend.Raft.Stopped():
+		return rpctypes.ErrGRPCStopped
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 	var last *consensusv1.Topology
 	ticker := clock.Boottime{}.NewTicker(topologyInterval)
@@ -144,9 +142,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	if s.backend.Replica && raft.Learner {
 		topology.ReplicaCurrent = new(s.registry.isCurrent() && !topology.GetUnhealthy())
 	}
-	if s.backend.Conflict != nil {
-		topology.Conflict, topology.Outnumbered = s.backend.Conflict()
-	}
+	topology.Conflict, topology.Outnumbered = s.backend.Conflict()
 	s.backend.Network.SawServices(topology.GetServices())
 	// A node that is missing from its own list has just joined and has a stale list, or was removed.
 	if _, ok := view.Members.Get(s.backend.MemberID); !ok {
@@ -154,15 +150,13 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	}
 	topology.MembersVersion, topology.LineagePending = view.Members.Changes(), view.GenerationPending()
 	for _, m := range view.Members.Members() {
-		listed := &consensusv1.Member{
-			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner, Replica: s.isReplica(m),
-		}
-		if s.backend.UnlistedURLs != nil {
-			listed.UnlistedUrls = s.backend.UnlistedURLs(m)
-		}
-		topology.Members = append(topology.Members, listed)
+		topology.Members = append(topology.Members, &consensusv1.Member{
+			Id: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Learner: m.Learner,
+			Replica: s.isReplica(m), UnlistedUrls: s.backend.UnlistedURLs(m),
+		})
 		if !m.Learner { // in steps, because each change is broadcast
-			topology.RoundTripMs = max(topology.RoundTripMs, uint32(s.backend.RoundTripTo(m.ID).Truncate(100*time.Millisecond).Milliseconds()))
+			trip := s.backend.RoundTrip(m.ID).Truncate(100 * time.Millisecond)
+			topology.RoundTripMs = max(topology.RoundTripMs, uint32(trip.Milliseconds()))
 		}
 	}
 	return topology, nil
@@ -171,5 +165,5 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 // isReplica reports whether m is known to be a read replica. The ID of one that joined by itself says so;
 // one that an operator added is known only from its connections.
 func (s *Service) isReplica(m member.Member) bool {
-	return automember.Replica(m) || m.Learner && s.backend.RanAsReplica != nil && s.backend.RanAsReplica(m.ID)
+	return automember.Replica(m) || m.Learner && s.backend.RanAsReplica(m.ID)
 }
