@@ -21,7 +21,7 @@ func (d Dir) recordEdited() error {
 }
 
 // Edited reports whether a tool has changed the database, and ClearEdited has not been called since.
-func (d Dir) Edited() bool { return exists(d.editedPath()) }
+func (d Dir) Edited() bool { return vfs.Exists(d.editedPath()) }
 
 // ClearEdited records that the content of the database is confirmed.
 func (d Dir) ClearEdited() error {

@@ -5,19 +5,14 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcddir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
-}
 
 const migrateHint = `stop etcd, run "holdfast migrate data-dir --from %s --data-dir %s" ` +
 	`(with --from-wal-dir if etcd has a --wal-dir), and start with that --data-dir`
@@ -26,7 +21,8 @@ const migrateHint = `stop etcd, run "holdfast migrate data-dir --from %s --data-
 // directory if etcdutl restored it or it was converted in place, and Holdfast's own default holds no member.
 func (d Dir) Default(name string) Dir {
 	d.Path, d.EtcdDefault = name+".holdfast", name+".etcd"
-	if etcd := d.inPlace(d.EtcdDefault); !exists(filepath.Join(d.Path, "member")) && (etcd.Converted() || etcd.Pending()) {
+	etcd := d.inPlace(d.EtcdDefault)
+	if !vfs.Exists(filepath.Join(d.Path, "member")) && (etcd.Converted() || etcd.Pending()) {
 		d.Path, d.EtcdDefault = d.EtcdDefault, ""
 	}
 	return d
@@ -58,7 +54,7 @@ func (d Dir) ConvertRestored(ctx context.Context, log *slog.Logger) error {
 func (d Dir) checkUnused(name string) error {
 	dir, etcdDefault, etcd := d.Path, d.EtcdDefault, Dir{Path: d.EtcdDefault}
 	_, err := store.ReadMeta(d.DatabasePath())
-	byEtcd := exists(d.etcdWALDir()) || errors.Is(err, store.ErrForeign)
+	byEtcd := vfs.Exists(d.etcdWALDir()) || errors.Is(err, store.ErrForeign)
 	switch {
 	case byEtcd && d.WALDir != "": // which cannot be converted in place
 		return refuse("data directory %s was written by etcd: "+migrateHint, dir, dir, d.migrationTarget(name))
@@ -66,14 +62,14 @@ func (d Dir) checkUnused(name string) error {
 		return refuse("data directory %s was written by etcd: stop etcd, and run "+
 			`"holdfast migrate data-dir --from %[1]s --in-place"; to convert a copy instead, `+migrateHint,
 			dir, dir, d.migrationTarget(name))
-	case exists(filepath.Join(dir, "snap", "db")):
+	case vfs.Exists(filepath.Join(dir, "snap", "db")):
 		return refuse("%s is the member folder of a data directory: set --data-dir to %s", dir, filepath.Join(dir, ".."))
 	case etcdDefault == "":
 		return nil
 	case etcd.HasLog():
 		return refuse("--data-dir is not set and %s holds a Holdfast member: set --data-dir %s to use it, or --data-dir %s to start empty",
 			etcdDefault, etcdDefault, dir)
-	case exists(etcd.DatabasePath()) || exists(etcd.etcdWALDir()):
+	case vfs.Exists(etcd.DatabasePath()) || vfs.Exists(etcd.etcdWALDir()):
 		return refuse("--data-dir is not set and etcd's data directory %s exists, which Holdfast does not read: "+migrateHint+
 			"; to start empty instead, set --data-dir %s", etcdDefault, etcdDefault, dir, dir)
 	}
@@ -97,7 +93,7 @@ func (d Dir) migrationTarget(name string) string {
 // mixes its own entries into the database, and the start is refused.
 func (d Dir) checkEtcdVisit(logIsWhole bool, log *slog.Logger) error {
 	walDir := d.etcdWALDir()
-	if !exists(walDir) {
+	if !vfs.Exists(walDir) {
 		return nil
 	}
 	meta, err := store.ReadMeta(d.DatabasePath())

@@ -56,7 +56,7 @@ func (d Dir) WriteJoinState(t JoinState) error {
 		return d.openError("ticket", err)
 	}
 	if err = errors.Join(json.NewEncoder(f).Encode(t), f.Sync(), f.Close()); err == nil {
-		err = moveDurably(f.Name(), path)
+		err = vfs.Move(f.Name(), path)
 	}
 	if err != nil {
 		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
@@ -72,11 +72,4 @@ func (d Dir) RecordRole(learner bool) error {
 	}
 	t.Learner = learner
 	return d.WriteJoinState(t)
-}
-
-func moveDurably(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return errors.Join(vfs.OS{}.SyncDir(filepath.Dir(to)), vfs.OS{}.SyncDir(filepath.Dir(from)))
 }

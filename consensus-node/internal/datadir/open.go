@@ -138,7 +138,7 @@ func (d *Disk) adoptSnapshot() error {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if snapshot := raftnode.IncomingSnapshot(snapDir, recorded); exists(snapshot) && meta.Index < recorded {
+		if snapshot := raftnode.IncomingSnapshot(snapDir, recorded); vfs.Exists(snapshot) && meta.Index < recorded {
 			if err := errors.Join(os.Rename(snapshot, database), vfs.OS{}.SyncDir(snapDir)); err != nil {
 				return err
 			}

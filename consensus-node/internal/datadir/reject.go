@@ -23,7 +23,7 @@ func (d Dir) disownedPath() string { return filepath.Join(d.Path, "member", "dis
 func (d Dir) foundedPath() string  { return filepath.Join(d.Path, "member", "founded") }
 
 // Founded reports whether the member began a new cluster in this directory under a release that has Disown.
-func (d Dir) Founded() bool { return exists(d.foundedPath()) }
+func (d Dir) Founded() bool { return vfs.Exists(d.foundedPath()) }
 
 // recordFounded makes Founded true. Call it before the first entries are written.
 func (d Dir) recordFounded() error {

@@ -60,7 +60,7 @@ func moveInto(dir, name string, selected func(fs.DirEntry) bool) error {
 	}
 	for _, entry := range entries {
 		if err == nil && selected(entry) {
-			err = moveDurably(filepath.Join(dir, entry.Name()), filepath.Join(dir, name, entry.Name()))
+			err = vfs.Move(filepath.Join(dir, entry.Name()), filepath.Join(dir, name, entry.Name()))
 		}
 	}
 	return err

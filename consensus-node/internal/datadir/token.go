@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"os"
 	"path/filepath"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 )
 
 func (d Dir) tokenPath() string { return filepath.Join(d.Path, "member", "token") }
@@ -23,7 +25,7 @@ func (d Dir) RecordToken(token string) {
 }
 
 // HasRun reports whether RecordToken has been called, as it is at each start of this release.
-func (d Dir) HasRun() bool { return exists(d.tokenPath()) }
+func (d Dir) HasRun() bool { return vfs.Exists(d.tokenPath()) }
 
 // HasOtherToken reports whether the member is known to have last run with another token.
 func (d Dir) HasOtherToken(token string) bool {

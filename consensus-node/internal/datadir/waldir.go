@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 )
 
 // LogDir returns the directory of the Raft log.
@@ -43,7 +44,7 @@ func (d Dir) etcdWALDir() string {
 func (d Dir) keepEtcdOut(empty bool, urls []string, log *slog.Logger) {
 	dir := cmp.Or(d.WALDir, d.defaultEtcdWALDir())
 	hasTLS := slices.ContainsFunc(urls, func(url string) bool { return strings.HasPrefix(url, "https://") })
-	if !empty && !hasTLS && !exists(dir) {
+	if !empty && !hasTLS && !vfs.Exists(dir) {
 		return
 	}
 	if err := etcdwal.WritePlaceholder(dir); err != nil { // a member must be able to start on a full disk

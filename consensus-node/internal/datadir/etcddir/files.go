@@ -46,13 +46,10 @@ func hasEtcdWAL(dir string) (bool, error) {
 
 // move renames a file durably, unless an earlier attempt has moved it.
 func move(from, to string) error {
-	if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) && exists(to) {
+	if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) && vfs.Exists(to) {
 		return vfs.OS{}.SyncDir(filepath.Dir(to))
 	}
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	return errors.Join(vfs.OS{}.SyncDir(filepath.Dir(to)), vfs.OS{}.SyncDir(filepath.Dir(from)))
+	return vfs.Move(from, to)
 }
 
 // forEachFile calls fn with each name in dir. A missing directory has no files.
@@ -65,9 +62,4 @@ func forEachFile(dir string, fn func(name string) error) error {
 		err = errors.Join(err, fn(file.Name()))
 	}
 	return err
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

@@ -41,16 +41,17 @@ func (p InPlace) markConverted() error {
 }
 
 // Converted reports whether Convert or Replace has converted the directory.
-func (p InPlace) Converted() bool { return exists(p.marker()) }
+func (p InPlace) Converted() bool { return vfs.Exists(p.marker()) }
 
 // Pending reports whether Convert has work to do: etcdutl restored the directory and etcd has logged
 // nothing in it since, or its conversion was interrupted.
 func (p InPlace) Pending() bool {
 	segments, _ := etcdwal.Segments(p.etcdWAL()) // an unreadable directory is refused later
 	if len(segments) == 0 {
-		return exists(p.stagedData()) && (exists(p.retired()) || p.Converted())
+		return vfs.Exists(p.stagedData()) && (vfs.Exists(p.retired()) || p.Converted())
 	}
-	if !slices.Equal(segments, []string{firstSegment}) || !exists(snapDirOf(p.Dir)) || wal.Exists(vfs.OS{}, p.logDir()) || wal.Exists(vfs.OS{}, logDirOf(p.Dir)) {
+	if !slices.Equal(segments, []string{firstSegment}) || !vfs.Exists(snapDirOf(p.Dir)) ||
+		wal.Exists(vfs.OS{}, p.logDir()) || wal.Exists(vfs.OS{}, logDirOf(p.Dir)) {
 		return false
 	}
 	log, err := etcdwal.Read(p.etcdWAL())
@@ -89,7 +90,7 @@ func (p InPlace) Convert(ctx context.Context) error {
 		return nil
 	}
 	steps := p.installSteps()
-	if exists(filepath.Join(p.etcdWAL(), firstSegment)) {
+	if vfs.Exists(filepath.Join(p.etcdWAL(), firstSegment)) {
 		s, err := openSource(p.Dir, p.etcdWAL())
 		if err != nil {
 			return err

@@ -2,8 +2,8 @@ package bootstrap
 
 import (
 	"context"
-	"os"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -17,7 +17,8 @@ func (f *Flags) checkDiscovery() error {
 		return refuse("--auto-membership cannot use a discovery service, which only starts new clusters: use --initial-cluster or --discovery-srv")
 	}
 	listed := f.Cluster != ""
-	if f.Discovery.V2URL != "" && !listed && !f.Discovery.Enabled() && !f.Dir.HasLog() && !exists(f.Dir.DatabasePath()) {
+	if f.Discovery.V2URL != "" && !listed && !f.Discovery.Enabled() &&
+		!f.Dir.HasLog() && !vfs.Exists(f.Dir.DatabasePath()) {
 		return refuse("--discovery is refused: there is no v2 discovery, and this member would start a cluster of its own; " +
 			"use --discovery-endpoints, --discovery-srv or --initial-cluster")
 	}
@@ -56,9 +57,4 @@ func (d discovery) register(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return d.Discovery.FromService(ctx, self.ID, d.Cluster, d.log)
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
 }

@@ -20,6 +20,20 @@ const (
 	dirMode  = 0o700
 )
 
+// Exists reports whether path leads to a file or directory. It returns false for any error.
+func Exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// Move renames a file or directory, and syncs the directories of both names.
+func Move(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return errors.Join(OS{}.SyncDir(filepath.Dir(to)), OS{}.SyncDir(filepath.Dir(from)))
+}
+
 // OS is the operating system's file system. The zero value is ready to use.
 type OS struct{}
 
