@@ -20,6 +20,7 @@ const firstTerm = 1
 // conversion converts the rows of the old cluster into rows for the new one.
 type conversion struct {
 	plan      Plan
+	start     Origin        // see Plan.start
 	latest    mvcc.Revision // latest stored revision
 	auth      auth.Import
 	inherited []store.Row // what the new cluster remembers about the old one
@@ -36,40 +37,28 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 		}
 		rows = append(rows, store.Row{Bucket: member.Bucket, Key: key, Value: value})
 	}
-	if origin := c.plan.origin; origin != nil {
-		for _, id := range origin.Removed {
-			rows = append(rows, store.Row{Bucket: member.RemovedBucket, Key: member.RowKey(id), Value: []byte(member.RemovedValue)})
-		}
+	for _, id := range c.start.Removed {
+		key := member.RowKey(id)
+		rows = append(rows, store.Row{Bucket: member.RemovedBucket, Key: key, Value: []byte(member.RemovedValue)})
 	}
 	return store.Import{
 		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.inherited) },
 		Lost:  func(lost []store.LostValue) { c.lost = lost },
-		Index: c.index(), Term: c.term(), ConfState: c.confState(), MapBytes: mapBytes, Verbatim: c.plan.verbatim,
+		Index: c.start.Index, Term: c.start.Term, ConfState: c.confState(),
+		MapBytes: mapBytes, Verbatim: c.plan.verbatim,
 	}, nil
 }
 
-// index returns the index of the log's snapshot record, one more than that of a member bootstrapped
-// without data. A member that was mistakenly not restored therefore lags and needs a database
-// snapshot. With equal indexes, as in etcd, it would appear up to date.
-func (c *conversion) index() uint64 {
-	if c.plan.origin != nil {
-		return c.plan.origin.Index
+// start returns the cluster and the snapshot record with which the new log starts.
+//
+// A new cluster's index is one more than that of a member bootstrapped without data. A member that
+// was mistakenly not restored therefore lags and needs a database snapshot. With equal indexes, as
+// in etcd, it would appear up to date.
+func (p Plan) start() Origin {
+	if p.origin != nil {
+		return *p.origin
 	}
-	return uint64(len(c.plan.Members)) + 1
-}
-
-func (c *conversion) term() uint64 {
-	if c.plan.origin != nil {
-		return c.plan.origin.Term
-	}
-	return firstTerm
-}
-
-func (c *conversion) clusterID() uint64 {
-	if c.plan.origin != nil {
-		return c.plan.origin.ClusterID
-	}
-	return member.ClusterID(c.plan.Members)
+	return Origin{ClusterID: member.ClusterID(p.Members), Index: uint64(len(p.Members)) + 1, Term: firstTerm}
 }
 
 func (c *conversion) confState() *raftpb.ConfState {

@@ -186,7 +186,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 		err = refuse("the restored database would exceed the quota: it needs %d bytes and the quota is %d; "+
 			"raise --quota-backend-bytes here and on the members", needed, p.QuotaBytes)
 	}
-	if err == nil && state.Index != c.index() {
+	if err == nil && state.Index != c.start.Index {
 		c, err = reimport(ctx, p, database, state)
 	}
 	if err != nil {
@@ -199,7 +199,8 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 		return Result{}, written(p, err)
 	}
 	return Result{
-		ClusterID: c.clusterID(), MemberID: p.Self, Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
+		ClusterID: c.start.ClusterID, MemberID: p.Self,
+		Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
 		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Lost: c.lost,
 	}, written(p, (vfs.OS{}).SyncDir(snap))
 }
@@ -218,7 +219,7 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 	if err != nil {
 		return nil, damaged(p, err)
 	}
-	c := &conversion{plan: p, inherited: slices.Concat(predecessor, ancestors, learners)}
+	c := &conversion{plan: p, start: p.start(), inherited: slices.Concat(predecessor, ancestors, learners)}
 	im, err := c.importOf(p.MapBytes)
 	if err != nil {
 		return nil, err
@@ -281,7 +282,7 @@ func load(ctx context.Context, p Plan, database string) (view *apply.View, tail 
 
 // createLog creates a log that starts at the database's consistent index and continues with tail.
 func createLog(p Plan, half string, c *conversion, tail Tail) error {
-	metadata := wal.Metadata{ClusterID: c.clusterID(), NodeID: p.Self, Incarnation: uint64(host.Now().UnixNano())}
+	metadata := wal.Metadata{ClusterID: c.start.ClusterID, NodeID: p.Self, Incarnation: uint64(host.Now().UnixNano())}
 	if err := p.recordLog(half, metadata); err != nil {
 		return err
 	}
@@ -289,7 +290,7 @@ func createLog(p Plan, half string, c *conversion, tail Tail) error {
 	if err != nil {
 		return err
 	}
-	err = log.RecordSnapshot(wal.SnapshotRecord{Index: c.index(), Term: c.term(), ConfState: c.confState()})
+	err = log.RecordSnapshot(wal.SnapshotRecord{Index: c.start.Index, Term: c.start.Term, ConfState: c.confState()})
 	if err == nil {
 		err = log.Append(tail.Entries, tail.HardState, true)
 	}
