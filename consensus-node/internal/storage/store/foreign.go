@@ -111,12 +111,7 @@ func (f *Foreign) ForEach(begin func(bucket string) error, row func(bucket strin
 // Rows calls fn for each row of a bucket in key order, until fn returns an error. A missing bucket
 // has no rows. The key and value are valid only during the call.
 func (f *Foreign) Rows(bucket string, fn func(key, value []byte) error) error {
-	return f.view(func(tx *bbolt.Tx) error {
-		if b := tx.Bucket([]byte(bucket)); b != nil {
-			return b.ForEach(fn)
-		}
-		return nil
-	})
+	return f.view(func(tx *bbolt.Tx) error { return forEachIn(tx, bucket, fn) })
 }
 
 // CheckValues expands every value of the revision bucket, which must exist. It returns the lost ones if the operator has

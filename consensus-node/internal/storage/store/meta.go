@@ -40,12 +40,15 @@ func ReadMeta(path string) (meta Meta, err error) {
 // ReadRows is like Store.ForEach for the database at path, which it does not modify. Its errors are
 // those of Open and fn.
 func ReadRows(path, bucket string, fn func(key, value []byte) error) error {
-	return peek(path, func(tx *bbolt.Tx) error {
-		if b := tx.Bucket([]byte(bucket)); b != nil {
-			return b.ForEach(fn)
-		}
-		return nil
-	})
+	return peek(path, func(tx *bbolt.Tx) error { return forEachIn(tx, bucket, fn) })
+}
+
+// forEachIn calls fn for each row of a bucket, until fn returns an error. A missing bucket has no rows.
+func forEachIn(tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) error {
+	if b := tx.Bucket([]byte(bucket)); b != nil {
+		return b.ForEach(fn)
+	}
+	return nil
 }
 
 func peek(path string, fn func(tx *bbolt.Tx) error) (err error) {
@@ -125,11 +128,7 @@ func (s *Store) ForEach(bucket string, fn func(key, value []byte) error) error {
 	}
 	defer r.Close() // keeps the file open
 	return r.v.base.file.db.View(func(tx *bbolt.Tx) error {
-		b := tx.Bucket([]byte(bucket))
-		if b == nil {
-			return nil
-		}
-		return b.ForEach(func(key, value []byte) error {
+		return forEachIn(tx, bucket, func(key, value []byte) error {
 			if err := fn(key, value); err != nil {
 				return r.v.base.damaged(bucket, key, err)
 			}

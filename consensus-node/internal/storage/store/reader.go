@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"math"
@@ -177,11 +178,7 @@ func (r *Reader) Stored(err *error) iter.Seq2[[]byte, []byte] {
 }
 
 // errStop stops a scan early.
-const errStop = stopError("stop")
-
-type stopError string
-
-func (e stopError) Error() string { return string(e) }
+var errStop = errors.New("stop")
 
 func lastRevision() mvcc.Revision { return mvcc.Revision{Main: math.MaxInt64, Sub: math.MaxInt64} }
 
