@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -66,10 +67,5 @@ func (p *progress) wait(ctx context.Context, n uint64) error {
 func (p *progress) drop(done chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i, w := range p.waiters {
-		if w.done == done {
-			p.waiters = append(p.waiters[:i], p.waiters[i+1:]...)
-			return
-		}
-	}
+	p.waiters = slices.DeleteFunc(p.waiters, func(w progressWaiter) bool { return w.done == done })
 }

@@ -94,10 +94,7 @@ func (p *Prober) Called(urls []string) {
 	}
 	if len(urls) > 0 && p.table[urls[0]] == nil && callers < callersMax {
 		p.table[urls[0]] = &occupant{target: target{url: urls[0], caller: true}}
-		select {
-		case p.called <- struct{}{}:
-		default:
-		}
+		notify(p.called)
 	}
 }
 

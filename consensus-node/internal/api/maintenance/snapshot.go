@@ -246,12 +246,10 @@ func (w *snapshotWriter) throttle() error {
 
 // appliedIndex returns the index of the last applied entry, or 0 if the node is closed.
 func (s *Service) appliedIndex() uint64 {
-	view, err := s.backend.Node.Current()
-	if err != nil {
-		return 0
+	if state := s.backend.Node.State(); state != nil {
+		return state.Index
 	}
-	defer view.Release()
-	return view.Index
+	return 0
 }
 
 // finish sends the last chunk and the hash.

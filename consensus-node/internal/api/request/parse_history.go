@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/fair"
 )
 
 // The size of a page of changes. A page also ends once its keys have pageKeyBytes, or once pageValueBytes have been
@@ -38,9 +37,7 @@ func (d *Dispatcher) listChanges(call *consensusv1.Call, request *historyv1.List
 		if request.GetMaxRevision() > view.KV.Revision() {
 			return nil, rpctypes.ErrGRPCFutureRev
 		}
-		turn, err := d.LongReads.Begin(ctx, fair.Claim{ // it claims no memory, so it waits only for a slice of CPU time
-			Client: fair.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()}, HeldBytes: len(call.GetRequest()),
-		})
+		turn, err := d.LongReads.Begin(ctx, claimOf(call, 0)) // it claims no memory, so it waits only for CPU time
 		if err != nil {
 			return nil, err
 		}
