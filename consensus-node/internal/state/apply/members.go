@@ -1,7 +1,6 @@
 package apply
 
 import (
-	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,25 +12,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
-
-// ErrMembers is returned by Bootstrap for a state that has members or entries.
-var ErrMembers = errors.New("apply: the cluster is already bootstrapped")
-
-// Bootstrap sets the initial members of a new cluster, as if by an entry at index, which must be
-// positive. Every initial member makes the same call.
-func (m *Machine) Bootstrap(index, term uint64, members []member.Member) (dbformat.Batch, error) {
-	if m.index != 0 || index == 0 || len(m.members.Members()) != 0 {
-		return dbformat.Batch{}, fmt.Errorf("%w: at index %d", ErrMembers, m.index)
-	}
-	s := m.begin(index, term, nil)
-	m.members = member.NewList(append([]member.Member(nil), members...), nil, member.Version{})
-	for _, mb := range m.members.Members() {
-		if err := s.putMember(mb); err != nil {
-			return dbformat.Batch{}, err
-		}
-	}
-	return s.finish().Batch, nil
-}
 
 func (s *step) putMember(mb member.Member) error {
 	key, value, err := member.Row(mb)
@@ -46,9 +26,6 @@ func (s *step) putMember(mb member.Member) error {
 type ConfResult struct {
 	// Outcome is the result for the proposer. Its ID is 0 for a change that Raft proposed itself.
 	Outcome Outcome
-	// Kind and Member describe the change. Kind is 0 if nothing changed.
-	Kind   member.Kind
-	Member member.Member
 	// Change is the change to pass to Raft: the original, or a no-op if it was rejected.
 	Change *raftpb.ConfChangeV2
 	// Batch still needs the ConfState that Raft returns for Change.
@@ -88,7 +65,6 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 		return nil //nolint:nilerr // the error is reported in the outcome
 	}
 	s.m.members = list
-	res.Kind, res.Member = kind, mb
 	if kind == member.Remove {
 		s.res.Batch.Remove(member.Bucket, member.RowKey(mb.ID))
 		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedValue))

@@ -29,7 +29,6 @@ import (
 //	                            in protobuf's text form, after "as USER at
 //	                            REVISION: " if it has a caller
 //	conf kind                   a configuration change with this context
-//	bootstrap                   names and peer URLs
 //	compact-step limit=N
 //	state                       what a View shows
 //	rows bucket                 what the database holds
@@ -57,8 +56,6 @@ func (h *harness) run(t *testing.T, d *datadriven.TestData) string {
 		return h.entry(t, d)
 	case "conf":
 		return h.conf(t, d)
-	case "bootstrap":
-		return h.bootstrap(t, d)
 	case "compact-step":
 		var limit int
 		d.ScanArgs(t, "limit", &limit)
@@ -137,26 +134,6 @@ func (h *harness) conf(t *testing.T, d *datadriven.TestData) string {
 	writeOutcome(&out, res.Outcome)
 	fmt.Fprintf(&out, "raft: %s\n", raftpb.ConfChangesToString(res.Change.GetChanges()))
 	writeBatch(&out, res.Batch)
-	return out.String()
-}
-
-func (h *harness) bootstrap(t *testing.T, d *datadriven.TestData) string {
-	t.Helper()
-	peers := map[string][]string{}
-	for line := range strings.Lines(d.Input) {
-		fields := strings.Fields(line)
-		peers[fields[0]] = fields[1:]
-	}
-	members, err := member.Initial("token", peers)
-	require.NoError(t, err)
-	b, err := h.m.Bootstrap(1, h.term, members)
-	if err != nil {
-		return "error: " + err.Error() + "\n"
-	}
-	h.db.store(t, b)
-	var out strings.Builder
-	fmt.Fprintf(&out, "cluster %x\n", member.ClusterID(members))
-	writeBatch(&out, b)
 	return out.String()
 }
 
