@@ -59,11 +59,7 @@ func Peer(clusterID uint64, views *node.Views) http.Handler {
 	mux.HandleFunc("GET /members", func(w http.ResponseWriter, _ *http.Request) {
 		members := []json.RawMessage{}
 		for _, m := range views.Members().Members() {
-			_, row, err := member.Row(m) // etcd stores and serves the same JSON
-			if err != nil {
-				http.Error(w, err.Error(), http.StatusInternalServerError)
-				return
-			}
+			_, row := member.Row(m) // etcd stores and serves the same JSON
 			members = append(members, row)
 		}
 		w.Header().Set("X-Etcd-Cluster-ID", fmt.Sprintf("%x", clusterID))

@@ -36,8 +36,9 @@ func etcdDatabase(t *testing.T, index, n uint64) (dir string) {
 		}
 		bucket(store.BucketKey)
 		for id := range n {
-			key, value, err := member.Row(member.Member{ID: id + 1, Name: "m", PeerURLs: []string{fmt.Sprint("http://m:", id+1)}})
-			require.NoError(t, errors.Join(err, bucket(member.Bucket).Put(key, value)))
+			urls := []string{fmt.Sprint("http://m:", id+1)}
+			key, value := member.Row(member.Member{ID: id + 1, Name: "m", PeerURLs: urls})
+			require.NoError(t, bucket(member.Bucket).Put(key, value))
 		}
 		return bucket(store.BucketMeta).Put([]byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, index))
 	}), db.Close()))

@@ -28,13 +28,10 @@ type conversion struct {
 }
 
 // importOf returns the store.Import that converts the snapshot's rows.
-func (c *conversion) importOf(mapBytes int) (store.Import, error) {
+func (c *conversion) importOf(mapBytes int) store.Import {
 	var rows []store.Row
 	for _, m := range c.plan.Members {
-		key, value, err := member.Row(m)
-		if err != nil {
-			return store.Import{}, err
-		}
+		key, value := member.Row(m)
 		rows = append(rows, store.Row{Bucket: member.Bucket, Key: key, Value: value})
 	}
 	for _, id := range c.start.Removed {
@@ -46,7 +43,7 @@ func (c *conversion) importOf(mapBytes int) (store.Import, error) {
 		Lost:  func(lost []store.LostValue) { c.lost = lost },
 		Index: c.start.Index, Term: c.start.Term, ConfState: c.confState(),
 		MapBytes: mapBytes, Verbatim: c.plan.verbatim,
-	}, nil
+	}
 }
 
 // start returns the cluster and the snapshot record with which the new log starts.

@@ -31,10 +31,7 @@ func learnerRows(source *store.Foreign, members []member.Member) (rows []store.R
 		if i < len(members) || i != first || !automember.OperatorsLearner(m) {
 			continue
 		}
-		key, value, err := member.FormerRow(m)
-		if err != nil {
-			return nil, err
-		}
+		key, value := member.FormerRow(m)
 		rows = append(rows, store.Row{Bucket: member.FormerBucket, Key: key, Value: value})
 	}
 	return rows, nil

@@ -220,10 +220,7 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 		return nil, damaged(p, err)
 	}
 	c := &conversion{plan: p, start: p.start(), inherited: slices.Concat(predecessor, ancestors, learners)}
-	im, err := c.importOf(p.MapBytes)
-	if err != nil {
-		return nil, err
-	}
+	im := c.importOf(p.MapBytes)
 	row := im.Row
 	im.Row = func(bucket string, key, value []byte) ([]byte, bool, error) {
 		if err := ctx.Err(); err != nil {

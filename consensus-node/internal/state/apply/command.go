@@ -105,7 +105,7 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 			return answer{response: resp, revision: resp.GetHeader().GetRevision()}, err
 		})
 	case *journalv1.Command_MemberAttributes:
-		return s.memberAttributes(cmd.MemberAttributes)
+		return s.memberAttributes(cmd.MemberAttributes), nil
 	case *journalv1.Command_ClusterVersion:
 		return s.clusterVersion(cmd.ClusterVersion)
 	case *journalv1.Command_Auth:

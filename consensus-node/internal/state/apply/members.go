@@ -13,13 +13,9 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-func (s *step) putMember(mb member.Member) error {
-	key, value, err := member.Row(mb)
-	if err != nil {
-		return err
-	}
+func (s *step) putMember(mb member.Member) {
+	key, value := member.Row(mb)
 	s.res.Batch.Put(member.Bucket, key, value)
-	return nil
 }
 
 // ConfResult holds the effects of a configuration change.
@@ -49,33 +45,28 @@ func (m *Machine) ApplyConf(index, term uint64, cc *raftpb.ConfChangeV2) (ConfRe
 	s.raiseLevel(feature.Level(mc.GetVersion()))
 	res := ConfResult{Change: cc, Outcome: Outcome{ID: mc.GetId()}}
 	if kind != 0 {
-		if err := s.changeMember(&res, kind, mc); err != nil {
-			return ConfResult{}, fmt.Errorf("apply: entry %d: %w", index, err)
-		}
+		s.changeMember(&res, kind, mc)
 	}
 	res.Batch = s.finish().Batch
 	return res, nil
 }
 
-func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.MemberContext) error {
+func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.MemberContext) {
 	list, mb, err := s.m.members.Apply(kind, mc)
 	if err != nil {
 		res.Outcome.Err = err
 		res.Change = member.Neutral(res.Change)
-		return nil //nolint:nilerr // the error is reported in the outcome
+		return
 	}
 	s.m.members = list
 	if kind == member.Remove {
 		s.res.Batch.Remove(member.Bucket, member.RowKey(mb.ID))
 		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedValue))
-		if s.m.members, err = list.RecordFormer(mb, &s.res.Batch); err != nil {
-			return err
-		}
-	} else if err := s.putMember(mb); err != nil {
-		return err
+		s.m.members = list.RecordFormer(mb, &s.res.Batch)
+	} else {
+		s.putMember(mb)
 	}
 	res.Outcome.Response = s.memberResponse(kind, mb)
-	return nil
 }
 
 // memberResponse builds the response to a membership change. As in etcd, the header has no
@@ -95,13 +86,14 @@ func (s *step) memberResponse(kind member.Kind, mb member.Member) proto.Message 
 	return nil
 }
 
-func (s *step) memberAttributes(cmd *journalv1.MemberAttributes) (answer, error) {
+func (s *step) memberAttributes(cmd *journalv1.MemberAttributes) answer {
 	list, mb, err := s.m.members.WithAttributes(cmd.GetId(), cmd.GetName(), cmd.GetClientUrls())
 	if err != nil {
-		return refused(err), nil
+		return refused(err)
 	}
 	s.m.members = list
-	return s.done(nil), s.putMember(mb)
+	s.putMember(mb)
+	return s.done(nil)
 }
 
 func (s *step) clusterVersion(text string) (answer, error) {

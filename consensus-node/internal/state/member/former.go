@@ -17,22 +17,19 @@ const (
 )
 
 // FormerRow returns the row of FormerBucket that records the ID, name and role of m.
-func FormerRow(m Member) (key, value []byte, err error) {
-	key, value, err = Row(Member{ID: m.ID, Name: m.Name, Learner: m.Learner})
-	return append([]byte(formerPrefix), key...), value, err
+func FormerRow(m Member) (key, value []byte) {
+	key, value = Row(Member{ID: m.ID, Name: m.Name, Learner: m.Learner})
+	return append([]byte(formerPrefix), key...), value
 }
 
 // RecordFormer returns a list in which the removed member m is the former member of its name, and adds the rows
 // that store this to b. It ignores a member that never started, which has no name.
-func (l *List) RecordFormer(m Member, b *dbformat.Batch) (*List, error) {
+func (l *List) RecordFormer(m Member, b *dbformat.Batch) *List {
 	if !m.Started() {
-		return l, nil
+		return l
 	}
 	m = Member{ID: m.ID, Name: m.Name, Learner: m.Learner}
-	key, value, err := FormerRow(m)
-	if err != nil {
-		return nil, err
-	}
+	key, value := FormerRow(m)
 	b.Put(FormerBucket, key, value)
 	former := slices.Clone(l.former)
 	if i := slices.IndexFunc(former, func(other Member) bool { return other.Name == m.Name }); i >= 0 {
@@ -41,7 +38,7 @@ func (l *List) RecordFormer(m Member, b *dbformat.Batch) (*List, error) {
 	}
 	former = append(former, m)
 	slices.SortFunc(former, byID)
-	return l.WithFormer(former), nil
+	return l.WithFormer(former)
 }
 
 // ReadFormer returns the former members in a database, sorted by ID. rows calls fn for each row of a bucket. It

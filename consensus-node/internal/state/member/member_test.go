@@ -211,8 +211,7 @@ func TestRows(t *testing.T) {
 		ID: 0x8e9e05c52164694d, Name: "default", Learner: true,
 		PeerURLs: []string{"http://localhost:2380"}, ClientURLs: []string{"http://localhost:2379"},
 	}
-	key, value, err := member.Row(m)
-	require.NoError(t, err)
+	key, value := member.Row(m)
 	require.Equal(t, "8e9e05c52164694d", string(key))
 	//nolint:testifylint // the order of the fields counts
 	require.Equal(t, `{"id":10276657743932975437,"peerURLs":["http://localhost:2380"],"isLearner":true,`+

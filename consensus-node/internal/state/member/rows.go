@@ -43,14 +43,11 @@ func ParseRowKey(key []byte) (uint64, error) {
 }
 
 // Row returns a member's key and value in Bucket. The value is in etcd's JSON format.
-func Row(m Member) (key, value []byte, err error) {
-	value, err = json.Marshal(row{
+func Row(m Member) (key, value []byte) {
+	value, _ = json.Marshal(row{ // cannot fail: row has only numbers, booleans and strings
 		ID: m.ID, PeerURLs: m.PeerURLs, IsLearner: m.Learner, Name: m.Name, ClientURLs: m.ClientURLs,
 	})
-	if err != nil {
-		return nil, nil, fmt.Errorf("member: encoding %x: %w", m.ID, err)
-	}
-	return RowKey(m.ID), value, nil
+	return RowKey(m.ID), value
 }
 
 // ParseRow is the inverse of Row. It returns ErrRow, wrapped, for a malformed row.
