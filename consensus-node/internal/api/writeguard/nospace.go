@@ -2,11 +2,9 @@ package writeguard
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
 // RaiseNoSpace proposes this member's NOSPACE alarm, unless it is already raised, and calls done with
@@ -23,13 +21,9 @@ func (g *Guard) RaiseNoSpace(done func(error)) {
 	if !first {
 		return
 	}
-	request, err := proto.Marshal(&pb.AlarmRequest{MemberID: g.MemberID, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE})
-	if err != nil {
-		g.raised(err)
-		return
-	}
+	request := &pb.AlarmRequest{MemberID: g.MemberID, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 	g.Packer.Submit(propose.Write{
-		Command: &journalv1.Command{Command: &journalv1.Command_Alarm{Alarm: request}},
+		Command: apply.AlarmCommand(request),
 		Done:    func(outcome propose.Outcome) { g.raised(outcome.Err) },
 	})
 }

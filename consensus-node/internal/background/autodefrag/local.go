@@ -2,21 +2,19 @@ package autodefrag
 
 import (
 	"context"
-	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -87,10 +85,6 @@ func (m Local) Disarm(ctx context.Context, id uint64) error {
 	if leader, _ := m.Views.Members().Get(m.Raft.Status().Leader); leader.ID != m.MemberID {
 		return m.Client.Call(ctx, leader, consensusv1.Method_METHOD_ALARM, 0, request, &pb.AlarmResponse{})
 	}
-	data, err := proto.Marshal(request)
-	if err != nil {
-		return fmt.Errorf("encoding an alarm: %w", err)
-	}
-	_, err = m.Packer.Await(ctx, propose.Write{Command: &journalv1.Command{Command: &journalv1.Command_Alarm{Alarm: data}}})
+	_, err := m.Packer.Await(ctx, propose.Write{Command: apply.AlarmCommand(request)})
 	return err
 }

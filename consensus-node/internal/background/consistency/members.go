@@ -3,13 +3,11 @@ package consistency
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
@@ -18,7 +16,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
 // Members is the [Cluster] of a running member.
@@ -80,11 +77,8 @@ func (m Members) Raised(id uint64) bool {
 
 // Raise implements [Cluster].
 func (m Members) Raise(ctx context.Context, id uint64) error {
-	data, err := proto.Marshal(&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT})
-	if err != nil {
-		return fmt.Errorf("encoding an alarm: %w", err)
-	}
-	_, err = m.Packer.Await(ctx, propose.Write{Command: &journalv1.Command{Command: &journalv1.Command_Alarm{Alarm: data}}})
+	request := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT}
+	_, err := m.Packer.Await(ctx, propose.Write{Command: apply.AlarmCommand(request)})
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/fenceid"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
@@ -54,12 +55,15 @@ func (a Alarms) Get(t pb.AlarmType) []*pb.AlarmMember {
 
 func (a Alarm) proto() *pb.AlarmMember { return &pb.AlarmMember{MemberID: a.Member, Alarm: a.Type} }
 
-func (a Alarm) row() ([]byte, error) {
-	key, err := proto.MarshalOptions{Deterministic: true}.Marshal(a.proto())
-	if err != nil {
-		return nil, fmt.Errorf("apply: encoding an alarm: %w", err)
-	}
-	return key, nil
+func (a Alarm) row() []byte {
+	key, _ := proto.MarshalOptions{Deterministic: true}.Marshal(a.proto()) // cannot fail: it has only numbers
+	return key
+}
+
+// AlarmCommand returns the command that applies an alarm request.
+func AlarmCommand(request *pb.AlarmRequest) *journalv1.Command {
+	data, _ := proto.Marshal(request) // cannot fail: it has only numbers
+	return &journalv1.Command{Command: &journalv1.Command_Alarm{Alarm: data}}
 }
 
 func parseAlarm(key []byte) (Alarm, error) {
@@ -89,7 +93,7 @@ func (a Alarms) without(al Alarm) (Alarms, bool) {
 
 // alarm applies an alarm request. As in etcd, the response lists the alarm that the request
 // activated (even if it was already active) or deactivated.
-func (s *step) alarm(req *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+func (s *step) alarm(req *pb.AlarmRequest) *pb.AlarmResponse {
 	m, al := s.m, Alarm{Member: req.MemberID, Type: req.Alarm}
 	resp := &pb.AlarmResponse{Header: s.header()}
 	switch {
@@ -97,13 +101,9 @@ func (s *step) alarm(req *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 		resp.Alarms = m.alarms.Get(req.Alarm)
 	case req.Alarm == pb.AlarmType_NONE:
 	case req.Action == pb.AlarmRequest_ACTIVATE:
-		key, err := al.row()
-		if err != nil {
-			return nil, err
-		}
 		if alarms, changed := m.alarms.with(al); changed {
 			m.alarms = alarms
-			s.res.Batch.Put(AlarmBucket, key, nil)
+			s.res.Batch.Put(AlarmBucket, al.row(), nil)
 		}
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	case req.Action == pb.AlarmRequest_DEACTIVATE:
@@ -111,13 +111,9 @@ func (s *step) alarm(req *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 		if !changed {
 			break
 		}
-		key, err := al.row()
-		if err != nil {
-			return nil, err
-		}
 		m.alarms = alarms
-		s.res.Batch.Remove(AlarmBucket, key)
+		s.res.Batch.Remove(AlarmBucket, al.row())
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	}
-	return resp, nil
+	return resp
 }

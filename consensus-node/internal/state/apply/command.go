@@ -101,8 +101,8 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 		return s.changeView(cmd.ViewChange)
 	case *journalv1.Command_Alarm:
 		return decode(cmd.Alarm, &pb.AlarmRequest{}, func(req *pb.AlarmRequest) (answer, error) {
-			resp, err := s.alarm(req)
-			return answer{response: resp, revision: resp.GetHeader().GetRevision()}, err
+			resp := s.alarm(req)
+			return answer{response: resp, revision: resp.GetHeader().GetRevision()}, nil
 		})
 	case *journalv1.Command_MemberAttributes:
 		return s.memberAttributes(cmd.MemberAttributes), nil
