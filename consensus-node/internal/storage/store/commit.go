@@ -351,11 +351,7 @@ func writeProgress(tx *bbolt.Tx, g *generation, s *seal) error {
 		rows = append(rows, numberRow(keyTerm, g.term))
 	}
 	if g.conf != nil {
-		conf, err := encodeConfState(g.conf)
-		if err != nil {
-			return err
-		}
-		rows = append(rows, Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: conf})
+		rows = append(rows, confStateRow(g.conf))
 	}
 	if err := writeRows(tx, rows, &s.Sum); err != nil {
 		return err

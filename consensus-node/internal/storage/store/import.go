@@ -156,12 +156,8 @@ func (w *importer) checkLost(source *bbolt.Tx) (err error) {
 func (w *importer) end(im Import) error {
 	rows := im.End()
 	if im.ConfState != nil {
-		conf, err := encodeConfState(im.ConfState)
-		if err != nil {
-			return err
-		}
 		rows = append(rows, numberRow(keyConsistentIndex, im.Index), numberRow(keyTerm, im.Term),
-			Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: conf},
+			confStateRow(im.ConfState),
 			Row{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)})
 	}
 	if w.rewriter != nil {

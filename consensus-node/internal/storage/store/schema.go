@@ -94,9 +94,12 @@ func ScheduledCompact(rev int64) Row {
 	return Row{Bucket: BucketMeta, Key: []byte(keyScheduledCompact), Value: mvcc.AppendBucketKey(nil, mvcc.Revision{Main: rev}, false)}
 }
 
-// encodeConfState encodes cs as etcd does, with encoding/json. protojson would encode the numbers
+// confStateRow encodes cs as etcd does, with encoding/json. protojson would encode the numbers
 // as strings.
-func encodeConfState(cs *raftpb.ConfState) ([]byte, error) { return json.Marshal(cs) }
+func confStateRow(cs *raftpb.ConfState) Row {
+	value, _ := json.Marshal(cs) // cannot fail: it has only numbers and a boolean
+	return Row{Bucket: BucketMeta, Key: []byte(keyConfState), Value: value}
+}
 
 func parseConfState(value []byte) (*raftpb.ConfState, error) {
 	if value == nil {
