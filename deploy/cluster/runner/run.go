@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -36,18 +37,28 @@ func begin(life context.Context, launcher Launcher, p Process, out *output, ende
 	cmd.Env = append(os.Environ(), p.Env...)
 	cmd.SysProcAttr = ChildAttributes()
 	cmd.WaitDelay = pipeWait
-	child, err := launcher.Launch(cmd)
-	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", p.Name, err)
-	}
-	r := &run{child: child, pid: child.PID(), done: make(chan struct{})}
+	r, launched := &run{done: make(chan struct{})}, make(chan error)
 	go func() {
+		// Linux sends the parent-death signal when the parent thread exits, not the parent process, so
+		// this goroutine keeps its thread until the child has exited.
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		child, err := launcher.Launch(cmd)
+		if err != nil {
+			launched <- err
+			return
+		}
+		r.child, r.pid = child, child.PID()
+		close(launched)
 		r.err = child.Wait()
 		w.flush()
 		r.over.Store(true) // before ended reports that the process can be restarted
 		ended(r)
 		close(r.done)
 	}()
+	if err := <-launched; err != nil {
+		return nil, fmt.Errorf("start %s: %w", p.Name, err)
+	}
 	return r, nil
 }
 

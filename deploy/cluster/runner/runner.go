@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -41,8 +40,6 @@ type Runner struct {
 
 	life   context.Context // canceling it kills the processes
 	cancel context.CancelFunc
-	spawn  chan func() // work for the spawner thread
-	wg     sync.WaitGroup
 
 	mu       sync.Mutex
 	tiers    [][]Process // the layout's processes and those added by Add
@@ -80,7 +77,7 @@ func New(layout Layout, options Options) *Runner {
 	life, cancel := context.WithCancel(context.Background())
 	r := &Runner{
 		layout: layout, options: options, out: &output{w: options.Output},
-		life: life, cancel: cancel, spawn: make(chan func()),
+		life: life, cancel: cancel,
 		procs: make(map[string]*proc), stopped: make(chan struct{}),
 	}
 	for _, tier := range layout.Tiers {
@@ -96,28 +93,12 @@ func New(layout Layout, options Options) *Runner {
 // exits, or is not ready before ctx is done, Start stops all processes and returns an error that
 // names it. Start must be called exactly once.
 func (r *Runner) Start(ctx context.Context) error {
-	r.wg.Go(r.spawner)
 	for _, tier := range r.layout.Tiers {
 		if err := r.startTier(ctx, tier); err != nil {
 			return errors.Join(err, r.Stop(context.WithoutCancel(ctx)))
 		}
 	}
 	return nil
-}
-
-// spawner starts all processes from one OS thread that outlives them, because Linux sends the
-// parent-death signal when the parent thread exits, not the parent process.
-func (r *Runner) spawner() {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	for {
-		select {
-		case f := <-r.spawn:
-			f()
-		case <-r.life.Done():
-			return
-		}
-	}
 }
 
 func (r *Runner) startTier(ctx context.Context, tier []Process) error {
@@ -136,36 +117,21 @@ func (r *Runner) startTier(ctx context.Context, tier []Process) error {
 
 // startOne starts a new run of the named process.
 func (r *Runner) startOne(name string) (*run, error) {
-	type result struct {
-		run *run
-		err error
-	}
 	p := r.find(name)
-	answer := make(chan result, 1)
-	start := func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.stopping {
-			answer <- result{err: ErrStopped}
-			return
-		}
-		life, err := begin(r.life, r.options.Launcher, p.Process, r.out, func(l *run) { r.ended(p, l) })
-		if err == nil {
-			p.run = life
-		}
-		answer <- result{life, err}
-	}
-	select {
-	case r.spawn <- start:
-	case <-r.life.Done():
+	r.mu.Lock()
+	if r.stopping {
+		r.mu.Unlock()
 		return nil, ErrStopped
 	}
-	a := <-answer
-	if a.err != nil {
-		return nil, a.err
+	life, err := begin(r.life, r.options.Launcher, p.Process, r.out, func(l *run) { r.ended(p, l) })
+	if err != nil {
+		r.mu.Unlock()
+		return nil, err
 	}
-	r.out.printf("%s pid %d metrics %s", name, a.run.pid, p.Metrics)
-	return a.run, nil
+	p.run = life
+	r.mu.Unlock()
+	r.out.printf("%s pid %d metrics %s", name, life.pid, p.Metrics)
+	return life, nil
 }
 
 // ended reports the exit of a process, unless the Runner is stopping.
@@ -275,7 +241,6 @@ func (r *Runner) Stop(ctx context.Context) error {
 		errs = append(errs, r.stopTier(ctx, tier))
 	}
 	r.cancel()
-	r.wg.Wait()
 	close(r.stopped)
 	return errors.Join(errs...)
 }
