@@ -33,21 +33,14 @@ type prefixed struct {
 
 // Write never fails, because losing the terminal must not stop the database.
 func (p *prefixed) Write(b []byte) (int, error) {
-	n := len(b)
-	for len(b) > 0 {
-		end := bytes.IndexByte(b, '\n')
-		if end < 0 {
-			p.rest = append(p.rest, b...)
-			if len(p.rest) >= lineBytesMax {
-				p.flush()
-			}
-			break
+	for line := range bytes.Lines(b) {
+		text, complete := bytes.CutSuffix(line, []byte("\n"))
+		p.rest = append(p.rest, text...)
+		if complete || len(p.rest) >= lineBytesMax {
+			p.emit()
 		}
-		p.rest = append(p.rest, b[:end]...)
-		p.emit()
-		b = b[end+1:]
 	}
-	return n, nil
+	return len(b), nil
 }
 
 // flush writes the buffered incomplete line, if any.
