@@ -80,12 +80,8 @@ func Split(cfg Config) Layout {
 	for _, name := range proxyNames() {
 		tiers[3] = append(tiers[3], cfg.proxy(name))
 	}
-	return Layout{Tiers: tiers, Clients: cfg.urls(clientPort, proxyNames()...)}
+	return Layout{Tiers: tiers, Clients: cfg.clientURLs()}
 }
-
-func clientPort(p Ports) int { return p.Client }
-func peerPort(p Ports) int   { return p.Peer }
-func adminPort(p Ports) int  { return p.Admin }
 
 func (c Config) addr(port int) string { return net.JoinHostPort(c.Host, strconv.Itoa(port)) }
 
@@ -96,17 +92,12 @@ func (c Config) url(port int) string {
 	return "http://" + c.addr(port)
 }
 
-// urls returns the URL of the selected port of each named process.
-func (c Config) urls(of func(Ports) int, names ...string) []string {
-	out := make([]string, len(names))
-	for i, name := range names {
-		out[i] = c.url(of(c.Ports[name]))
+// clientURLs returns the client URL of each proxy.
+func (c Config) clientURLs() (urls []string) {
+	for _, name := range proxyNames() {
+		urls = append(urls, c.url(c.Ports[name].Client))
 	}
-	return out
-}
-
-func (c Config) urlList(of func(Ports) int, names ...string) string {
-	return strings.Join(c.urls(of, names...), ",")
+	return urls
 }
 
 func (c Config) natsURL() string {
@@ -157,13 +148,13 @@ func (c Config) node(name string) Process {
 	dir := filepath.Join(c.Data, name)
 	return c.service(name, "consensus-node", dir,
 		"--data-dir", dir,
-		"--listen-peer-urls", c.urlList(peerPort, name),
+		"--listen-peer-urls", c.url(c.Ports[name].Peer),
 		"--initial-advertise-peer-urls", c.reachedList(name),
 		"--initial-cluster", strings.Join(members, ","),
 		"--initial-cluster-state", "new",
 		"--initial-cluster-token", "holdfast-local",
-		"--listen-admin-urls", c.urlList(adminPort, name),
-		"--advertise-client-urls", c.urlList(clientPort, proxyNames()...),
+		"--listen-admin-urls", c.url(c.Ports[name].Admin),
+		"--advertise-client-urls", strings.Join(c.clientURLs(), ","),
 		"--nats-url", c.natsURL())
 }
 
@@ -172,13 +163,13 @@ func (c Config) inner(name, program string) Process {
 	return c.service(name, program, filepath.Join(c.Data, name),
 		"--nats-url", c.natsURL(),
 		"--consensus-endpoints", c.reachedList(nodeNames()...),
-		"--listen-peer-urls", c.urlList(peerPort, name),
+		"--listen-peer-urls", c.url(c.Ports[name].Peer),
 		"--advertise-peer-urls", c.reachedList(name))
 }
 
 func (c Config) proxy(name string) Process {
 	return c.service(name, "proxy", filepath.Join(c.Data, name),
-		"--listen-client-urls", c.urlList(clientPort, name),
+		"--listen-client-urls", c.url(c.Ports[name].Client),
 		"--consensus-endpoints", c.reachedList(nodeNames()...))
 }
 
