@@ -65,10 +65,13 @@ func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revi
 	}
 }
 
-// ProveTime returns an error unless the cluster's history was at a point's revision at the point's time.
-// The point is the timeline's, and has passed [Cluster.Prove]. That is not enough if the history went
-// on elsewhere, as it does after a promotion while the old primary is still backed up.
-func (c *Cluster) ProveTime(ctx context.Context, t Timeline, keys access.Range, at Point) error {
+// ProvePoint is [Cluster.Prove] for a point of the timeline. It also returns an error unless the cluster's
+// history was at the point's revision at the point's time. The revision alone is not enough if the history
+// went on elsewhere, as it does after a promotion while the old primary is still backed up.
+func (c *Cluster) ProvePoint(ctx context.Context, t Timeline, keys access.Range, at Point) error {
+	if err := c.Prove(ctx, t, keys, at.Revision); err != nil {
+		return err
+	}
 	unproved := &UnplacedError{Lowest: at.Revision, Text: fmt.Sprintf("the backup was at revision %d at %s, "+
 		"but this cluster's history may have had later changes by then", at.Revision, FormatTime(at.Time))}
 	switch {

@@ -56,7 +56,8 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	unproved := err
 	switch {
 	case err == nil:
-		unproved = r.prove(ctx, cluster, timeline, result.Revision)
+		at := history.Point{Revision: result.Revision, Time: r.target.Time}
+		unproved = cluster.ProvePoint(ctx, timeline, history.Prefix(cmp.Or(r.toPrefix, r.prefix)), at)
 	case errors.Is(err, history.ErrNoMatch):
 		return fmt.Errorf("nothing was changed: %w --prefix %q, at revision %d or since",
 			err, r.prefix, result.Revision)
@@ -89,16 +90,6 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 	return err
 }
 
-// prove returns an error unless the restored point belongs to the cluster's history, by the rules of "undo".
-func (r *restoreFlags) prove(ctx context.Context, cluster *history.Cluster, timeline history.Timeline, revision int64,
-) error {
-	keys := history.Prefix(cmp.Or(r.toPrefix, r.prefix))
-	if err := cluster.Prove(ctx, timeline, keys, revision); err != nil {
-		return err
-	}
-	return cluster.ProveTime(ctx, timeline, keys, history.Point{Revision: revision, Time: r.target.Time})
-}
-
 // warnUnproved names the difference between the histories. It is no error, because copying a prefix into another
 // cluster is a use of the command.
 func warnUnproved(w io.Writer, unproved error) {
@@ -107,7 +98,7 @@ func warnUnproved(w io.Writer, unproved error) {
 	}
 }
 
-// confirm asks before keys are deleted in another cluster than the backup's. unproved is the result of prove.
+// confirm asks before keys are deleted in another cluster than the backup's. unproved is the result of ProvePoint.
 func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup, cluster uint64, extra int64,
 	unproved error,
 ) error {

@@ -183,14 +183,10 @@ func (s session) source(ctx context.Context, at history.When) (history.Source, e
 
 // prove returns an error unless a point of a source belongs to the cluster's history.
 func (s session) prove(ctx context.Context, source history.Source, keys access.Range, at history.Point) error {
-	timeline, ok := source.(history.Timeline)
-	if !ok {
-		return nil
+	if timeline, ok := source.(history.Timeline); ok {
+		return s.cluster.ProvePoint(ctx, timeline, keys, at)
 	}
-	if err := s.cluster.Prove(ctx, timeline, keys, at.Revision); err != nil {
-		return err
-	}
-	return s.cluster.ProveTime(ctx, timeline, keys, at)
+	return nil
 }
 
 // noteLag says if the cluster that was read may lack changes, because it is fenced or copies another one.
