@@ -3,6 +3,7 @@ package connect
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -187,7 +188,9 @@ const loginInterval = time.Second
 
 // logIn returns a new token. The caller holds c.login.
 func (c *Client) logIn(ctx context.Context, endpoint int) (string, error) {
-	outdated := outdatedPasswordError{c.dialer.password.file}
+	// This error is transient, because the password file worked before and may be updated soon.
+	const text = "authentication failed: the password in %s no longer works; write the new one to that file"
+	outdated := loginError{codes.Unavailable, fmt.Sprintf(text, c.dialer.password.file)}
 	if time.Since(c.refused) < loginInterval {
 		return "", outdated
 	}

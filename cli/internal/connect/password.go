@@ -89,30 +89,16 @@ func (p *password) accepted(text string) {
 	p.known = known[:min(len(known), knownMax)]
 }
 
-// outdatedPasswordError is a refused login that is [Transient], because the password file worked before and may be
-// updated soon.
-type outdatedPasswordError struct{ file string }
-
-func (e outdatedPasswordError) Error() string {
-	return "authentication failed: the password in " + e.file + " no longer works; write the new one to that file"
+// loginError is rpctypes.ErrGRPCAuthFailed with a text that names the cause. Its code decides whether it is
+// [Transient].
+type loginError struct {
+	code codes.Code
+	text string
 }
 
-func (e outdatedPasswordError) GRPCStatus() *status.Status {
-	return status.New(codes.Unavailable, e.Error())
-}
-
-func (outdatedPasswordError) Unwrap() error { return rpctypes.ErrGRPCAuthFailed }
-
-// emptyPasswordError is a refused login for which no password was given. Its text says why there was none.
-type emptyPasswordError string
-
-func (e emptyPasswordError) Error() string { return string(e) }
-
-func (e emptyPasswordError) GRPCStatus() *status.Status {
-	return status.New(codes.InvalidArgument, e.Error())
-}
-
-func (emptyPasswordError) Unwrap() error { return rpctypes.ErrGRPCAuthFailed }
+func (e loginError) Error() string              { return e.text }
+func (e loginError) GRPCStatus() *status.Status { return status.New(e.code, e.text) }
+func (loginError) Unwrap() error                { return rpctypes.ErrGRPCAuthFailed }
 
 // refusal returns the error for a login that has failed with all of the passwords.
 func (d *Dialer) refusal(passwords []string) error {
@@ -120,8 +106,8 @@ func (d *Dialer) refusal(passwords []string) error {
 	case strings.TrimSpace(strings.Join(passwords, "")) != "":
 		return rpctypes.ErrGRPCAuthFailed
 	case d.password.file != "":
-		return emptyPasswordError("the password file " + d.password.file + " is empty")
+		return loginError{codes.InvalidArgument, "the password file " + d.password.file + " is empty"}
 	}
 	const text = "no password was given for the user %q: enter it when asked, or use --%spassword-file"
-	return emptyPasswordError(fmt.Sprintf(text, d.user, d.prefix))
+	return loginError{codes.InvalidArgument, fmt.Sprintf(text, d.user, d.prefix)}
 }
