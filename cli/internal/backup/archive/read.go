@@ -136,11 +136,9 @@ func (a *Archive) ReadSnapshot(ctx context.Context, s Snapshot, w, counter io.Wr
 // timeline's end. It checks that each continues the previous one. An error, such as a *Fault, is the last item.
 func (a *Archive) Segments(ctx context.Context, t Timeline, first uint64) iter.Seq2[*segment.Segment, error] {
 	return func(yield func(*segment.Segment, error) bool) {
-		ahead := newPrefetcher(ctx, a, first)
-		defer ahead.close()
 		c := chain{archive: a, timeline: t}
-		for sequence := first; t.within(sequence); sequence++ {
-			data, err := ahead.next()
+		for sequence, read := range a.prefetch(ctx, t, first) {
+			data, err := read.data, read.err
 			if errors.Is(err, ErrMissing) {
 				data, err = a.readIfDue(ctx, t, sequence)
 			}
@@ -202,32 +200,26 @@ type fetched struct {
 	err  error
 }
 
-// prefetcher reads consecutive segments concurrently.
-type prefetcher struct {
-	start   func() <-chan fetched
-	pending []<-chan fetched
-	close   func()
-}
-
-func newPrefetcher(ctx context.Context, a *Archive, sequence uint64) *prefetcher {
-	ctx, cancel := context.WithCancel(ctx)
-	var reading sync.WaitGroup
-	return &prefetcher{close: func() { cancel(); reading.Wait() }, start: func() <-chan fetched {
-		result, wanted := make(chan fetched, 1), sequence
-		sequence++
-		reading.Go(func() {
-			data, err := a.read(ctx, wanted)
-			result <- fetched{data, err}
-		})
-		return result
-	}}
-}
-
-func (p *prefetcher) next() ([]byte, error) {
-	for len(p.pending) < prefetchMax {
-		p.pending = append(p.pending, p.start())
+// prefetch yields each number from first to the timeline's limit, with the result of reading that segment.
+func (a *Archive) prefetch(ctx context.Context, t Timeline, first uint64) iter.Seq2[uint64, fetched] {
+	return func(yield func(uint64, fetched) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		var reading sync.WaitGroup
+		defer func() { cancel(); reading.Wait() }()
+		var pending []chan fetched
+		for sequence := first; t.within(sequence); sequence++ {
+			for len(pending) < prefetchMax {
+				result, wanted := make(chan fetched, 1), sequence+uint64(len(pending))
+				pending = append(pending, result)
+				reading.Go(func() {
+					data, err := a.read(ctx, wanted)
+					result <- fetched{data, err}
+				})
+			}
+			if !yield(sequence, <-pending[0]) {
+				return
+			}
+			pending = pending[1:]
+		}
 	}
-	result := <-p.pending[0]
-	p.pending = p.pending[1:]
-	return result.data, result.err
 }
