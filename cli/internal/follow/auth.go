@@ -19,12 +19,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// Keys of Auth.Settings.
-const (
-	enabledKey  = schema.AuthEnabled
-	revisionKey = schema.AuthRevision
-)
-
 // Row is a key and a value in a database bucket.
 type Row struct{ Key, Value []byte }
 
@@ -44,11 +38,11 @@ func (a *Auth) setting(key string) []byte {
 }
 
 // Enabled reports whether auth is enabled.
-func (a *Auth) Enabled() bool { return string(a.setting(enabledKey)) == "\x01" }
+func (a *Auth) Enabled() bool { return string(a.setting(schema.AuthEnabled)) == "\x01" }
 
 // Revision returns the auth revision, which starts at 1.
 func (a *Auth) Revision() uint64 {
-	if value := a.setting(revisionKey); len(value) == 8 {
+	if value := a.setting(schema.AuthRevision); len(value) == 8 {
 		return max(binary.BigEndian.Uint64(value), 1)
 	}
 	return 1

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // changelogInterval is the time between reads of the changelog. Revisions wait for the next read.
@@ -218,7 +219,8 @@ func authOf(message *changelogv1.Auth) *Auth {
 	if message.GetEnabled() {
 		enabled[0] = 1
 	}
-	settings := []Row{{[]byte(enabledKey), enabled}, {[]byte(revisionKey), binary.BigEndian.AppendUint64(nil, message.GetRevision())}}
+	revision := binary.BigEndian.AppendUint64(nil, message.GetRevision())
+	settings := []Row{{[]byte(schema.AuthEnabled), enabled}, {[]byte(schema.AuthRevision), revision}}
 	return &Auth{Settings: settings, Users: rows(message.GetUsers()), Roles: rows(message.GetRoles())}
 }
 

@@ -32,8 +32,6 @@ var (
 type Options struct {
 	// LeaseInterval defaults to 200 ms.
 	LeaseInterval time.Duration
-	// AuthInterval defaults to 1 s. In etcd, each poll is a Raft entry.
-	AuthInterval time.Duration
 	// PasswordInterval, if set, is the time between snapshots of an etcd 3.4 that shows a new password in no other way.
 	PasswordInterval time.Duration
 	// Complete is a time before which the starting state has every change; see Record.Earliest. A consumer that
@@ -144,9 +142,8 @@ func (f *Follower) poll(ctx context.Context, ahead []Record, waiting []finding) 
 	group.Go(func() error {
 		return repeat(ctx, cmp.Or(f.options.LeaseInterval, 200*time.Millisecond), func() error { return f.pollLeases(ctx) })
 	})
-	group.Go(func() error {
-		return repeat(ctx, cmp.Or(f.options.AuthInterval, time.Second), func() error { return f.pollAuth(ctx, false) })
-	})
+	// In etcd, each poll of the auth status is a Raft entry.
+	group.Go(func() error { return repeat(ctx, time.Second, func() error { return f.pollAuth(ctx, false) }) })
 	if !f.options.Complete.IsZero() {
 		group.Go(func() error { return f.probeWatch(ctx) })
 	}
