@@ -2,12 +2,11 @@ package migrate
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -162,11 +161,9 @@ func claimNumber(c *migrationv1.Claim) uint64 { return c.GetGeneration() }
 // take claims the target as the successor of the claim in seen, whose description of the source it keeps.
 // It returns errDisplaced if another command has claimed the target since seen was read.
 func (t *target) take(ctx context.Context, seen *migrationv1.State, purpose migrationv1.Purpose, take *migrationv1.Take) (*claim, error) {
-	var random [8]byte
-	_, _ = rand.Read(random[:]) // it never fails
 	own := proto.CloneOf(seen.GetClaim())
 	own.Generation = claimNumber(seen.GetClaim()) + 1
-	own.Token = max(binary.BigEndian.Uint64(random[:]), 1)
+	own.Token = max(rand.Uint64(), 1)
 	own.Purpose = purpose
 	take.SourceClusterId = seen.GetSourceClusterId()
 	last, err := t.step(ctx, &migrationv1.ImportRequest{Claim: own, Step: &migrationv1.ImportRequest_Take{Take: take}})
