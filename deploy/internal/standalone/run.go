@@ -190,23 +190,17 @@ func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error
 	return err
 }
 
-// common returns the tracer provider and bus connection for the named service.
+// common returns the tracer provider and bus connection for the named service. The connection is closed at shutdown.
 func (a *assembly) common(ctx context.Context, name string) (trace.TracerProvider, bus.Bus, error) {
 	tracers, err := a.Tracers(ctx, name)
 	if err != nil {
 		return nil, nil, err
 	}
-	connection, err := a.connect(name)
-	return tracers, connection, err
-}
-
-// connect returns a bus connection for the named service. It is closed at shutdown.
-func (a *assembly) connect(name string) (bus.Bus, error) {
 	connection, err := a.changes.connect(name)
 	if err == nil {
 		a.Defer(connection.Close)
 	}
-	return connection, err
+	return tracers, connection, err
 }
 
 // component returns the logger for the named service.
