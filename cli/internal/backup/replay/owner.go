@@ -84,7 +84,7 @@ func (e evidence) wasReplaced() bool {
 	return !e.origin.Includes(e.last().generation) && e.last().LastRevision > e.revision
 }
 
-// mayHaveWritten reports whether a timeline has the cluster's ID, and no generation that would tell the two apart.
+// mayHaveWritten reports whether a timeline has the cluster's ID, and no generation that would distinguish the two.
 func (e evidence) mayHaveWritten(t timelineEvidence) bool {
 	return t.generation == 0 && t.ClusterID == e.ClusterID
 }
