@@ -10,7 +10,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/internal/proxied"
+	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 )
@@ -82,17 +84,11 @@ func hasScheme(urls *config.URLs, scheme string) bool {
 
 // awaitNode closes hasNode once a node has reported to the proxy, or at once if the process has its own.
 func (p *Proxy) awaitNode(ctx context.Context) {
-	for {
-		_, changed := p.topology.Changed()
+	hasNode := func(*routing.Table) bool {
 		state, _ := p.topology.State()
-		if p.config.Own != "" || len(state.Reports) > 0 {
-			close(p.hasNode)
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
+		return p.config.Own != "" || len(state.Reports) > 0
+	}
+	if _, ok := await.Until(ctx, p.topology.Changed, hasNode); ok {
+		close(p.hasNode)
 	}
 }

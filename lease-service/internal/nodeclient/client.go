@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -84,17 +85,12 @@ func (t *Client) ownMember(state *cluster.State) (own cluster.Member, known bool
 // AwaitOwn waits until the member in this process is listed and, if voter is set, is no learner. It returns
 // the zero Member at once if there is no such member, and false if ctx ends first.
 func (t *Client) AwaitOwn(ctx context.Context, voter bool) (own cluster.Member, ok bool) {
-	for {
-		state, changed := t.State()
-		if own, known := t.ownMember(state); known && (!voter || !own.Learner) {
-			return own, true
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return cluster.Member{}, false
-		}
-	}
+	state, ok := await.Until(ctx, t.State, func(state *cluster.State) bool {
+		own, known := t.ownMember(state)
+		return known && (!voter || !own.Learner)
+	})
+	own, _ = t.ownMember(state)
+	return own, ok
 }
 
 // Degraded reports whether this process contains a member that is much slower than the others.
@@ -177,11 +173,4 @@ func (t *Client) next() {
 // position returns the index of the preferred endpoint, or -1. The caller holds the lock.
 func (t *Client) position() int {
 	return slices.IndexFunc(t.endpoints, func(e cluster.Endpoint) bool { return e.Address == t.preferred })
-}
-
-// Cluster returns the cluster's ID, 0 until a node has reported it, and a channel that is closed at
-// the next change of the topology.
-func (t *Client) Cluster() (id uint64, changed <-chan struct{}) {
-	state, changed := t.State()
-	return state.ClusterID, changed
 }

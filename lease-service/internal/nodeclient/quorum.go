@@ -3,6 +3,7 @@ package nodeclient
 import (
 	"context"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
@@ -12,13 +13,7 @@ func (t *Client) UntilStranded(ctx context.Context) (_ context.Context, cancel c
 	ctx, cancel = context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for state, changed := t.State(); !t.stranded(state); state, changed = t.State() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return
-			}
-		}
+		await.Until(ctx, t.State, t.stranded)
 	}()
 	return ctx, cancel
 }

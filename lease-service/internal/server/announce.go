@@ -18,7 +18,8 @@ func (s *Service) announceLocked(events []decider.Event) {
 	if len(events) == 0 {
 		return
 	}
-	cluster, _ := s.cfg.Nodes.Cluster()
+	state, _ := s.cfg.Nodes.State()
+	cluster := state.ClusterID
 	subject := bus.LeaseEventsSubject(cluster)
 	counter := s.cfg.Metrics.events.WithLabelValues(kindLabels[events[0].Kind])
 	for i := range events {

@@ -37,21 +37,6 @@ type consensusClient struct {
 	distance assignment.Distance
 }
 
-// awaitCluster waits until a node has reported the cluster ID.
-func (c *consensusClient) awaitCluster(ctx context.Context) (uint64, bool) {
-	for {
-		cluster, changed := c.nodes.Cluster()
-		if cluster != 0 {
-			return cluster, true
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return 0, false
-		}
-	}
-}
-
 // advertised returns the current address for proxies.
 func (c *consensusClient) advertised() string { return cmp.Or(c.address(), c.instance.GetAddress()) }
 

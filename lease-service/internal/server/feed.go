@@ -6,10 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -49,12 +51,13 @@ func (f *source) drop() {
 
 // run follows the bus, and a node directly while the bus is silent or late, until the context ends.
 func (f *source) run(ctx context.Context) error {
-	cluster, ok := f.service.consensus.awaitCluster(ctx)
+	state, ok := await.Until(ctx, f.service.cfg.Nodes.State, func(s *cluster.State) bool { return s.ClusterID != 0 })
 	if !ok {
 		return nil
 	}
 	if f.service.cfg.Bus != nil {
-		subscription, err := f.service.cfg.Bus.Subscribe(bus.LeasesSubject(cluster), f.fromBus, func(bus.Cause) { signal(f.service.fixNow) })
+		onGap := func(bus.Cause) { signal(f.service.fixNow) }
+		subscription, err := f.service.cfg.Bus.Subscribe(bus.LeasesSubject(state.ClusterID), f.fromBus, onGap)
 		if err != nil {
 			return fmt.Errorf("server: subscribe to changes: %w", err)
 		}

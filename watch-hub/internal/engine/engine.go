@@ -11,6 +11,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
@@ -113,10 +114,11 @@ func (e *Engine) Following() bool { return e.following.Load() }
 // It returns an error if the bus subscription fails, or if the cluster has lost revisions that the hub has seen.
 func (e *Engine) Run(ctx context.Context) error {
 	defer close(e.stopped)
-	clusterID := e.awaitCluster(ctx)
-	if clusterID == 0 {
+	state, ok := await.Until(ctx, e.config.Topology.State, func(s *cluster.State) bool { return s.ClusterID != 0 })
+	if !ok {
 		return nil
 	}
+	clusterID := state.ClusterID
 	e.watched = bus.WatchedSubject(clusterID)
 	follower := window.DefaultLimits()
 	follower.PendingBytes = e.config.Memory.Scale(follower.PendingBytes)
@@ -145,21 +147,6 @@ func (e *Engine) Run(ctx context.Context) error {
 	e.config.Log.Debug("following the cluster's change feed", "cluster_id", fmt.Sprintf("%016x", clusterID))
 	close(e.started)
 	return e.loop(ctx, failed)
-}
-
-// awaitCluster waits for the cluster ID and returns it, or 0 if ctx is done first.
-func (e *Engine) awaitCluster(ctx context.Context) uint64 {
-	for {
-		state, changed := e.config.Topology.State()
-		if state.ClusterID != 0 {
-			return state.ClusterID
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return 0
-		}
-	}
 }
 
 // loop is the event loop that owns the core.

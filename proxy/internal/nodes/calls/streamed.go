@@ -15,9 +15,11 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -127,21 +129,9 @@ func (a *attempts) stream(parent context.Context, to routing.Candidate, giveUpAt
 
 // when waits until the topology meets a condition, then for delay, and calls do. It gives up when ctx ends.
 func (c *Client) when(ctx context.Context, condition func(*routing.Table) bool, delay timing.Wait, do func()) {
-	for {
-		table, changed := c.config.Topology.Changed()
-		if condition(table) {
-			select {
-			case <-time.After(table.Timing.Of(delay)):
-				do()
-			case <-ctx.Done():
-			}
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
+	table, ok := await.Until(ctx, c.config.Topology.Changed, condition)
+	if ok && clock.Pause(ctx, table.Timing.Of(delay)) == nil {
+		do()
 	}
 }
 

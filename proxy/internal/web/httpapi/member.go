@@ -12,12 +12,14 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -47,13 +49,7 @@ func (a *API) whileConnected(ctx context.Context) (context.Context, context.Canc
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for _, changed := a.config.Topology.State(); a.disconnected() == nil; _, changed = a.config.Topology.State() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return
-			}
-		}
+		await.Until(ctx, a.config.Topology.State, func(*cluster.State) bool { return a.disconnected() != nil })
 	}()
 	return ctx, cancel
 }
@@ -88,17 +84,8 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 func (a *API) checkLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.config.Topology.Timing().Of(connectTimeout))
 	defer cancel()
-	for {
-		state, changed := a.config.Topology.State()
-		if state.LeaderErr() == nil {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return state.LeaderErr()
-		}
-	}
+	state, _ := await.Until(ctx, a.config.Topology.State, func(s *cluster.State) bool { return s.LeaderErr() == nil })
+	return state.LeaderErr()
 }
 
 // unanswered reports whether linearizable reads are known to get no response at present.
