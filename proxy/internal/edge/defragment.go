@@ -3,9 +3,9 @@ package edge
 import (
 	"bytes"
 	"context"
-	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -20,13 +20,6 @@ var errNoMember = status.Error(codes.Unavailable, "holdfast: no cluster member i
 // next round.
 const defragmentMax = time.Hour
 
-// round is one pass over all members. Requests that arrive while it runs share its result.
-type round struct {
-	done   chan struct{}
-	answer *consensusv1.Answer
-	err    error
-}
-
 // defragment returns a handler that defragments the members one at a time, so that at most one is
 // slowed down. A member that fails or is unreachable does not stop the round; the first error is
 // returned. etcd's client calls each member's endpoint itself, but here an endpoint is a proxy, not
@@ -36,33 +29,21 @@ type round struct {
 // As in etcd, the work continues if the client disconnects: etcdctl waits five seconds, and a large
 // database takes minutes.
 func defragment(e *Edge) func(context.Context, *calls.Call) (*consensusv1.Answer, error) {
-	var mu sync.Mutex
-	var now *round
+	var rounds singleflight.Group // requests that arrive during a round share its result
 	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 		if own := e.config.Topology.Table().Own; own != "" {
 			return e.config.Calls.Ask(ctx, own, call)
 		}
-		mu.Lock()
-		r := now
-		if r == nil {
-			r = &round{done: make(chan struct{})}
-			now = r
+		own := *call // the original request is valid only until its handler returns
+		own.Request, own.IfNeeded = bytes.Clone(call.Request), true
+		round := rounds.DoChan("", func() (any, error) {
 			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), defragmentMax)
-			own := *call // the original request is valid only until its handler returns
-			own.Request, own.IfNeeded = bytes.Clone(call.Request), true
-			go func() {
-				defer cancel()
-				r.answer, r.err = e.defragmentAll(detached, &own)
-				mu.Lock()
-				now = nil
-				mu.Unlock()
-				close(r.done)
-			}()
-		}
-		mu.Unlock()
+			defer cancel()
+			return e.defragmentAll(detached, &own)
+		})
 		select {
-		case <-r.done:
-			return r.answer, r.err
+		case result := <-round:
+			return result.Val.(*consensusv1.Answer), result.Err
 		case <-ctx.Done():
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
