@@ -9,7 +9,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // serving serves one unary call and stores its response in x. conn may be nil.
@@ -85,14 +84,12 @@ func (e *Edge) routes() map[string]route {
 
 // streams returns the handlers of the streaming methods, by name.
 func (e *Edge) streams() map[string]grpc.StreamHandler {
-	handlers := map[string]grpc.StreamHandler{
+	return map[string]grpc.StreamHandler{
 		"Watch":          e.withLeader(e.watch, e.config.Freshness.Lost),
 		"LeaseKeepAlive": e.withLeader(e.keepAlive, func(context.Context) <-chan struct{} { return e.config.Topology.QuorumLost() }),
+		"RangeStream":    e.streamed(consensusv1.Method_METHOD_RANGE_STREAM, describeRangeStream),
+		"Snapshot":       e.streamed(consensusv1.Method_METHOD_SNAPSHOT, e.describeSnapshot),
 	}
-	for _, r := range e.streamed() {
-		handlers[methods.ByID(r.method).Name] = func(_ any, stream grpc.ServerStream) error { return e.serveStreamed(r, stream) }
-	}
-	return handlers
 }
 
 // answer returns a handler that responds with the answer of serve.

@@ -16,20 +16,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/methods"
 )
 
-// streamed describes a server-streaming method of etcd's API. Messages pass through unchanged, each
+// streamDescriber is like describer, but may ask the cluster.
+type streamDescriber = func(context.Context, *calls.Call) error
+
+// streamed returns the handler of a server-streaming method of etcd's API. Messages pass through unchanged, each
 // once the client has taken the previous one, so the proxy buffers only one message plus gRPC's
 // flow control windows. A client may pause for as long as the node allows.
-type streamed struct {
-	method consensusv1.Method
-	// describe is like route.describe, but may ask the cluster.
-	describe func(context.Context, *calls.Call) error
-}
-
-func (e *Edge) streamed() []streamed {
-	return []streamed{
-		{method: consensusv1.Method_METHOD_RANGE_STREAM, describe: describeRangeStream},
-		{method: consensusv1.Method_METHOD_SNAPSHOT, describe: e.describeSnapshot},
-	}
+func (e *Edge) streamed(id consensusv1.Method, describe streamDescriber) grpc.StreamHandler {
+	return func(_ any, stream grpc.ServerStream) error { return e.serveStreamed(stream, id, describe) }
 }
 
 func describeRangeStream(_ context.Context, call *calls.Call) error {
@@ -59,7 +53,7 @@ func (e *Edge) describeSnapshot(ctx context.Context, call *calls.Call) error {
 	return nil
 }
 
-func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
+func (e *Edge) serveStreamed(stream grpc.ServerStream, id consensusv1.Method, describe streamDescriber) (err error) {
 	ctx := stream.Context()
 	request := &wire.Frame{}
 	if err := stream.RecvMsg(request); err != nil {
@@ -67,9 +61,9 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	}
 	call := &recordOf(ctx).x.call
 	*call = calls.Call{
-		Method: r.method, Request: request.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan(),
+		Method: id, Request: request.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan(),
 	}
-	m := methods.ByID(r.method)
+	m := methods.ByID(id)
 	entry := audit.Call{Method: m, Request: request.Data, User: e.userBefore(ctx, m)}
 	defer func() {
 		entry.Err = err
@@ -78,7 +72,7 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 	if own, ok := stream.(*counted); ok {
 		own.key, _ = rangeOf(call)
 	}
-	if err := r.describe(ctx, call); err != nil {
+	if err := describe(ctx, call); err != nil {
 		return err
 	}
 	conn := e.identify(ctx, call)
@@ -89,7 +83,7 @@ func (e *Edge) serveStreamed(r streamed, stream grpc.ServerStream) (err error) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	call.Client = e.clientOf(ctx, call.Credentials)
-	if r.method == consensusv1.Method_METHOD_RANGE_STREAM {
+	if id == consensusv1.Method_METHOD_RANGE_STREAM {
 		return e.sendPages(ctx, stream, conn, call)
 	}
 	return e.config.Calls.Stream(ctx, call, func(part *consensusv1.StreamPart) error { return e.sendPart(stream, conn, part) })
