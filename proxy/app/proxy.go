@@ -264,7 +264,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		}),
 		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders, Stream: movableKeepAlives,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),
-		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: spans.Keys(p.config.shownKeys()),
+		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: spans.Keys{Keys: p.config.shownKeys()},
 		Roots: roots, Others: others, Written: written,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,

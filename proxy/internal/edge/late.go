@@ -41,7 +41,7 @@ func (t lateTracer) AllowLate(sinceLast time.Duration) bool {
 // limits the number of traces in its memory, but not their size.
 func (t lateTracer) TraceLate(ctx context.Context, late *fanout.Late) {
 	traced := false
-	for keys := range spanattr.Keys(t.records.config.TraceKeys).Pages(late.Response.EventKeys) {
+	for keys := range t.records.config.TraceKeys.Pages(late.Response.EventKeys) {
 		if traced && !t.allowPage() {
 			return
 		}

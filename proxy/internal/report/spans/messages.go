@@ -82,7 +82,7 @@ func number(name string, value int64) []attribute.KeyValue {
 }
 
 func (k Keys) keyRange(key, end []byte) []attribute.KeyValue {
-	return append(k.attribute(keyName, key), k.attribute(rangeEnd, end)...)
+	return append(k.Attribute(keyName, key), k.Attribute(rangeEnd, end)...)
 }
 
 // Request returns the attributes of an encoded request, which may be malformed.
@@ -137,7 +137,7 @@ func (k Keys) operation(branch string, op []byte) (attrs []attribute.KeyValue) {
 	wire.EachBytes(op, func(kind protowire.Number, request []byte) bool {
 		method := operations[kind]
 		key, _ := keys.First(method, request)
-		attrs = append(k.attribute(branch+".key", key), attribute.String(branch+".type", methods.ByID(method).Name))
+		attrs = append(k.Attribute(branch+".key", key), attribute.String(branch+".type", methods.ByID(method).Name))
 		if method == consensusv1.Method_METHOD_PUT {
 			attrs = append(attrs, peek(request, field{3, branch + ".lease", false})...)
 		}
@@ -168,9 +168,9 @@ func (k Keys) Decoded(message any) (attrs []attribute.KeyValue) {
 	}:
 		return k.Decoded(m.GetLeader())
 	case interface{ GetName() []byte }:
-		attrs = k.attribute(keyName, m.GetName())
+		attrs = k.Attribute(keyName, m.GetName())
 	case interface{ GetKey() []byte }:
-		attrs = k.attribute(keyName, m.GetKey())
+		attrs = k.Attribute(keyName, m.GetKey())
 	}
 	if m, ok := message.(interface{ GetLease() int64 }); ok {
 		attrs = append(attrs, number(leaseID, m.GetLease())...)

@@ -103,7 +103,7 @@ func (w Writer) attributes(s *stage.Stage) []attribute.KeyValue {
 	if s.Unneeded {
 		attrs = append(attrs, attribute.Bool("holdfast.unneeded", true))
 	}
-	return append(attrs, w.Keys.attribute("holdfast.lock.ahead", []byte(s.Key))...)
+	return append(attrs, w.Keys.Attribute("holdfast.lock.ahead", []byte(s.Key))...)
 }
 
 // SetOutcome records how a call has ended. A client's own mistake does not make the span an error.
