@@ -2,8 +2,8 @@ package console
 
 import (
 	"bytes"
-	"slices"
 
+	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -12,7 +12,7 @@ const openEnd = "\x00"
 
 // within returns the parts of the ranges that have the prefix, from the key from on.
 func within(ranges access.Ranges, prefix, from []byte) (parts []access.Range) {
-	end := prefixEnd(prefix)
+	end := history.Prefix(string(prefix)).End
 	for _, part := range ranges {
 		part.Key = max(part.Key, string(prefix), string(from), "\x00")
 		if part.End == openEnd || end != openEnd && end < part.End {
@@ -25,21 +25,11 @@ func within(ranges access.Ranges, prefix, from []byte) (parts []access.Range) {
 	return parts
 }
 
-// prefixEnd returns the range end that selects all keys with a prefix.
-func prefixEnd(prefix []byte) string {
-	for i, b := range slices.Backward(prefix) {
-		if b < 0xff {
-			return string(prefix[:i]) + string([]byte{b + 1})
-		}
-	}
-	return openEnd
-}
-
 // commonPrefix returns the longest prefix that all keys of a range have. For a later page of a list, that is
 // the prefix of the list.
 func commonPrefix(key, end []byte) []byte {
 	for ; len(key) > 0; key = key[:len(key)-1] {
-		if prefixEnd(key) == string(end) || string(end) != openEnd && bytes.HasPrefix(end, key) {
+		if history.Prefix(string(key)).End == string(end) || string(end) != openEnd && bytes.HasPrefix(end, key) {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/internal/history"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 )
@@ -97,7 +98,7 @@ func (c console) scan(ctx context.Context, page *listing, part access.Range) err
 				}
 				last.Keys += response.GetCount()
 			}
-			part.Key = prefixEnd(last.path)
+			part.Key = history.Prefix(string(last.path)).End
 		}
 	}
 	return nil
