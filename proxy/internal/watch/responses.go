@@ -1,6 +1,8 @@
 package watch
 
 import (
+	"sort"
+
 	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
@@ -188,16 +190,8 @@ func fit(r *run, bytesMax int) (to, size int) {
 	if size = r.events.Size(r.from, r.to); size <= bytesMax {
 		return r.to, size
 	}
-	low, high := r.from, r.to
-	for low < high {
-		middle := (low + high + 1) / 2
-		if r.events.Size(r.from, middle) <= bytesMax {
-			low = middle
-		} else {
-			high = middle - 1
-		}
-	}
-	return low, r.events.Size(r.from, low)
+	to = r.from + sort.Search(r.to-r.from, func(i int) bool { return r.events.Size(r.from, r.from+i+1) > bytesMax })
+	return to, r.events.Size(r.from, to)
 }
 
 // split divides the first revision of r into fragments and returns the first one.
