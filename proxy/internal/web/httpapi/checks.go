@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/status"
 
@@ -102,30 +101,10 @@ func (a *API) checkVotes(ctx context.Context) error {
 	return err
 }
 
-// checkMetrics are the metrics of /livez and /readyz.
-type checkMetrics struct {
-	last  *prometheus.GaugeVec
-	total *prometheus.CounterVec
-}
-
-// newCheckMetrics creates and registers the metrics.
-func newCheckMetrics(registerer prometheus.Registerer) *checkMetrics {
-	c := &checkMetrics{
-		last: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
-		}, []string{"type", "name"}),
-		total: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "etcd_server_healthchecks_total", Help: "The total number of each kind of healthcheck.",
-		}, []string{"type", "name", "status"}),
-	}
-	registerer.MustRegister(c.last, c.total)
-	return c
-}
-
-// serve returns a handler that runs checks and reports them in etcd's format. Of the checks that
+// serveChecks returns a handler that runs checks and reports them in etcd's format. Of the checks that
 // all returns, it runs the one named in the path, or those that the query does not exclude. They
 // run concurrently, because each may take a full request timeout.
-func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
+func (a *API) serveChecks(kind string, all func() []check) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query, named := r.URL.Query(), r.PathValue("check")
 		checks := slices.DeleteFunc(all(), func(one check) bool {
@@ -141,7 +120,7 @@ func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
 		if !get(w, r) {
 			return
 		}
-		lines, well := c.run(r.Context(), kind, checks)
+		lines, well := a.runChecks(r.Context(), kind, checks)
 		if !well {
 			http.Error(w, lines, http.StatusServiceUnavailable)
 			return
@@ -155,8 +134,8 @@ func (c *checkMetrics) serve(kind string, all func() []check) http.HandlerFunc {
 	}
 }
 
-// run returns one line per check, and whether all checks passed.
-func (c *checkMetrics) run(ctx context.Context, kind string, checks []check) (lines string, well bool) {
+// runChecks returns one line per check, and whether all checks passed.
+func (a *API) runChecks(ctx context.Context, kind string, checks []check) (lines string, well bool) {
 	errs := make([]error, len(checks))
 	var running sync.WaitGroup
 	for i, one := range checks {
@@ -171,8 +150,8 @@ func (c *checkMetrics) run(ctx context.Context, kind string, checks []check) (li
 			well = false
 		}
 		lines += line
-		c.last.WithLabelValues(kind, one.name).Set(value)
-		c.total.WithLabelValues(kind, one.name, result).Inc()
+		a.lastCheck.WithLabelValues(kind, one.name).Set(value)
+		a.checks.WithLabelValues(kind, one.name, result).Inc()
 	}
 	return lines, well
 }

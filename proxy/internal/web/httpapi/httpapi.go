@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
@@ -25,25 +26,32 @@ type Config struct {
 
 // API holds the state behind the routes. It is safe for concurrent use.
 type API struct {
-	config             Config
-	checks             *checkMetrics
+	config    Config
+	draining  atomic.Bool
+	stranding stranding
+	// healthy and unhealthy are the metrics of /health, and lastCheck and checks those of /livez and /readyz.
 	healthy, unhealthy prometheus.Counter
-	draining           atomic.Bool
-	stranding          stranding
+	lastCheck          *prometheus.GaugeVec
+	checks             *prometheus.CounterVec
 }
 
 // New returns an API and registers its metrics.
 func New(config Config) *API {
+	factory := promauto.With(config.Metrics)
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+		return factory.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	a := &API{
-		config: config, checks: newCheckMetrics(config.Metrics),
+	return &API{
+		config:    config,
 		healthy:   counter("etcd_server_health_success", "The total number of successful health checks."),
 		unhealthy: counter("etcd_server_health_failures", "The total number of failed health checks."),
+		lastCheck: factory.NewGaugeVec(prometheus.GaugeOpts{
+			Name: "etcd_server_healthcheck", Help: "The result of each kind of healthcheck.",
+		}, []string{"type", "name"}),
+		checks: factory.NewCounterVec(prometheus.CounterOpts{
+			Name: "etcd_server_healthchecks_total", Help: "The total number of each kind of healthcheck.",
+		}, []string{"type", "name", "status"}),
 	}
-	config.Metrics.MustRegister(a.healthy, a.unhealthy)
-	return a
 }
 
 // Handler returns the routes. metrics, if not nil, is served at /metrics.
@@ -51,7 +59,7 @@ func (a *API) Handler(metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/health", a.health)
 	for kind, all := range map[string]func() []check{"livez": a.livez, "readyz": a.readyz} {
-		handler := a.checks.serve(kind, all)
+		handler := a.serveChecks(kind, all)
 		mux.Handle("/"+kind, handler)
 		mux.Handle("/"+kind+"/{check}", handler)
 	}
