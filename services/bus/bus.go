@@ -32,6 +32,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -79,13 +81,7 @@ func (h Header) Get(key string) string {
 func (h Header) Set(key, value string) { h[key] = []string{value} }
 
 // Keys returns all keys in unspecified order.
-func (h Header) Keys() []string {
-	keys := make([]string, 0, len(h))
-	for key := range h {
-		keys = append(keys, key)
-	}
-	return keys
-}
+func (h Header) Keys() []string { return slices.AppendSeq(make([]string, 0, len(h)), maps.Keys(h)) }
 
 // Value is a payload in decoded form: a protobuf message.
 type Value interface {

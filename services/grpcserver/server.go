@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -134,15 +135,6 @@ func newHTTPServer(config Config) *http.Server {
 	return server
 }
 
-// or returns value, or fallback if value is zero.
-func or[T comparable](value, fallback T) T {
-	var zero T
-	if value == zero {
-		return fallback
-	}
-	return value
-}
-
 // etcd's default keepalive settings.
 const (
 	keepaliveMinTime  = 5 * time.Second
@@ -178,13 +170,13 @@ func options(c Config) []grpc.ServerOption {
 		grpc.StaticStreamWindowSize(stream),
 		grpc.StaticConnWindowSize(conn),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
-			MinTime: or(c.KeepaliveMinTime, keepaliveMinTime), PermitWithoutStream: c.Internal,
+			MinTime: cmp.Or(c.KeepaliveMinTime, keepaliveMinTime), PermitWithoutStream: c.Internal,
 		}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
-			Time: or(c.KeepaliveInterval, interval), Timeout: or(c.KeepaliveTimeout, keepaliveTimeout),
+			Time: cmp.Or(c.KeepaliveInterval, interval), Timeout: cmp.Or(c.KeepaliveTimeout, keepaliveTimeout),
 			MaxConnectionAge: c.ConnectionAgeMax, MaxConnectionAgeGrace: c.ConnectionGrace,
 		}),
-		grpc.MaxConcurrentStreams(or(c.StreamsMax, math.MaxUint32)),
+		grpc.MaxConcurrentStreams(cmp.Or(c.StreamsMax, math.MaxUint32)),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.ConnectionTimeout(httpHeaderWithin),
 		grpc.ChainUnaryInterceptor(c.Unary...),
@@ -267,7 +259,7 @@ func (s *Server) Stop(ctx context.Context) {
 	for _, m := range s.muxes {
 		m.close()
 	}
-	grace, cancel := context.WithTimeout(ctx, or(s.config.GraceMax, time.Second))
+	grace, cancel := context.WithTimeout(ctx, cmp.Or(s.config.GraceMax, time.Second))
 	defer cancel()
 	graceful := make(chan struct{})
 	go func() { defer close(graceful); s.grpc.GracefulStop(); s.shared.open.Wait() }()

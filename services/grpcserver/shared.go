@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"cmp"
 	"net"
 	"net/http"
 	"sync"
@@ -25,8 +26,9 @@ func newSharedHTTP(config Config) *sharedHTTP {
 	// Clients get only gRPC's settings, so these must be the same, except that Config.Options may give gRPC a smaller
 	// stream window. h2split keeps the window of the connection.
 	h.server.HTTP2 = &http.HTTP2Config{
-		MaxConcurrentStreams: int(min(or(config.StreamsMax, streamsMax), streamsMax)), MaxReadFrameSize: h2split.FrameBytesMax,
-		MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: h2split.HTTPWindow,
+		MaxConcurrentStreams: int(min(cmp.Or(config.StreamsMax, streamsMax), streamsMax)),
+		MaxReadFrameSize:     h2split.FrameBytesMax, MaxReceiveBufferPerStream: streamWindow,
+		MaxReceiveBufferPerConnection: h2split.HTTPWindow,
 	}
 	h.server.ConnState = func(_ net.Conn, state http.ConnState) {
 		if state == http.StateClosed {
