@@ -29,10 +29,7 @@ type Set struct {
 	commands []command
 	common   []string       // see CommonFlags
 	etcds    *pflag.FlagSet // all of etcd's flags; the service's own flags take precedence
-
-	configFile    string
-	help, version bool
-	helpAll       bool
+	helpAll  bool
 }
 
 // group is a section of the help text and its flags.
@@ -45,10 +42,10 @@ type group struct {
 func NewSet(program string) *Set {
 	s := &Set{program: program, all: newFlagSet(program), etcds: etcdFlagSet()}
 	s.Group("General", func(f *pflag.FlagSet) {
-		f.StringVar(&s.configFile, flagConfigFile, "",
+		f.String(flagConfigFile, "",
 			"Read all settings from this YAML `file` and ignore other flags and environment variables. Its keys are the flag names.")
-		f.BoolVar(&s.version, flagVersion, false, "Print version information and exit.")
-		f.BoolVarP(&s.help, flagHelp, "h", false, "Print this help and exit.")
+		f.Bool(flagVersion, false, "Print version information and exit.")
+		f.BoolP(flagHelp, "h", false, "Print this help and exit.")
 	})
 	return s
 }

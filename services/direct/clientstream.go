@@ -151,15 +151,13 @@ func (s *clientStream) finish(err error) error {
 		return nil
 	}
 	s.finished = err
-	s.finishOnce.Do(func() {
-		if s.release != nil {
-			s.release()
-		}
-		result := err
-		if errors.Is(result, io.EOF) {
-			result = nil
-		}
-		finish(s.opts, &s.reply, s.conn.peer, result)
-	})
+	if s.release != nil {
+		s.release()
+	}
+	result := err
+	if errors.Is(result, io.EOF) {
+		result = nil
+	}
+	finish(s.opts, &s.reply, s.conn.peer, result)
 	return err
 }

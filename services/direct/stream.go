@@ -102,9 +102,8 @@ type clientStream struct {
 	desc *grpc.StreamDesc
 	opts []grpc.CallOption
 
-	closeOnce  sync.Once
-	finishOnce sync.Once
-	finished   error // the status that ended the stream for the receiver; io.EOF for OK
+	closeOnce sync.Once
+	finished  error // the status that ended the stream for the receiver; io.EOF for OK
 }
 
 // serverStream is the handler's end.
