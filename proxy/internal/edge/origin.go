@@ -14,6 +14,7 @@ import (
 func ParseForwarders(list string) (networks []netip.Prefix, _ error) {
 	for text := range strings.FieldsSeq(strings.ReplaceAll(list, ",", " ")) {
 		if address, err := netip.ParseAddr(text); err == nil {
+			address = address.Unmap()
 			text = netip.PrefixFrom(address, address.BitLen()).String()
 		}
 		network, err := netip.ParsePrefix(text)

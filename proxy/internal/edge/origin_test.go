@@ -7,7 +7,7 @@ import (
 )
 
 func TestForwardedFor(t *testing.T) {
-	trusted, err := ParseForwarders("10.0.0.0/8, ::1")
+	trusted, err := ParseForwarders("10.0.0.0/8, ::1, ::ffff:192.0.2.9")
 	require.NoError(t, err)
 	for _, c := range []struct {
 		peer    string
@@ -20,6 +20,7 @@ func TestForwardedFor(t *testing.T) {
 		{"10.0.0.2:7", []string{"192.0.2.66", "192.0.2.1"}, "192.0.2.1"},
 		{"192.0.2.1:7", []string{"192.0.2.66"}, "192.0.2.1:7"},
 		{"10.0.0.2:7", []string{"<script>"}, "10.0.0.2:7"},
+		{"192.0.2.9:7", []string{"192.0.2.66"}, "192.0.2.66"},
 		{"@", []string{"192.0.2.66"}, "@"},
 	} {
 		require.Equal(t, c.want, forwardedFor(c.peer, c.headers, trusted), "%+v", c)
