@@ -7,12 +7,11 @@ export CI=${CI-true}
 
 # steps NICENESS TARGET...
 steps() {
-	local niceness=$1 target began
+	local niceness=$1 target
 	shift
 	for target; do
-		began=$SECONDS
-		nice -n "$niceness" make --no-print-directory "$target" || { echo "ci: $target FAILED"; return 1; }
-		echo "ci: $target took $((SECONDS - began)) s"
+		local TIMEFORMAT="ci: $target took %0R s, with %0U s of user and %0S s of system CPU time"
+		time nice -n "$niceness" make --no-print-directory "$target" || { echo "ci: $target FAILED"; return 1; }
 	done
 }
 
