@@ -95,6 +95,20 @@ func TestAnEditedRoleIsNoticed(t *testing.T) {
 	})
 }
 
+func TestAnEditedLeaseIsNoticed(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := withValue(t, false)
+		m := c.members[2]
+		_, err := m.client().Grant(t.Context(), 100)
+		require.NoError(t, err)
+		applied := c.members[0].appliedIndex()
+		require.Eventually(t, func() bool { return m.appliedIndex() >= applied }, timeout, poll)
+		const ttlField = "\x10"
+		c.launch(m.stop().edit("lease", ttlField+string(rune(100)), ttlField+string(rune(101))))
+		m.answers("/health", http.StatusServiceUnavailable, differs)
+	})
+}
+
 func TestMembersThatWereAllEditedServe(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := withValue(t, false)

@@ -19,13 +19,18 @@ func (v *View) TableSums() *statusv1.TableSums {
 	v.Auth.RoleRows(addRow)
 	const pageLeases = 4096
 	var row []byte
-	for after, more := int64(math.MinInt64), true; more; {
+	var all uint32
+	for after, more := int64(0), true; more; {
 		page, remains := v.Leases.Page(after, pageLeases)
 		for _, l := range page {
 			row = binary.AppendVarint(binary.AppendVarint(row[:0], l.ID), l.TTLS)
-			sums.Leases, after = crc32.Update(sums.GetLeases(), crc32.IEEETable, row), l.ID
+			all, after = crc32.Update(all, crc32.IEEETable, row), l.ID
+			if l.ID < 0 && l.ID != math.MinInt64 { // the leases that 0.8 sums
+				sums.Leases = crc32.Update(sums.GetLeases(), crc32.IEEETable, row)
+			}
 		}
 		more = remains
 	}
+	sums.AllLeases = &all
 	return sums
 }

@@ -167,6 +167,10 @@ func compareTables(own, theirs *statusv1.TableSums) (same, known bool) {
 	if theirs == nil {
 		return true, true
 	}
-	sameLeases := own.GetLeaseSequence() != theirs.GetLeaseSequence() || own.GetLeases() == theirs.GetLeases()
+	sameSum := own.GetLeases() == theirs.GetLeases()
+	if theirs.AllLeases != nil { // 0.8 and earlier lack it
+		sameSum = own.GetAllLeases() == theirs.GetAllLeases()
+	}
+	sameLeases := sameSum || own.GetLeaseSequence() != theirs.GetLeaseSequence()
 	return own.GetAuth() == theirs.GetAuth() && sameLeases, own.GetAuthVersion() == theirs.GetAuthVersion()
 }

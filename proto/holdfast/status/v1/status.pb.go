@@ -947,7 +947,9 @@ type TableSums struct {
 	AuthVersion   uint64                 `protobuf:"varint,1,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	Auth          uint32                 `protobuf:"fixed32,2,opt,name=auth,proto3" json:"auth,omitempty"`
 	LeaseSequence uint64                 `protobuf:"varint,3,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
-	Leases        uint32                 `protobuf:"fixed32,4,opt,name=leases,proto3" json:"leases,omitempty"`
+	// Covers only the leases with negative IDs. It remains because 0.8 and earlier compare it.
+	Leases        uint32  `protobuf:"fixed32,4,opt,name=leases,proto3" json:"leases,omitempty"`
+	AllLeases     *uint32 `protobuf:"fixed32,5,opt,name=all_leases,json=allLeases,proto3,oneof" json:"all_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1006,6 +1008,13 @@ func (x *TableSums) GetLeaseSequence() uint64 {
 func (x *TableSums) GetLeases() uint32 {
 	if x != nil {
 		return x.Leases
+	}
+	return 0
+}
+
+func (x *TableSums) GetAllLeases() uint32 {
+	if x != nil && x.AllLeases != nil {
+		return *x.AllLeases
 	}
 	return 0
 }
@@ -1894,12 +1903,15 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x06events\x18\x02 \x01(\bR\x06events\x12\x1d\n" +
 	"\n" +
 	"table_sums\x18\n" +
-	" \x01(\bR\ttableSums\"\x81\x01\n" +
+	" \x01(\bR\ttableSums\"\xb4\x01\n" +
 	"\tTableSums\x12!\n" +
 	"\fauth_version\x18\x01 \x01(\x04R\vauthVersion\x12\x12\n" +
 	"\x04auth\x18\x02 \x01(\aR\x04auth\x12%\n" +
 	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\x16\n" +
-	"\x06leases\x18\x04 \x01(\aR\x06leases\"\x8c\v\n" +
+	"\x06leases\x18\x04 \x01(\aR\x06leases\x12\"\n" +
+	"\n" +
+	"all_leases\x18\x05 \x01(\aH\x00R\tallLeases\x88\x01\x01B\r\n" +
+	"\v_all_leases\"\x8c\v\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -2111,6 +2123,7 @@ func file_holdfast_status_v1_status_proto_init() {
 	file_holdfast_status_v1_status_proto_msgTypes[2].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[6].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[7].OneofWrappers = []any{}
+	file_holdfast_status_v1_status_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[11].OneofWrappers = []any{}
 	file_holdfast_status_v1_status_proto_msgTypes[12].OneofWrappers = []any{}

@@ -702,6 +702,12 @@ func (m *TableSums) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AllLeases != nil {
+		i -= 4
+		binary.LittleEndian.PutUint32(dAtA[i:], uint32(*m.AllLeases))
+		i--
+		dAtA[i] = 0x2d
+	}
 	if m.Leases != 0 {
 		i -= 4
 		binary.LittleEndian.PutUint32(dAtA[i:], uint32(m.Leases))
@@ -1837,6 +1843,9 @@ func (m *TableSums) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LeaseSequence))
 	}
 	if m.Leases != 0 {
+		n += 5
+	}
+	if m.AllLeases != nil {
 		n += 5
 	}
 	n += len(m.unknownFields)
@@ -3958,6 +3967,17 @@ func (m *TableSums) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Leases = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
 			iNdEx += 4
+		case 5:
+			if wireType != 5 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AllLeases", wireType)
+			}
+			var v uint32
+			if (iNdEx + 4) > l {
+				return io.ErrUnexpectedEOF
+			}
+			v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+			iNdEx += 4
+			m.AllLeases = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -7929,6 +7949,17 @@ func (m *TableSums) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.Leases = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
 			iNdEx += 4
+		case 5:
+			if wireType != 5 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AllLeases", wireType)
+			}
+			var v uint32
+			if (iNdEx + 4) > l {
+				return io.ErrUnexpectedEOF
+			}
+			v = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
+			iNdEx += 4
+			m.AllLeases = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
