@@ -103,6 +103,10 @@ $(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint
 $(eval $(call tool,gotestsum,gotestsum,gotest.tools/gotestsum))
 $(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
 $(eval $(call tool,nfpm,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
+# Compose compiles faster without inlining and debug information. It shares the standard library with other builds.
+COMPOSE_VERSION := $(shell awk '$$1 == "github.com/docker/compose/v5" {print $$2}' tools/compose/go.mod 2>/dev/null)
+$(eval $(call tool,docker-compose,compose,-gcflags="all=-l -dwarf=false" -gcflags=std= \
+	-ldflags="-s -w -X=github.com/docker/compose/v5/internal.Version=$(COMPOSE_VERSION)" github.com/docker/compose/v5/cmd))
 $(eval $(call tool,modsum,modsum,.))
 $(OUT)/modsum: tools/modsum/main.go
 $(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
@@ -451,7 +455,8 @@ compat-check: bin/apidiff bin/buf $(call tested,$(RELEASED_SOURCES))
 	for r in $(call tested,$(RELEASED_SOURCES)); do bin/buf breaking proto --against $$r/proto; done
 	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(call tested,$(RELEASED_SOURCES))
 
-## compose-check: Validate docker-compose.yml and its overrides
+# The container tests use Compose 5, so this prefers docker-compose, which is 1.29 on Debian 12.
+## compose-check: Validate docker-compose.yml and its overrides with the installed Compose
 .PHONY: compose-check
 compose-check:
 	@if command -v docker-compose >/dev/null; then compose=docker-compose; \
@@ -460,7 +465,7 @@ compose-check:
 	$$compose -f docker-compose.yml config -q; \
 	for override in docker-compose.secure.yml deploy/haproxy/compose.yml deploy/nginx/compose.yml; do \
 	$$compose -f docker-compose.yml -f $$override config -q; done; \
-	echo 'the Compose files are valid'
+	echo "the Compose files are valid for Compose $$($$compose version --short)"
 
 ## rules-check: Check the Prometheus configuration and alert rules with promtool
 .PHONY: rules-check
@@ -525,7 +530,7 @@ bench-large: build bin/nats-server $(if $(findstring -recording,$(BENCH_FLAGS)),
 
 ## test-compose: Test the system in containers, killing and partitioning each service under load; needs Docker
 .PHONY: test-compose
-test-compose: images bin/certs
+test-compose: images bin/certs bin/docker-compose
 	@$(THIRD_PARTY_IMAGES) nats jaeger haproxy
 	cd tests && go test -count=1 -v -timeout 20m ./compose -compose -skip 'Balancers|Update' $(COMPOSE_TEST_FLAGS)
 
@@ -533,7 +538,7 @@ BALANCERS ?= haproxy nginx
 
 ## test-balancers: Compare nginx's responses with etcd's; scale, kill and freeze proxies behind BALANCERS; needs Docker
 .PHONY: test-balancers
-test-balancers: images test-programs bin/nginx
+test-balancers: images test-programs bin/nginx bin/docker-compose
 	TESTS_BALANCER=nginx $(GO_TEST) $(GO_TEST_FLAGS) -count=1 -run 'TestBalanced|TestMatrixWithTokens/balanced' \
 	./tests/differential ./tests/e2e ./tests/auth
 	@$(THIRD_PARTY_IMAGES) nats haproxy nginx
@@ -541,13 +546,13 @@ test-balancers: images test-programs bin/nginx
 
 ## test-compose-update: Test compose-update under clients, with both Compose files; needs Docker
 .PHONY: test-compose-update
-test-compose-update: images bin/certs $(lastword $(RELEASES))
+test-compose-update: images bin/certs bin/docker-compose $(lastword $(RELEASES))
 	@$(THIRD_PARTY_IMAGES) nats haproxy
-	cd tests && go test -count=1 -v -timeout 30m ./compose -compose -jaeger=false -run Update
+	cd tests && go test -count=1 -v -timeout 30m ./compose -compose -jaeger=false -run Update $(COMPOSE_TEST_FLAGS)
 
-## test-dockerfile: Test `docker-compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
+## test-dockerfile: Test `docker compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
 .PHONY: test-dockerfile
-test-dockerfile:
+test-dockerfile: bin/docker-compose
 	@deploy/images/builder.sh
 	@HOLDFAST_TAG=test deploy/images/offline.sh --missing nats
 	cd tests && go test -count=1 -v -timeout 40m -tags dockerfile -run TestBuildFromSource ./compose -compose
@@ -671,5 +676,5 @@ test-packages:
 .PHONY: compose-ci
 compose-ci:
 	@if ! docker version >/dev/null 2>&1; then $(call skip,Docker is not available); \
-	else $(MAKE) --no-print-directory images bin/certs && $(THIRD_PARTY_IMAGES) nats haproxy && \
+	else $(MAKE) --no-print-directory images bin/certs bin/docker-compose && $(THIRD_PARTY_IMAGES) nats haproxy && \
 	cd tests && go test -count=1 -v -vet=off -timeout 15m ./compose -compose -jaeger=false -skip 'Balancers|Update'; fi

@@ -2,11 +2,13 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -30,10 +32,11 @@ type scales map[string]int
 
 func usual() scales { return scales{"proxy": 3, "watch-hub": 2, "lease-service": 2} }
 
-// engine is one project of docker-compose.
+// engine is one Compose project.
 type engine struct {
 	root, project string
 	compose       []string // the command
+	path          string   // a directory that comes first in PATH, so that scripts use the same Compose
 	ports         map[string]int
 	env           []string      // further variables for the Compose files
 	timeout       time.Duration // of one command
@@ -55,10 +58,9 @@ func newEngine(t *testing.T) *engine {
 		"HOLDFAST_OTLP_GRPC_PORT": plan["hub1"].Peer, "HOLDFAST_OTLP_HTTP_PORT": plan["hub2"].Peer,
 		"HOLDFAST_HTTP1_PORT": plan["lease1"].Peer,
 	}}
-	e.compose = []string{"docker-compose"}
-	if _, err := exec.LookPath(e.compose[0]); err != nil {
-		e.compose = []string{"docker", "compose"}
-	}
+	e.compose = []string{filepath.Join(cmp.Or(*programFlag, filepath.Join(root, "bin")), "docker-compose")}
+	e.path = t.TempDir()
+	require.NoError(t, os.Symlink(e.compose[0], filepath.Join(e.path, "docker-compose")))
 	return e
 }
 
@@ -72,7 +74,7 @@ func (e *engine) run(ctx context.Context, command ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Dir = e.root
-	cmd.Env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+e.project)
+	cmd.Env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+e.project, "PATH="+e.path+":"+os.Getenv("PATH"))
 	cmd.Env = append(cmd.Env, e.env...)
 	for name, port := range e.ports {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("%s=%d", name, port))
