@@ -36,6 +36,20 @@ jobs:
       - name: Let the runner save the caches
         run: sudo chown -R "$USER" ~/.cache ~/go
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache-dependency-path: "**/go.sum"
+      - run: make test
+
   # Runs on Debian, because Ubuntu has Chromium only as a snap.
   console:
     runs-on: ubuntu-24.04
@@ -64,10 +78,11 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - name: Start the system as the manual says
         run: |
+          chmod -R o-rwx . # as in a clone under umask 027
           docker compose up --build --detach --wait
           curl --fail --retry 10 --retry-all-errors http://127.0.0.1:2379/health
           docker compose down --volumes
       # One test drops the packets of a container, which needs root.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-compose BASE_IMAGES=official
+      - run: umask 027 && sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make test-compose BASE_IMAGES=official
       - name: Let the runner save the caches
         run: sudo chown -R "$USER" ~/.cache ~/go
