@@ -2,13 +2,13 @@
 # authentication enabled.
 #
 #   make certs
-#   docker-compose -f docker-compose.yml -f docker-compose.secure.yml up --build -d
+#   docker compose -f docker-compose.yml -f docker-compose.secure.yml up --build -d
 #   bin/etcdctl --endpoints https://127.0.0.1:2379 --cacert certs/root/client-ca.crt \
 #     --cert certs/root/client.crt --key certs/root/client.key user list
 #
-# Each container mounts only its own directory of certs/, or of HOLDFAST_CERTS_DIR. The metrics
-# ports stay on HTTP for health checks and Prometheus. Tracing is off, because the Jaeger container
-# accepts spans without TLS.
+# Each container mounts only its own directory of certs/, or of HOLDFAST_CERTS_DIR; the option z
+# labels it for SELinux. The metrics ports stay on HTTP for health checks and Prometheus. Tracing is
+# off, because the Jaeger container accepts spans without TLS.
 
 x-peer-tls: &peer-tls
   ETCD_PEER_CERT_FILE: /tls/peer.crt
@@ -45,16 +45,16 @@ x-consensus-environment: &consensus-environment
   ETCD_INITIAL_CLUSTER: consensus-1=https://consensus-1:2380,consensus-2=https://consensus-2:2380,consensus-3=https://consensus-3:2380
   HOLDFAST_LISTEN_ADMIN_URLS: https://0.0.0.0:2381
 
-x-consensus-certs: &consensus-certs ${HOLDFAST_CERTS_DIR:-./certs}/consensus-node:/tls:ro
+x-consensus-certs: &consensus-certs ${HOLDFAST_CERTS_DIR:-./certs}/consensus-node:/tls:ro,z
 
 x-nats: &nats
+  command: ["--config", "/etc/nats/secure.conf"]
   environment:
     NATS_CERT_FILE: /tls/nats.crt
     NATS_KEY_FILE: /tls/nats.key
     NATS_CA_FILE: /tls/nats-ca.crt
   volumes:
-    - ./deploy/nats/secure.conf:/etc/nats/nats.conf:ro
-    - ${HOLDFAST_CERTS_DIR:-./certs}/nats:/tls:ro
+    - ${HOLDFAST_CERTS_DIR:-./certs}/nats:/tls:ro,z
 
 services:
   # The members have their own volumes, because those of docker-compose.yml hold http peer URLs.
@@ -85,12 +85,12 @@ services:
   watch-hub:
     environment:
       <<: [*peer-tls, *peer-listener, *nats-tls, *endpoints]
-    volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/watch-hub:/tls:ro"]
+    volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/watch-hub:/tls:ro,z"]
 
   lease-service:
     environment:
       <<: [*peer-tls, *peer-listener, *nats-tls, *endpoints]
-    volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/lease-service:/tls:ro"]
+    volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/lease-service:/tls:ro,z"]
 
   proxy:
     environment:
@@ -102,7 +102,7 @@ services:
       HOLDFAST_TRUSTED_FORWARDERS: "" # no balancer can set a header inside TLS
       HOLDFAST_LISTEN_PROXY_PROTOCOL_URLS: https://0.0.0.0:12379
       HOLDFAST_LISTEN_CONSOLE_PROXY_PROTOCOL_URLS: https://0.0.0.0:12400
-    volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/proxy:/tls:ro"]
+    volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/proxy:/tls:ro,z"]
 
   # Creates the user root, who logs in with the certificate in certs/root, enables authentication
   # and exits.
@@ -113,7 +113,7 @@ services:
       context: .
       dockerfile: deploy/images/Dockerfile
       target: service
-      args: {GO_IMAGE: "${HOLDFAST_GO_IMAGE:-golang:1.26}", SERVICE: enable-auth}
+      args: {GO_IMAGE: "${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.26}", SERVICE: enable-auth}
     command:
       - --endpoint=proxy:2379
       - --cacert=/tls/client-ca.crt
@@ -128,7 +128,7 @@ services:
     pids_limit: 512
     mem_limit: 128m
     volumes:
-      - ${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro
+      - ${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro,z
     depends_on: [proxy]
 
   haproxy:
@@ -146,11 +146,13 @@ services:
       - --to=/data/backup
       - --temp-dir=/data
       - --listen-metrics-urls=http://0.0.0.0:9100
-    volumes: ["secure-backup:/data", "${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro"]
+    volumes: ["secure-backup:/data", "${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro,z"]
 
   nats: *nats
-  nats-2: *nats
-  nats-3: *nats
+  nats-2: &routed-nats
+    <<: *nats
+    command: ["--config", "/etc/nats/secure.conf", "--routes", "nats://nats:6222"]
+  nats-3: *routed-nats
 
   jaeger:
     profiles: [jaeger]

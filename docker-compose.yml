@@ -3,7 +3,8 @@
 #
 #   docker compose up --build -d --scale proxy=3 --scale watch-hub=2 --scale lease-service=2
 #
-# After a change, `make compose-update` replaces the running containers without an outage.
+# After a change, `make compose-update` replaces the running containers without an outage. The images
+# of HAProxy, NATS, Jaeger, Prometheus and Grafana contain their configuration from deploy/.
 #
 # Clients connect to the load balancer at http://127.0.0.1:2379. Traces are at
 # http://127.0.0.1:16686, and HAProxy's status page is at http://127.0.0.1:8404. The console is at
@@ -13,7 +14,7 @@
 # 127.0.0.1:3000), nats-cluster (three NATS servers) and replica (a read replica).
 #
 # Every holdfast/* image is built here and never pulled. Without access to a registry, run
-# `make images images-offline` and leave out --build. This file works with Compose 1.29 and 2.
+# `make images images-offline` and leave out --build. This file works with Compose 1.29 and later.
 
 # Only one service builds each image, because Compose 2 can fail when two builds write the same tag.
 # The other services depend on that one: Compose 1.29 ignores pull_policy, and would otherwise pull
@@ -24,7 +25,7 @@ x-build: &build
   target: service
 
 x-build-args: &build-args
-  GO_IMAGE: ${HOLDFAST_GO_IMAGE:-golang:1.26}
+  GO_IMAGE: ${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.26}
 
 x-service: &service
   pull_policy: never
@@ -96,8 +97,6 @@ x-nats: &nats
     interval: 3s
     timeout: 5s
     retries: 20
-  volumes:
-    - ./deploy/nats/nats.conf:/etc/nats/nats.conf:ro
 
 services:
   consensus-1:
@@ -225,7 +224,7 @@ services:
     build:
       <<: *build
       target: haproxy
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_DEBIAN_IMAGE:-debian:12-slim}"}
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_DEBIAN_IMAGE:-docker.io/library/debian:12-slim}"}
     user: "99:99"
     entrypoint: ["haproxy"]
     command: ["-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
@@ -246,8 +245,6 @@ services:
       interval: 3s
       timeout: 5s
       retries: 20
-    volumes:
-      - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
     ports:
       - "127.0.0.1:${HOLDFAST_CLIENT_PORT:-2379}:2379"
       - "127.0.0.1:${HOLDFAST_CONSOLE_PORT:-2400}:2400"
@@ -279,8 +276,8 @@ services:
     <<: *nats
     build:
       <<: *build
-      target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-nats:2.14.2}"}
+      target: nats
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-docker.io/library/nats:2.14.2}"}
 
   nats-2:
     <<: *nats
@@ -299,8 +296,8 @@ services:
     image: holdfast/jaeger:${HOLDFAST_TAG:-dev}
     build:
       <<: *build
-      target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_JAEGER_IMAGE:-jaegertracing/jaeger:2.17.0}"}
+      target: jaeger
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_JAEGER_IMAGE:-docker.io/jaegertracing/jaeger:2.17.0}"}
     user: "10001:10001"
     mem_limit: 1g
     cpu_shares: 256
@@ -312,8 +309,6 @@ services:
       interval: 3s
       timeout: 5s
       retries: 20
-    volumes:
-      - ./deploy/jaeger/config.yaml:/etc/jaeger/config.yaml:ro
     tmpfs: [/tmp]
     ports:
       - "127.0.0.1:${HOLDFAST_JAEGER_PORT:-16686}:16686"
@@ -327,8 +322,8 @@ services:
     image: holdfast/prometheus:${HOLDFAST_TAG:-dev}
     build:
       <<: *build
-      target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}"}
+      target: prometheus
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_PROMETHEUS_IMAGE:-docker.io/prom/prometheus:v3.5.0}"}
     user: "65534:65534"
     cpu_shares: 256
     entrypoint: ["/bin/prometheus"]
@@ -342,9 +337,7 @@ services:
       interval: 3s
       timeout: 5s
       retries: 20
-    volumes:
-      - ./deploy/prometheus:/etc/prometheus:ro
-      - metrics:/prometheus
+    volumes: ["metrics:/prometheus"]
     ports: ["127.0.0.1:${HOLDFAST_PROMETHEUS_PORT:-9090}:9090"]
 
   # Grafana is not available as a Debian package or Go module, so `make images-offline` cannot build
@@ -355,8 +348,8 @@ services:
     image: holdfast/grafana:${HOLDFAST_TAG:-dev}
     build:
       <<: *build
-      target: third-party
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_GRAFANA_IMAGE:-grafana/grafana:11.6.0}"}
+      target: grafana
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_GRAFANA_IMAGE:-docker.io/grafana/grafana:11.6.0}"}
     user: "472:0"
     cpu_shares: 256
     environment:
@@ -369,9 +362,6 @@ services:
       interval: 3s
       timeout: 5s
       retries: 20
-    volumes:
-      - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
-      - ./deploy/grafana/dashboards:/var/lib/grafana/dashboards:ro
     tmpfs: ["/tmp", "/var/lib/grafana:uid=472,gid=0,mode=0770"]
     ports: ["127.0.0.1:${HOLDFAST_GRAFANA_PORT:-3000}:3000"]
     depends_on:

@@ -8,6 +8,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 timeout=${HEALTH_TIMEOUT:-120}
+included=holdfast.configuration # the label of a third-party image that contains its configuration
 
 say() { echo "compose-update: $*"; }
 fail() {
@@ -129,17 +130,41 @@ keep() {
 	export "$1=$2"
 }
 
-# outdated BALANCER: succeeds if the container is that of version 0.6 or earlier, or is older than a file that it mounts.
+# copy_step IMAGE: prints the Dockerfile's instruction that adds the configuration to a third-party image, if any.
+copy_step() {
+	local stage=${1%:*}
+	[[ $stage != holdfast/* ]] ||
+		sed -n "/^FROM third-party AS ${stage##*/}\$/,/^\$/p" deploy/images/Dockerfile | grep '^COPY ' || true
+}
+
+# configure IMAGE NEW: builds the image NEW from IMAGE and the current configuration. That needs no registry.
+configure() {
+	printf '%s\n' "FROM $1" "$(copy_step "$1")" "LABEL $included=included" |
+		docker build --quiet --tag "$2" --file - . >/dev/null || fail "stopped, because $2 could not be built"
+}
+
+# configure_old_images: adds the configuration to the images of version 0.8 and earlier, whose containers mounted it.
+configure_old_images() {
+	local image
+	for image in $(docker images --format '{{.Repository}}:{{.Tag}}' "holdfast/*:$tag"); do
+		[ -z "$(copy_step "$image")" ] || [ "$(label "$image" "$included")" = included ] || configure "$image" "$image"
+	done
+}
+
+# outdated BALANCER: succeeds if the container is that of version 0.6 or earlier, is older than a file that it
+# mounts, or contains another configuration than the checkout.
 outdated() {
-	local created file newer=
+	local created file path source destination newer=
 	[[ $(inspect "$1" '{{.Config.Env}}') = *PROXY_PROTOCOL=* ]] || return 0
+	read -r _ _ file path <<<"$(copy_step "$(inspect "$1" '{{.Config.Image}}')")"
 	created=$(mktemp)
 	touch -d "$(inspect "$1" '{{.Created}}')" "$created"
-	while read -r file; do
-		[[ ! -f $file || ! $file -nt $created ]] || newer=$file
-	done <<<"$(inspect "$1" '{{range .Mounts}}{{println .Source}}{{end}}')"
+	while read -r destination source; do
+		[[ ! -f $source || ! $source -nt $created ]] || newer=$source
+		[[ -z $destination || $path != "$destination"* ]] || file= # the mount hides the image's file
+	done <<<"$(inspect "$1" '{{range .Mounts}}{{println .Destination .Source}}{{end}}')"
 	rm "$created"
-	[ -n "$newer" ]
+	[ -n "$newer" ] || { [ -n "$file" ] && ! docker cp "$1:$path" - | tar -xOf - | cmp -s - "$file"; }
 }
 
 # update_balancer: replaces the load balancer only if that is needed, because it closes every client's connection.
@@ -152,16 +177,18 @@ update_balancer() {
 			awk '$1 == "127.0.0.1" && !seen++ {print $2}')
 		[ -z "$published" ] || keep "HOLDFAST_${port%:*}_PORT" "$published"
 	done
-	# The balancer's image is not rebuilt, so a new HOLDFAST_TAG must also name the running one.
+	# The new image gets its name only after the check, so that a later `up` cannot start a broken one.
 	image=$(inspect "$balancer" '{{.Config.Image}}')
-	image=${image%:*}:$(inspect "$(containers proxy | sed -n 1p)" '{{.Config.Image}}' | sed 's/.*://')
-	[[ $image != holdfast/* ]] || docker image inspect "$image" >/dev/null 2>&1 ||
-		docker tag "$(inspect "$balancer" '{{.Image}}')" "$image"
-
+	if [ -n "$(copy_step "$image")" ]; then
+		candidate=${image%:*}:$lock
+		configure "$image" "$candidate"
+	fi
 	IFS='|' read -ra arguments <<<"$(inspect "$balancer" '{{join .Config.Cmd "|"}}')"
 	[ "$(inspect "$balancer" '{{.Path}}')" != nginx ] || check=-t
-	output=$(compose run --rm --no-deps -T haproxy "${arguments[@]}" "$check" 2>&1 </dev/null) ||
+	output=$([ -z "$candidate" ] || export HOLDFAST_TAG=$lock
+		compose run --rm --no-deps -T haproxy "${arguments[@]}" "$check" 2>&1 </dev/null) ||
 		fail "stopped, because the load balancer refuses its new configuration. The old one keeps running: $output"
+	[ -z "$candidate" ] || docker tag "$candidate" "${image%:*}:$tag"
 	say "replacing the load balancer, whose configuration has changed; its clients will reconnect"
 	recreate haproxy
 }
@@ -184,12 +211,15 @@ while IFS='=' read -r variable value; do
 	[[ ! $variable =~ ^HOLDFAST_[A-Z_]+$ || $value = unset ]] || keep "$variable" "$value"
 done <<<"$(inspect "$sample" '{{range $name, $value := .Config.Labels}}{{$name}}={{println $value}}{{end}}')"
 
-# Docker's names are unique, so a container that never starts serves as a lock.
+# Docker's names are unique, so a container that never starts serves as a lock. This script refers to images
+# only by name: after a rebuild, the containerd image store no longer knows the ID of a running container's image.
 lock=$project-update-lock
-docker create --name "$lock" "$(inspect "$sample" '{{.Image}}')" >/dev/null ||
+if ! output=$(docker create --name "$lock" "$(inspect "$sample" '{{.Config.Image}}')" 2>&1); then
+	docker container inspect "$lock" >/dev/null 2>&1 || fail "cannot create the container $lock: $output"
 	fail "another update is running. If it was killed, run \`docker rm $lock\`."
-surplus=
-trap 'remove_surplus || true; docker rm "$lock" >/dev/null' EXIT
+fi
+surplus= candidate=
+trap 'remove_surplus || true; [ -z "$candidate" ] || docker rmi "$candidate" >/dev/null || true; docker rm "$lock" >/dev/null' EXIT
 
 if [ -z "${BUILD:-}" ]; then
 	BUILD=host
@@ -205,6 +235,8 @@ esac || fail "the build failed, and no container was replaced"
 update_voters
 for service in $(services 'replica-[0-9]+'); do recreate "$service"; done
 for service in watch-hub lease-service proxy; do roll "$service"; done
+tag=$(inspect "$(containers proxy | sed -n 1p)" '{{.Config.Image}}' | sed 's/.*://') # HOLDFAST_TAG may be new
+configure_old_images
 update_balancer # after the proxies, because it may need their new ports
 for service in $(services backup); do recreate "$service"; done
 say "all Holdfast containers are replaced and healthy"

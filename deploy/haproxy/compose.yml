@@ -5,5 +5,5 @@ services:
   haproxy:
     image: holdfast/haproxy-current:${HOLDFAST_TAG:-dev}
     build:
-      target: third-party
-      args: {BASE_IMAGE: "${HOLDFAST_CURRENT_HAPROXY_IMAGE:-haproxy:3.2}"}
+      target: haproxy-current
+      args: {BASE_IMAGE: "${HOLDFAST_CURRENT_HAPROXY_IMAGE:-docker.io/library/haproxy:3.2}"}

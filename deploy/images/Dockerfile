@@ -4,7 +4,7 @@
 #
 # The file uses no BuildKit syntax, so that Compose 1.29 with the classic builder can build it.
 
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=docker.io/library/golang:1.26
 ARG BASE_IMAGE=scratch
 
 # `make images` compiles on the host instead, and deletes the stages before "service".
@@ -31,6 +31,8 @@ RUN go mod download
 FROM modules AS imports
 COPY . /src
 RUN go list -deps ./holdfast ./health ./enableauth >/all && grep -v -e /holdfastdb/ -e ^vendor/ /all | sort >/imports
+# An edit of the other projects' configuration must not invalidate the compiled programs.
+RUN rm -r grafana haproxy jaeger nats nginx prometheus
 
 # Each step leaves its packages in Go's build cache, so an edit repeats only the steps from its module on.
 FROM modules AS build
@@ -45,10 +47,10 @@ RUN go build -o /out/ ../consensus-node/cmd/consensus-node
 COPY watch-hub /src/watch-hub
 COPY lease-service /src/lease-service
 RUN go build -o /out/ ../watch-hub/cmd/watch-hub ../lease-service/cmd/lease-service
-COPY . /src
+COPY --from=imports /src /src
 RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health ./enableauth && \
     mv /out/enableauth /out/enable-auth && mkdir -p -m 700 /out/layout/data
-RUN mkdir /out/doc && cp /src/LICENSE /out/doc/ && \
+RUN mkdir /out/doc && install -m 644 /src/LICENSE /out/doc/ && \
     packaging/licenses.sh ./holdfast ./health ./enableauth >/out/doc/THIRD_PARTY_LICENSES
 
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
@@ -75,7 +77,31 @@ LABEL org.opencontainers.image.title="holdfast ${SERVICE}" \
 # Another project's image with /health added, because those images have no HTTP client in common.
 FROM ${BASE_IMAGE} AS third-party
 COPY --from=build /out/health /health
+LABEL holdfast.configuration=included
 
-# HAProxy with Debian's security fixes, on a BASE_IMAGE of Debian.
+# Each stage below is the image holdfast/STAGE. Its configuration is copied and not mounted, so that the
+# service's user can read it whatever the host's umask and SELinux policy. deploy/compose/update.sh
+# repeats a stage's COPY on an existing image.
+FROM third-party AS nats
+COPY --chown=65532:65532 deploy/nats /etc/nats
+
+FROM third-party AS jaeger
+COPY --chown=10001:10001 deploy/jaeger /etc/jaeger
+
+FROM third-party AS prometheus
+COPY --chown=65534:65534 deploy/prometheus /etc/prometheus
+
+FROM third-party AS grafana
+COPY --chown=472:0 deploy/grafana /etc/grafana
+
+FROM third-party AS nginx
+COPY --chown=99:99 deploy/nginx/nginx.conf /etc/nginx/nginx.conf
+
+FROM third-party AS haproxy-current
+COPY --chown=99:99 deploy/haproxy/haproxy.cfg /usr/local/etc/haproxy/haproxy.cfg
+
+# HAProxy with Debian's security fixes, on a BASE_IMAGE of Debian. It comes last, because the classic
+# builder also builds the stages before the target.
 FROM third-party AS haproxy
 RUN apt-get update && apt-get install -y --no-install-recommends haproxy && rm -rf /var/lib/apt/lists/*
+COPY --chown=99:99 deploy/haproxy/haproxy.cfg /usr/local/etc/haproxy/haproxy.cfg

@@ -2,6 +2,7 @@
 # shellcheck shell=bash
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
 
+umask 022 # the files in an image belong to root, and its programs run as other users
 tag=${HOLDFAST_TAG:-dev}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -45,18 +46,22 @@ assemble() {
 	local stage=$1
 	shift
 	install -d -m 700 "$work/context/out/layout/data"
-	cp "$programs/health" "$work/context/out/"
-	sed -e '/^FROM .* AS modules$/,/^# One static/d' -e 's/--from=build //' deploy/images/Dockerfile >"$work/context/Dockerfile"
-	# The classic builder would also build the stages before the target.
-	if [ "$stage" != service ]; then
-		sed -i.all '/^FROM .* AS service$/,/^$/d' "$work/context/Dockerfile"
-	fi
+	install -m 755 "$programs/health" "$work/context/out/"
+	# The classic builder would also build the stages before the target, so keep only those that it needs.
+	local stages=$stage name
+	[ "$stage" = service ] || stages="third-party $stage"
+	{
+		echo 'ARG BASE_IMAGE'
+		for name in $stages; do sed -n -e 's/--from=build //' -e "/^FROM .* AS $name\$/,/^\$/p" deploy/images/Dockerfile; done
+	} >"$work/context/Dockerfile"
 	quietly docker build --target "$stage" "$@" "$work/context"
 	rm -rf "$work/context"
 }
 
 # add_health NAME BASE [STAGE]: builds the image that Compose runs for the third-party service NAME.
 add_health() {
-	assemble "${3:-third-party}" --build-arg BASE_IMAGE="$2" --tag "holdfast/$1:$tag"
+	mkdir -p "$work/context/deploy"
+	cp -R "deploy/$1" "$work/context/deploy/"
+	assemble "${3:-$1}" --build-arg BASE_IMAGE="$2" --tag "holdfast/$1:$tag"
 	echo "holdfast/$1:$tag, from $2"
 }

@@ -6,10 +6,10 @@ set -euo pipefail
 
 compile health
 for name; do
-	base=$name stage=third-party
-	[ "$name" != haproxy ] || base=debian stage=haproxy
+	base=$name
+	[ "$name" != haproxy ] || base=debian
 	variable=HOLDFAST_$(echo "$base" | tr '[:lower:]' '[:upper:]')_IMAGE
 	default=$(sed -n "s/.*{$variable:-\([^}]*\)}.*/\1/p" docker-compose.yml deploy/nginx/compose.yml)
 	[ -n "$default" ] || { echo "docker-compose.yml has no third-party image named $name" >&2; exit 1; }
-	add_health "$name" "${!variable:-$default}" "$stage"
+	add_health "$name" "${!variable:-$default}"
 done

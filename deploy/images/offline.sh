@@ -30,10 +30,10 @@ image() {
 	rm -rf "$work/base" "$work/debs" "$unpacked"
 }
 
-# copy FILE PATH: copies a file to PATH in the image.
+# copy FILE PATH: copies a program or library to PATH in the image.
 copy() {
 	mkdir -p "$root/$(dirname "$2")"
-	cp -L "$1" "$root/$2"
+	install -m 755 "$1" "$root/$2"
 }
 
 # module_version TOOL MODULE: prints the version of MODULE in the tool's go.mod.
@@ -118,5 +118,5 @@ for name; do
 	if [ -z "$missing" ] || ! docker image inspect "holdfast-offline/$name" >/dev/null 2>&1; then
 		"make_$name"
 	fi
-	add_health "$name" "holdfast-offline/$name"
+	add_health "$name" "holdfast-offline/$name" "${name/haproxy/haproxy-current}" # this base already has HAProxy
 done

@@ -20,7 +20,7 @@ chmod 644 "$work"/doc/*
 build_service() {
 	compile "$1"
 	mkdir -p "$work/context/out"
-	cp "$programs/$1" "$work/context/out/"
+	install -m 755 "$programs/$1" "$work/context/out/"
 	cp -Rp "$work/doc" "$work/context/out/"
 	copy_ca_bundle "$work/context"
 	assemble service --build-arg SERVICE="$1" "${@:2}"

@@ -6,8 +6,8 @@ services:
   haproxy:
     image: holdfast/nginx:${HOLDFAST_TAG:-dev}
     build:
-      target: third-party
-      args: {BASE_IMAGE: "${HOLDFAST_NGINX_IMAGE:-nginx:1.30}"}
+      target: nginx
+      args: {BASE_IMAGE: "${HOLDFAST_NGINX_IMAGE:-docker.io/library/nginx:1.30}"}
     entrypoint: ["nginx"]
     command: ["-e", "stderr", "-c", "/etc/nginx/nginx.conf", "-g", "daemon off;"]
     # Each call has its own connection to a proxy, so the local ports must be reused quickly.
@@ -15,7 +15,6 @@ services:
       net.ipv4.tcp_tw_reuse: 1
     healthcheck:
       test: ["CMD", "/health", "http://127.0.0.1:2378/version"]
-    volumes: ["./deploy/nginx/nginx.conf:/etc/nginx/nginx.conf:ro"]
     tmpfs: [/tmp]
     ports: ["127.0.0.1:${HOLDFAST_HTTP1_PORT:-2378}:2378"]
 

@@ -90,7 +90,7 @@ func (e *engine) useBalancer(t *testing.T, balancer string) (http1 string) {
 		e.compose = append(e.compose, "--file", "deploy/nginx/compose.yml")
 		http1 = e.address("HOLDFAST_HTTP1_PORT")
 	case "passthrough":
-		e.override(t, "haproxy", `volumes: ["./deploy/haproxy/passthrough.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]`)
+		e.override(t, "haproxy", `volumes: ["./deploy/haproxy/passthrough.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro,z"]`)
 	default:
 		require.Equal(t, "haproxy", kind, "-balancers")
 		if image != "" {

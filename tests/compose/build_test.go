@@ -79,7 +79,7 @@ func requireCachedDependencies(t *testing.T, output string) {
 	}
 }
 
-// checkout copies the files that a clone would have, with uncommitted changes, to a new directory.
+// checkout copies the files that a clone under umask 027 would have, with uncommitted changes, to a new directory.
 func (e *engine) checkout(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -89,10 +89,10 @@ func (e *engine) checkout(t *testing.T) string {
 			continue // deleted but not yet committed
 		}
 		require.NoError(t, err)
-		require.NoError(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o755))
+		require.NoError(t, os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o750))
 		info, err := os.Stat(filepath.Join(e.root, name))
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, info.Mode()))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, info.Mode()&^0o027))
 	}
 	return dir
 }

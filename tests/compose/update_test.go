@@ -1,6 +1,10 @@
 package compose
 
 import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -36,6 +40,13 @@ func TestUpdate(t *testing.T) {
 	h := startHolders(t, e.dialer(t))
 	defer h.stop()
 
+	e.forgetImageIDs(t)
+	lock := e.project + "-update-lock"
+	e.must(t, "docker", "create", "--name", lock, "holdfast/proxy:test")
+	err := e.update(t)
+	e.must(t, "docker", "rm", lock)
+	require.ErrorContains(t, err, "another update is running")
+
 	for _, c := range []struct{ broken, untouched string }{{"consensus-1", "consensus-2"}, {"proxy", "proxy"}} {
 		before := e.containers(t, c.untouched)
 		err := e.update(t, "COMPOSE_FILE=docker-compose.yml:"+overrideFile(t, c.broken, "command: [--no-such-flag]"))
@@ -60,7 +71,8 @@ func TestSecureUpdate(t *testing.T) {
 	e.replacesAll(t, h, updatedServices())
 }
 
-// TestUpdateFromTheLatestRelease starts a checkout of that release, changes it to this version and updates it.
+// TestUpdateFromTheLatestRelease starts a checkout of that release, changes it to this version under
+// umask 027, and updates it.
 func TestUpdateFromTheLatestRelease(t *testing.T) {
 	const tag = "test-released"
 	e := newEngine(t)
@@ -70,10 +82,8 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 	e.timeout = updateTimeout
 	e.env = []string{"HOLDFAST_TAG=" + tag, "HOLDFAST_OTLP_ENDPOINT="}
 	e.must(t, "cp", "-R", filepath.Dir(releases[len(releases)-1].Program(t, "proxy"))+"/src/.", ".")
-	e.must(t, "make", "images", "VERSION="+tag)
-	for _, image := range []string{"holdfast/haproxy:", "holdfast/nats:"} {
-		e.must(t, "docker", "tag", image+"test", image+tag)
-	}
+	e.must(t, "make", "--eval", "others: ; $(THIRD_PARTY_IMAGES) nats haproxy", "images", "others",
+		"VERSION="+tag, "HOLDFAST_TAG="+tag)
 	defer e.down(t)
 	e.up(t, scales{"proxy": 2})
 	for _, service := range append(updatedServices(), "haproxy") {
@@ -83,7 +93,10 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 	defer h.stop()
 
 	e.must(t, "rm", "-r", "deploy")
-	e.must(t, "cp", "-R", current+"/deploy", current+"/docker-compose.yml", current+"/Makefile", ".")
+	e.must(t, "cp", "-R", current+"/deploy", current+"/docker-compose.yml", current+"/Makefile",
+		current+"/.dockerignore", ".")
+	e.must(t, "chmod", "-R", "o-rwx", "deploy")
+	e.forgetImageIDs(t)
 	ports := e.ports
 	e.ports = nil // the update must keep the published ports
 	e.env = nil
@@ -98,6 +111,31 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 	require.Equal(t, balancer, e.containers(t, "haproxy"))
 	h.intact(t, "after an update with a broken configuration")
 	e.console(t)
+
+	// A later `up` without --build finds a valid configuration in each image.
+	e.env = []string{"HOLDFAST_TAG=" + tag}
+	e.upAlone(t, "--force-recreate", "haproxy", "nats")
+	e.healthy(t, e.containers(t, "haproxy")[0])
+	e.healthy(t, e.containers(t, "nats")[0])
+
+	e.must(t, "sed", "-i.old", "s/^mistake$/    http-request return status 418 if { path_beg \\/edited }/",
+		"deploy/haproxy/haproxy.cfg")
+	require.NoError(t, e.update(t))
+	code, _ := framework.Get(t, "http://"+e.address("HOLDFAST_BALANCER_PORT")+"/edited")
+	require.Equal(t, http.StatusTeapot, code, "the balancer runs the edited configuration")
+}
+
+// forgetImageIDs makes the docker of scripts refuse image IDs. The containerd image store does that with the ID of a
+// running container's image, once a rebuild has taken the image's name.
+func (e *engine) forgetImageIDs(t *testing.T) {
+	t.Helper()
+	docker, err := exec.LookPath("docker")
+	require.NoError(t, err)
+	script := fmt.Sprintf(`#!/bin/sh
+case "$*" in *sha256:*) echo 'Error response from daemon: No such image' >&2; exit 1 ;; esac
+exec '%s' "$@"
+`, docker)
+	require.NoError(t, os.WriteFile(filepath.Join(e.path, "docker"), []byte(script), 0o700))
 }
 
 // warning matches the warnings of Holdfast and NATS. HAProxy prints one for each proxy that it finds.

@@ -1,7 +1,9 @@
 package manifests
 
 import (
+	"maps"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -29,7 +31,7 @@ func compose(t *testing.T, overrides ...string) *types.Project {
 	return project
 }
 
-// TestComposeFile: Compose 2 takes the file, by its own loader and schema (make compose-check asks Compose 1.29), and each service of it
+// TestComposeFile: current Compose takes the file, by its own loader and schema (make compose-check asks Compose 1.29), and each service of it
 // runs without root, with a root file system that is read only, bounded, probed, and published on the loopback alone.
 func TestComposeFile(t *testing.T) {
 	project := compose(t)
@@ -87,10 +89,62 @@ func TestImagesAreBuilt(t *testing.T) {
 			t.Errorf("%s neither builds its image nor depends on the service that does", name)
 		}
 	}
-	for name, s := range compose(t).Services {
-		for _, volume := range slices.Concat(s.Volumes, services[name].Volumes, services["enable-auth"].Volumes) {
-			if volume.Type == types.VolumeTypeBind && !strings.HasPrefix(volume.Source, "../../deploy/") && !strings.HasPrefix(volume.Source, "../../certs/") {
-				t.Errorf("%s mounts %s, which a fresh clone does not have", name, volume.Source)
+}
+
+// everyService returns the services of docker-compose.yml, alone and with each override.
+func everyService(t *testing.T) (all []types.ServiceConfig) {
+	t.Helper()
+	all = slices.Collect(maps.Values(compose(t).Services))
+	for _, file := range []string{"docker-compose.secure.yml", "deploy/haproxy/compose.yml", "deploy/nginx/compose.yml"} {
+		all = slices.AppendSeq(all, maps.Values(compose(t, file).Services))
+	}
+	return all
+}
+
+// TestMountsWorkOnAnyHost checks that only the certificates are mounted, whose modes `make certs` sets, and that
+// SELinux relabels them. The modes of a clone's files depend on the umask.
+func TestMountsWorkOnAnyHost(t *testing.T) {
+	for _, s := range everyService(t) {
+		for _, volume := range s.Volumes {
+			switch {
+			case volume.Type != types.VolumeTypeBind:
+			case !strings.HasPrefix(volume.Source, "../../certs/"):
+				t.Errorf("%s mounts %s, which its user may be unable to read", s.Name, volume.Source)
+			case volume.Bind == nil || volume.Bind.SELinux != types.SELinuxShared:
+				t.Errorf("%s mounts %s without the option z", s.Name, volume.Source)
+			}
+		}
+	}
+}
+
+// TestImagesHaveTheirConfiguration checks that each third-party image is built from the stage of its own name, in which
+// deploy/compose/update.sh looks, and that the service's user owns the files.
+func TestImagesHaveTheirConfiguration(t *testing.T) {
+	dockerfile, err := os.ReadFile("../../deploy/images/Dockerfile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range everyService(t) {
+		if s.Build == nil || s.Build.Target == "service" {
+			continue
+		}
+		_, stage, _ := strings.Cut(string(dockerfile), " AS "+s.Build.Target+"\n")
+		stage, _, _ = strings.Cut(stage, "\n\n")
+		if s.Image != "holdfast/"+s.Build.Target+":dev" || !strings.Contains(stage, "COPY --chown="+s.User+" deploy/") {
+			t.Errorf("%s runs as %s, and is built from the stage %s:\n%s", s.Image, s.User, s.Build.Target, stage)
+		}
+	}
+}
+
+// TestBaseImagesNameTheirRegistry checks the names for Podman, which has no default registry.
+func TestBaseImagesNameTheirRegistry(t *testing.T) {
+	for _, s := range everyService(t) {
+		if s.Build == nil {
+			continue
+		}
+		for arg, image := range s.Build.Args {
+			if strings.HasSuffix(arg, "_IMAGE") && !strings.HasPrefix(*image, "docker.io/") {
+				t.Errorf("%s is built from %s", s.Name, *image)
 			}
 		}
 	}
@@ -142,7 +196,7 @@ func TestNATSIsTheTestedVersion(t *testing.T) {
 		*compose(t).Services["nats"].Build.Args["BASE_IMAGE"],
 		workloads(install(t, ""))["db-nats"].template.Spec.Containers[0].Image,
 	} {
-		if !strings.Contains(string(module), "nats-server/v2 v"+strings.TrimPrefix(image, "nats:")+" ") {
+		if !strings.Contains(string(module), "nats-server/v2 v"+strings.TrimPrefix(path.Base(image), "nats:")+" ") {
 			t.Errorf("tools/nats-server does not build %s", image)
 		}
 	}

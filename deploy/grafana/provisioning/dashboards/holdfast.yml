@@ -3,4 +3,4 @@ providers:
   - name: holdfast
     type: file
     options:
-      path: /var/lib/grafana/dashboards
+      path: /etc/grafana/dashboards
