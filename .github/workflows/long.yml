@@ -97,7 +97,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-patroni, test-old-etcd, test-arm64, test-model]
+        target: [test-patroni, test-old-etcd, test-arm64, compose-check, test-model]
     runs-on: ubuntu-24.04
     container:
       image: golang:1.26-bookworm
@@ -114,6 +114,9 @@ jobs:
         env: {DEBIAN_FRONTEND: noninteractive}
       - run: apt-get install -y -qq --no-install-recommends etcd-server
         if: matrix.target == 'test-old-etcd'
+        env: {DEBIAN_FRONTEND: noninteractive}
+      - run: apt-get install -y -qq --no-install-recommends docker-compose # 1.29
+        if: matrix.target == 'compose-check'
         env: {DEBIAN_FRONTEND: noninteractive}
       - run: apt-get install -y -qq --no-install-recommends spin
         if: matrix.target == 'test-model'
