@@ -87,9 +87,9 @@ bin/certs:
 
 # Each tool has its own module outside go.work, so that its dependencies do not affect Holdfast's. It is built once
 # for all checkouts, and again when its go.mod or go.sum changes.
-define tool # name of the program, directory in tools/, package
+define tool # name of the program, directory in tools/, package, and "test" for the package's test binary
 $(OUT)/$(1): tools/$(2)/go.mod tools/$(2)/go.sum
-	@GOWORK=off tools/cached.sh $$@ "$$$$(tools/hash.sh $$^)" sh -c 'go build -C tools/$(2) -mod=readonly -o "$$$$0" $(3)'
+	@GOWORK=off tools/cached.sh $$@ "$$$$(tools/hash.sh $$^)" sh -c 'go $(or $(4),build) -C tools/$(2) -mod=readonly -o "$$$$0" $(3)'
 endef
 $(eval $(call tool,etcdctl,etcdctl,go.etcd.io/etcd/etcdctl/v3))
 $(eval $(call tool,etcdutl,etcdutl,go.etcd.io/etcd/etcdutl/v3))
@@ -123,6 +123,11 @@ $(foreach p,$(addprefix k8s.io/kubernetes/cmd/,$(KUBERNETES_COMMANDS)) helm.sh/h
 	k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver github.com/onsi/ginkgo/v2/ginkgo ./pause,\
 	$(eval $(call tool,$(notdir $(p)),kubernetes,$(KUBERNETES_FLAGS) $(p))))
 $(foreach p,coredns conformance pause,$(eval $(OUT)/$(p): tools/kubernetes/$(p)/main.go))
+$(eval $(call tool,storage.test,kubernetes,-c -vet=off $(KUBERNETES_FLAGS) k8s.io/apiserver/pkg/storage/etcd3,test))
+$(OUT)/storage.test: tools/kubernetes/etcd-server/embed/embed.go
+$(foreach p,common e2e,$(eval $(call tool,$(p).test,etcd-tests,-c -vet=off -tags=e2e go.etcd.io/etcd/tests/v3/$(p),test)))
+$(eval $(call tool,traffic.test,etcd-tests,-c -vet=off ./traffic,test))
+$(OUT)/traffic.test: $(wildcard tools/etcd-tests/traffic/*.go)
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 
 bin/haproxy bin/nginx:
@@ -262,7 +267,7 @@ SUITES := $(addprefix tests/,e2e robustness backup upgrade migrate automember op
 	reachability tls identity observe catchup replica differential trace status gateway docs badinput locks flags console undo deps) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
-SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes tests/clients tests/dropin
+SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes tests/clients tests/dropin tests/upstream/kills
 
 # The other packages have Holdfast's code in the process of their tests.
 RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfastdb/holdfast/%,%,$(shell go list $(PATTERNS))))
@@ -636,6 +641,21 @@ test-patroni: patroni-installed build bin/cluster bin/etcdctl bin/nats-server
 test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(lastword $(RELEASES))
 	GOWORK=off go build -C tests/clientgo -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
 	cd tests && go test -count=1 -v -timeout 20m ./kubernetes -kubernetes
+
+SERVER ?= holdfast
+UPSTREAM_SUITES = $(or $(SUITE),common e2e robustness storage)
+.PHONY: bin/robustness.test
+bin/robustness.test: bin/traffic.test
+	@go test -c -vet=off -o $@ ./tests/upstream/kills
+
+## test-upstream: Run etcd's and Kubernetes' own tests; needs Linux and root; SERVER=etcd is the control; SUITE=e2e RUN=Watch selects
+.PHONY: test-upstream
+test-upstream: build bin/etcd bin/etcdctl bin/etcdutl bin/nats-server bin/golangci-lint $(UPSTREAM_SUITES:%=bin/%.test)
+	@$(call need,command -v unshare,util-linux) $(call need,command -v ip,iproute2) $(call need,command -v curl,curl) $(needed)
+	@GOWORK=off go -C tools/etcd-tests mod download go.etcd.io/etcd/tests/v3
+	@for m in etcd-tests kubernetes/etcd-server; do (cd tools/$$m && GOWORK=off '$(CURDIR)/bin/golangci-lint' run ./...); done
+	@tools/in-memory.sh go run ./tests/upstream -server '$(SERVER)' -run '$(value RUN)' $(UPSTREAM_FLAGS) \
+	-etcd-tests "$$(GOWORK=off go list -C tools/etcd-tests -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" $(UPSTREAM_SUITES)
 
 ## test-console: Test the web console; needs Chromium and TypeScript; SCREENSHOTS=DIR saves pictures
 .PHONY: test-console browser-installed

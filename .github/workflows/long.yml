@@ -49,7 +49,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-kubernetes, test-chart, test-kubeadm, test-conformance, test-drop-in]
+        target: [test-kubernetes, test-chart, test-kubeadm, test-conformance, test-drop-in, test-upstream]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:

@@ -3,6 +3,7 @@
 package embed
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,10 +12,6 @@ import (
 	"os/exec"
 	"strconv"
 	"time"
-
-	"go.etcd.io/etcd/client/pkg/v3/transport"
-	"go.etcd.io/etcd/client/pkg/v3/types"
-	"go.uber.org/zap"
 )
 
 // Config holds the settings of the only member.
@@ -24,8 +21,8 @@ type Config struct {
 	ListenClientUrls, AdvertiseClientUrls []url.URL
 	UnsafeNoFsync                         bool
 	WatchProgressNotifyInterval           time.Duration
-	ClientTLSInfo                         transport.TLSInfo // only the client reads it
-	ZapLoggerBuilder                      *zap.Logger       // unused: the program logs to stderr
+	ClientTLSInfo                         NoTLS
+	ZapLoggerBuilder                      any // unused: the program logs to stderr
 }
 
 // NewConfig returns the default settings.
@@ -34,14 +31,21 @@ func NewConfig() *Config {
 }
 
 // NewZapLoggerBuilder returns a value for Config.ZapLoggerBuilder.
-func NewZapLoggerBuilder(logger *zap.Logger) *zap.Logger { return logger }
+func NewZapLoggerBuilder(logger any) any { return logger }
 
 // InitialClusterFromName returns the value of --initial-cluster for a member with that name.
 func (c *Config) InitialClusterFromName(name string) string {
-	return name + "=" + join(c.AdvertisePeerUrls)
+	return name + "=" + only(c.AdvertisePeerUrls)
 }
 
-func join(urls []url.URL) string { return types.URLs(urls).String() }
+// only returns the one URL that the tests set.
+func only(urls []url.URL) string { return urls[0].String() }
+
+// NoTLS is the TLS configuration of the tests, which use plain connections.
+type NoTLS struct{}
+
+// ClientConfig returns nil, with which a client does not use TLS.
+func (NoTLS) ClientConfig() (*tls.Config, error) { return nil, nil }
 
 // Etcd is a running program. Server points to the same value.
 type Etcd struct {
@@ -55,9 +59,10 @@ type Etcd struct {
 
 // StartEtcd starts the program. It does not wait until the member is ready.
 func StartEtcd(c *Config) (*Etcd, error) {
-	command := exec.Command(os.Getenv("ETCD_PROGRAM"), "--name", c.Name, "--data-dir", c.Dir, //nolint:gosec,noctx // Close ends it
-		"--listen-peer-urls", join(c.ListenPeerUrls), "--initial-advertise-peer-urls", join(c.AdvertisePeerUrls),
-		"--listen-client-urls", join(c.ListenClientUrls), "--advertise-client-urls", join(c.AdvertiseClientUrls),
+	//nolint:gosec,noctx // The test names the program, and Close ends it.
+	command := exec.Command(os.Getenv("ETCD_PROGRAM"), "--name", c.Name, "--data-dir", c.Dir,
+		"--listen-peer-urls", only(c.ListenPeerUrls), "--initial-advertise-peer-urls", only(c.AdvertisePeerUrls),
+		"--listen-client-urls", only(c.ListenClientUrls), "--advertise-client-urls", only(c.AdvertiseClientUrls),
 		"--initial-cluster", c.InitialCluster, "--unsafe-no-fsync="+strconv.FormatBool(c.UnsafeNoFsync),
 		"--watch-progress-notify-interval", c.WatchProgressNotifyInterval.String(), "--log-level", "error")
 	command.Stderr = os.Stderr
@@ -65,7 +70,7 @@ func StartEtcd(c *Config) (*Etcd, error) {
 		return nil, fmt.Errorf("start $ETCD_PROGRAM: %w", err)
 	}
 	e := &Etcd{
-		url: join(c.AdvertiseClientUrls), process: command.Process,
+		url: only(c.AdvertiseClientUrls), process: command.Process,
 		ready: make(chan struct{}), exited: make(chan struct{}), err: make(chan error, 1),
 	}
 	e.Server = e
