@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -33,7 +34,7 @@ func (c *Client) Get(ctx context.Context, endpoint, path string) (*http.Response
 	}}
 	if socket.TLS {
 		transport.TLSClientConfig = c.dialer.store.ClientConfig()
-		transport.TLSClientConfig.ServerName = request.URL.Hostname()
+		transport.TLSClientConfig.ServerName = cmp.Or(c.dialer.serverName, request.URL.Hostname())
 	}
 	return transport.RoundTrip(request)
 }

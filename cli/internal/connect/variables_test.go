@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -63,6 +66,32 @@ func TestVariables(t *testing.T) {
 		}
 		require.Contains(t, fmt.Sprintf("%v|%s|%s%s|%s", flags.Endpoints, flags.TLS.CAFile, flags.User, flags.Password, *format), c.want, "%+v", c)
 	}
+}
+
+func TestHTTPAsksForTheCertificateOfTheSRVDomain(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Server-Name", r.TLS.ServerName)
+	}))
+	defer server.Close()
+	system := host.Current()
+	fake := &host.Host{Dial: system.Dial, Resolver: records{system.Resolver, map[string]*net.SRV{
+		"etcd-client-ssl": {Target: "127.0.0.1.", Port: uint16(server.Listener.Addr().(*net.TCPAddr).Port)},
+	}}}
+	host.Replace(func() *host.Host { return fake })
+	defer host.Replace(func() *host.Host { return system })
+
+	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
+	flags := connect.Declare(f, "", "")
+	require.NoError(t, f.Parse([]string{"-d=example.test", "--insecure-discovery=false", "--insecure-skip-tls-verify"}))
+	require.NoError(t, connect.ApplyVariables(t.Context(), f, nil))
+	client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	defer client.Close()
+
+	response, err := client.Get(t.Context(), flags.Endpoints[0], "/metrics")
+	require.NoError(t, err)
+	defer response.Body.Close()
+	require.Equal(t, "example.test", response.Header.Get("Server-Name"))
 }
 
 // "backup restore --output" needs no cluster and refuses --endpoints, so it must not be asked for that flag.
