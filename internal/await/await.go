@@ -1,7 +1,13 @@
-// Package await waits for a value that its owner replaces from time to time, such as the state of the cluster.
+// Package await has the loops that wait for a change or for the next tick, until a context ends.
 package await
 
-import "context"
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/holdfastdb/holdfast/services/clock"
+)
 
 // Until returns the first value that done accepts, and true. If ctx ends first, it returns the last value that done
 // refused, and false. current must return the newest value, and a channel that is closed when that is replaced.
@@ -15,6 +21,22 @@ func Until[T any](ctx context.Context, current func() (T, <-chan struct{}), done
 		case <-changed:
 		case <-ctx.Done():
 			return value, false
+		}
+	}
+}
+
+// Ticks yields the ticks of a [clock.Ticker] with the given interval, until ctx ends.
+func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := clock.Boottime{}.NewTicker(interval)
+		defer ticker.Stop()
+		for more := true; more; {
+			select {
+			case now := <-ticker.C():
+				more = yield(now)
+			case <-ctx.Done():
+				return
+			}
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
@@ -178,14 +178,7 @@ func (e *Engine) send(ctx context.Context, s *stream, server watchv1.Hub_WatchSe
 // sendHeartbeats queues a token for a heartbeat whenever nothing was sent between two checks, so the longest
 // silence is twice the check interval. The token also sends anything queued by then.
 func (s *stream) sendHeartbeats(ctx context.Context) {
-	ticker := clock.Boottime{}.NewTicker(heartbeatInterval / 2)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C():
-		case <-ctx.Done():
-			return
-		}
+	for range await.Ticks(ctx, heartbeatInterval/2) {
 		if !s.spoke.Swap(false) {
 			_ = s.sendQueue.Put(sendToken{}) // fails only if the queue is closed or a token is already queued
 		}

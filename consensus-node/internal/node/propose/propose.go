@@ -18,8 +18,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/internal/await"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
 )
 
 const (
@@ -229,15 +229,8 @@ func (p *Packer) Run(ctx context.Context) error {
 
 // runSweep has its own goroutine, because a hung disk can block a proposal indefinitely.
 func (p *Packer) runSweep(ctx context.Context) {
-	ticker := clock.Boottime{}.NewTicker(p.cfg.Timeout / 10)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C():
-			p.Sweep()
-		case <-ctx.Done():
-			return
-		}
+	for range await.Ticks(ctx, p.cfg.Timeout/10) {
+		p.Sweep()
 	}
 }
 

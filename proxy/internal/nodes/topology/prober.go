@@ -15,10 +15,10 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/internal/cause"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -60,15 +60,8 @@ func (p *Prober) Err() error { return *p.problem.Load() }
 
 // Run probes until ctx ends.
 func (p *Prober) Run(ctx context.Context) {
-	ticker := clock.Boottime{}.NewTicker(probeEvery)
-	defer ticker.Stop()
 	logs := map[target]*cluster.OutageLog{}
-	for {
-		select {
-		case <-ticker.C():
-		case <-ctx.Done():
-			return
-		}
+	for range await.Ticks(ctx, probeEvery) {
 		targets := p.targets()
 		errs := make([]error, len(targets))
 		var probing sync.WaitGroup

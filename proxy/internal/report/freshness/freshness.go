@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
@@ -215,14 +216,7 @@ func (f *Checker) Run(ctx context.Context) {
 		})
 		return true
 	}
-	ticker := clock.Boottime{}.NewTicker(checkInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C():
-		case <-ctx.Done():
-			return
-		}
+	for range await.Ticks(ctx, checkInterval) {
 		condition, _ := f.Condition()
 		skip := condition == Current && !routed.Load() && clock.Next(2*checkInterval) <= checkInterval
 		if f.check() && !skip && !start(&routed, routing.Control, condition == Current) {

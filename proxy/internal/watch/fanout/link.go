@@ -12,13 +12,13 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/codec"
 	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -252,14 +252,7 @@ func (l *link) run(ctx context.Context) error {
 // deleted a million keys can block the stream for seconds, so monitor also sends health checks
 // outside the stream, and a response counts as a message.
 func (l *link) monitor(ctx context.Context, hub healthpb.HealthClient, silent func()) {
-	ticker := clock.Boottime{}.NewTicker(askAfter / 2)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C():
-		case <-ctx.Done():
-			return
-		}
+	for range await.Ticks(ctx, askAfter/2) {
 		heard := l.heard.Load()
 		silence := l.silence(time.Now(), heard)
 		switch {
