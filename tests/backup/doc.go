@@ -1,5 +1,5 @@
-// Package backup tests `holdfast backup` with real processes, against Holdfast and etcd, on a directory
-// and on an S3 server that the tests start on loopback.
+// Package backup tests `holdfast backup` against Holdfast and etcd, on a directory and on an S3 server that the
+// tests start on loopback. The scenarios of timelines and takeovers run in simulated time, unless they need etcd or S3.
 //
 // The property test can run for longer:
 //

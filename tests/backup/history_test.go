@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 const quickTakeover = "--takeover-timeout=300ms"
@@ -43,10 +44,7 @@ func startMember(t *testing.T, etcd bool) *member {
 func eachSource(t *testing.T, test func(*testing.T, *member)) {
 	t.Helper()
 	for name, etcd := range map[string]bool{"holdfast": false, "etcd": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(t, startMember(t, etcd))
-		})
+		sim.RunIf(t, !etcd, name, func(t *testing.T) { test(t, startMember(t, etcd)) })
 	}
 }
 
@@ -132,43 +130,45 @@ func TestRestoredClusterWithTheSameCounters(t *testing.T) {
 
 // A copy of the data directory has the generation of the original, so only the contents differ.
 func TestDataDirectoryFromACopyStartsATimeline(t *testing.T) {
-	t.Parallel()
-	m, bucket, copied := startMember(t, false), t.TempDir(), t.TempDir()
-	m.restart(t, func(dir string) { require.NoError(t, os.CopyFS(copied, os.DirFS(dir))) })
-	backup := startBackup(t, m.Cluster, bucket)
-	backup.catchUp(t)
-	put(t, m.client, "db", "WRONG")
-	put(t, m.client, "release", "v2")
-	backup.stop(t)
-	m.restart(t, func(dir string) {
-		require.NoError(t, os.RemoveAll(dir))
-		require.NoError(t, os.Rename(copied, dir))
-	})
-	put(t, m.client, "db", "right")
-	put(t, m.client, "release", "v2")
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket, copied := startMember(t, false), t.TempDir(), t.TempDir()
+		m.restart(t, func(dir string) { require.NoError(t, os.CopyFS(copied, os.DirFS(dir))) })
+		backup := startBackup(t, m.Cluster, bucket)
+		backup.catchUp(t)
+		put(t, m.client, "db", "WRONG")
+		put(t, m.client, "release", "v2")
+		backup.stop(t)
+		m.restart(t, func(dir string) {
+			require.NoError(t, os.RemoveAll(dir))
+			require.NoError(t, os.Rename(copied, dir))
+		})
+		put(t, m.client, "db", "right")
+		put(t, m.client, "release", "v2")
 
-	backup = startBackup(t, m.Cluster, bucket, quickTakeover)
-	backup.await(t, "it raised the alert", func() bool { return backup.metric("last_gap_timestamp_seconds") > 0 })
-	backup.stop(t)
-	require.Equal(t, "right", fileState(t, restore(t, bucket, "--timeline=2")).Keys["db"].Value)
+		backup = startBackup(t, m.Cluster, bucket, quickTakeover)
+		backup.await(t, "it raised the alert", func() bool { return backup.metric("last_gap_timestamp_seconds") > 0 })
+		backup.stop(t)
+		require.Equal(t, "right", fileState(t, restore(t, bucket, "--timeline=2")).Keys["db"].Value)
+	})
 }
 
 // The bucket's newest snapshot is replaced with one of other data, so the replay is wrong.
 func TestSnapshotThatContradictsTheBackupStartsATimeline(t *testing.T) {
-	t.Parallel()
-	bucket, foreign, m := t.TempDir(), t.TempDir(), startMember(t, false)
-	put(t, m.client, "db", "WRONG")
-	startBackup(t, m.Cluster, foreign).stop(t)
-	m.replace(t, "")
-	put(t, m.client, "db", "right")
-	startBackup(t, m.Cluster, bucket).stop(t)
-	require.NoError(t, os.Rename(snapshots(t, foreign)[0], snapshots(t, bucket)[0]))
+	sim.Parallel(t, func(t *testing.T) {
+		bucket, foreign, m := t.TempDir(), t.TempDir(), startMember(t, false)
+		put(t, m.client, "db", "WRONG")
+		startBackup(t, m.Cluster, foreign).stop(t)
+		m.replace(t, "")
+		put(t, m.client, "db", "right")
+		startBackup(t, m.Cluster, bucket).stop(t)
+		require.NoError(t, os.Rename(snapshots(t, foreign)[0], snapshots(t, bucket)[0]))
 
-	backup := startBackup(t, m.Cluster, bucket, quickTakeover, "--snapshot-interval=300ms")
-	backup.awaitLog(t, "continuing the backup")
-	backup.await(t, "it raised the alert", func() bool { return backup.metric("last_gap_timestamp_seconds") > 0 })
-	backup.stop(t)
-	require.Equal(t, "right", fileState(t, restore(t, bucket, "--timeline=2")).Keys["db"].Value)
+		backup := startBackup(t, m.Cluster, bucket, quickTakeover, "--snapshot-interval=300ms")
+		backup.awaitLog(t, "continuing the backup")
+		backup.await(t, "it raised the alert", func() bool { return backup.metric("last_gap_timestamp_seconds") > 0 })
+		backup.stop(t)
+		require.Equal(t, "right", fileState(t, restore(t, bucket, "--timeline=2")).Keys["db"].Value)
+	})
 }
 
 func TestCompactedSourceMustDescendFromTheBackup(t *testing.T) {
@@ -253,8 +253,7 @@ func TestRestoreRefusesATimeThatItCannotPlace(t *testing.T) {
 func TestLostObjectsAreReplaced(t *testing.T) {
 	t.Parallel()
 	for _, lost := range []string{".", "snapshots", "segments", "segments/00000000/000000000002.seg"} {
-		t.Run(lost, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, lost, func(t *testing.T) {
 			m, bucket := startMember(t, false), filepath.Join(t.TempDir(), "bucket")
 			backup := startBackup(t, m.Cluster, bucket)
 			backup.catchUp(t)
@@ -274,30 +273,35 @@ func TestLostObjectsAreReplaced(t *testing.T) {
 }
 
 func TestVerifyNoticesAStoppedBackup(t *testing.T) {
-	t.Parallel()
-	m, bucket := startMember(t, false), t.TempDir()
-	backup := startBackup(t, m.Cluster, bucket, "--takeover-timeout=4s")
-	backup.catchUp(t)
-	require.Contains(t, succeeds(t, "verify", "--from", bucket, endpoints(m.Cluster)), "The backup is 0 revisions behind the cluster")
-	backup.stop(t)
-	require.Eventually(t, func() bool {
-		out, _ := command(bounded(t), t, "verify", "--from", bucket, endpoints(m.Cluster)).CombinedOutput()
-		return strings.Contains(string(out), "the backup has stopped: it is 0 revisions behind")
-	}, timeout, 500*time.Millisecond)
-	put(t, m.client, "a", "1")
-	require.Contains(t, fails(t, "verify", "--from", bucket, endpoints(m.Cluster)), "the backup has stopped: it is 1 revisions behind")
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket := startMember(t, false), t.TempDir()
+		backup := startBackup(t, m.Cluster, bucket, "--takeover-timeout=4s")
+		backup.catchUp(t)
+		require.Contains(t, succeeds(t, "verify", "--from", bucket, endpoints(m.Cluster)),
+			"The backup is 0 revisions behind the cluster")
+		backup.stop(t)
+		require.Eventually(t, func() bool {
+			out, _ := outcome(t, "verify", "--from", bucket, endpoints(m.Cluster))
+			return strings.Contains(out, "the backup has stopped: it is 0 revisions behind")
+		}, timeout, 500*time.Millisecond)
+		put(t, m.client, "a", "1")
+		require.Contains(t, fails(t, "verify", "--from", bucket, endpoints(m.Cluster)),
+			"the backup has stopped: it is 1 revisions behind")
+	})
 }
 
 // The clone has all of the original's history, but the backup in the bucket is not of the clone.
 func TestPassiveOfAnExactCloneCountsNoProgress(t *testing.T) {
-	t.Parallel()
-	m, bucket := startMember(t, false), t.TempDir()
-	put(t, m.client, "a", "1")
-	startBackup(t, m.Cluster, bucket).stop(t)
-	m.replace(t, restore(t, bucket))
-	clone := startBackup(t, m.Cluster, bucket, "--takeover-timeout=10s")
-	clone.await(t, "it judged the bucket", func() bool {
-		return strings.Contains(clone.Output(), "not counting the progress") || clone.metric("last_success_timestamp_seconds") > 0
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket := startMember(t, false), t.TempDir()
+		put(t, m.client, "a", "1")
+		startBackup(t, m.Cluster, bucket).stop(t)
+		m.replace(t, restore(t, bucket))
+		clone := startBackup(t, m.Cluster, bucket, "--takeover-timeout=10s")
+		clone.await(t, "it judged the bucket", func() bool {
+			return strings.Contains(clone.Output(), "not counting the progress") ||
+				clone.metric("last_success_timestamp_seconds") > 0
+		})
+		require.Contains(t, clone.Output(), "not counting the progress")
 	})
-	require.Contains(t, clone.Output(), "not counting the progress")
 }

@@ -131,9 +131,9 @@ func (o *operator) emptyBucket() {
 // try returns the state that a restore writes, or false if it is refused.
 func (o *operator) try(flags ...string) (state, bool) {
 	path := filepath.Join(o.TempDir(), "restored.db")
-	cmd := command(bounded(o.T), o.T, append([]string{"restore", "--from", o.bucket, "--output", path}, flags...)...)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		require.Equal(o.T, 1, cmd.ProcessState.ExitCode(), "%s", out)
+	out, code := outcome(o.T, append([]string{"restore", "--from", o.bucket, "--output", path}, flags...)...)
+	if code != 0 {
+		require.Equal(o.T, 1, code, "%s", out)
 		require.NoFileExists(o.T, path)
 		return state{}, false
 	}

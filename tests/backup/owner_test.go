@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // refusedRun returns the error of a backup that must not take over the bucket.
@@ -104,21 +105,22 @@ func backUpProduction(t *testing.T) (*member, string) {
 }
 
 func TestOneEqualKeyDoesNotTakeOverTheBucket(t *testing.T) {
-	t.Parallel()
-	m, bucket := backUpProduction(t)
-	m.replace(t, "")
-	put(t, m.client, "schema", "1")
-	put(t, m.client, "env", "staging")
-	m.replace(t, savedSnapshot(t, m))
-	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
-	rewriteAndCompact(t, m)
-	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket := backUpProduction(t)
+		m.replace(t, "")
+		put(t, m.client, "schema", "1")
+		put(t, m.client, "env", "staging")
+		m.replace(t, savedSnapshot(t, m))
+		require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+		rewriteAndCompact(t, m)
+		require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
 
-	m.replace(t, "")
-	put(t, m.client, "schema", "1")
-	rewriteAndCompact(t, m)
-	m.restart(t, func(string) {})
-	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+		m.replace(t, "")
+		put(t, m.client, "schema", "1")
+		rewriteAndCompact(t, m)
+		m.restart(t, func(string) {})
+		require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+	})
 }
 
 // force restarts the member with --force-new-cluster.
@@ -157,8 +159,7 @@ func TestRecoveredClusterContinuesItsBackup(t *testing.T) {
 			m.replace(t, exported)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			m, bucket := backUpProduction(t)
 			ok(m.client.Delete(bounded(t), "schema"))(t)
 			recoverCluster(t, m)
@@ -171,13 +172,14 @@ func TestRecoveredClusterContinuesItsBackup(t *testing.T) {
 }
 
 func TestForcedStagingDoesNotTakeOverTheBucket(t *testing.T) {
-	t.Parallel()
-	m, bucket := backUpProduction(t)
-	m.replace(t, "")
-	put(t, m.client, "schema", "1")
-	m.force(t)
-	rewriteAndCompact(t, m)
-	require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+	sim.Parallel(t, func(t *testing.T) {
+		m, bucket := backUpProduction(t)
+		m.replace(t, "")
+		put(t, m.client, "schema", "1")
+		m.force(t)
+		rewriteAndCompact(t, m)
+		require.Contains(t, refusedRun(t, m, bucket), "another cluster with the same ID")
+	})
 }
 
 // The damaged segment is the one that names the snapshot's generation.
@@ -283,21 +285,22 @@ func TestEtcdThatReplacedEveryKeyContinuesItsBackup(t *testing.T) {
 
 // As after a forced promotion, the original still runs, and its successor has a raised revision.
 func TestReplacedClusterDoesNotTakeTheBucketBack(t *testing.T) {
-	t.Parallel()
-	original, bucket := backUpProduction(t)
-	successor, first := startMember(t, false), restore(t, bucket)
-	successor.replace(t, first)
-	startBackup(t, successor.Cluster, bucket, quickTakeover).stop(t)
-	startBackup(t, original.Cluster, bucket, quickTakeover).stop(t) // a mere copy, like a standby, replaces nothing
+	sim.Parallel(t, func(t *testing.T) {
+		original, bucket := backUpProduction(t)
+		successor, first := startMember(t, false), restore(t, bucket)
+		successor.replace(t, first)
+		startBackup(t, successor.Cluster, bucket, quickTakeover).stop(t)
+		startBackup(t, original.Cluster, bucket, quickTakeover).stop(t) // a mere copy, like a standby, replaces nothing
 
-	successor.replace(t, first, "--bump-revision=1000", "--mark-compacted")
-	startBackup(t, successor.Cluster, bucket, quickTakeover).stop(t)
-	put(t, original.client, "env", "split")
-	require.Contains(t, refusedRun(t, original, bucket), "replaced by a promotion or a restore")
-	require.Len(t, list(t, bucket), 4)
+		successor.replace(t, first, "--bump-revision=1000", "--mark-compacted")
+		startBackup(t, successor.Cluster, bucket, quickTakeover).stop(t)
+		put(t, original.client, "env", "split")
+		require.Contains(t, refusedRun(t, original, bucket), "replaced by a promotion or a restore")
+		require.Len(t, list(t, bucket), 4)
 
-	successor.replace(t, first)
-	rewriteAndCompact(t, successor)
-	startBackup(t, successor.Cluster, bucket, quickTakeover).stop(t)
-	require.Len(t, list(t, bucket), 5, "a restore may go back to any timeline")
+		successor.replace(t, first)
+		rewriteAndCompact(t, successor)
+		startBackup(t, successor.Cluster, bucket, quickTakeover).stop(t)
+		require.Len(t, list(t, bucket), 5, "a restore may go back to any timeline")
+	})
 }

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestRestartPrunesAFullBucket(t *testing.T) {
@@ -86,35 +87,37 @@ func TestPrefixRestoreLeavesAKeyWithItsNewLease(t *testing.T) {
 
 // The clone has the cluster ID and the revision of the original, and differs only in one deletion.
 func TestCloneWaitsForTheBucket(t *testing.T) {
-	t.Parallel()
-	var flags []string
-	c := framework.Standalone(t, framework.Options{Before: func(_ testing.TB, _ string, given []string) { flags = given }})
-	bucket, client := t.TempDir(), c.Client(t)
-	put(t, client, "a", "")
-	put(t, client, "b", "")
-	original := startBackup(t, c, bucket)
-	original.catchUp(t)
-	ok(client.Delete(bounded(t), "a"))(t)
-	original.stop(t)
-	c.Kill(t, "s1", syscall.SIGKILL)
-	require.NoError(t, os.RemoveAll(filepath.Join(c.Data, "s1")))
-	restoredBy("holdfast", restore(t, bucket, atRevision(3))).Before(t, "s1", flags)
-	c.Start(t, "s1")
-	ok(c.Client(t).Delete(bounded(t), "b"))(t)
+	sim.Parallel(t, func(t *testing.T) {
+		var flags []string
+		keepFlags := func(_ testing.TB, _ string, given []string) { flags = given }
+		c := framework.Standalone(t, framework.Options{Before: keepFlags})
+		bucket, client := t.TempDir(), c.Client(t)
+		put(t, client, "a", "")
+		put(t, client, "b", "")
+		original := startBackup(t, c, bucket)
+		original.catchUp(t)
+		ok(client.Delete(bounded(t), "a"))(t)
+		original.stop(t)
+		c.Kill(t, "s1", syscall.SIGKILL)
+		require.NoError(t, os.RemoveAll(filepath.Join(c.Data, "s1")))
+		restoredBy("holdfast", restore(t, bucket, atRevision(3))).Before(t, "s1", flags)
+		c.Start(t, "s1")
+		ok(c.Client(t).Delete(bounded(t), "b"))(t)
 
-	before := segments(t, bucket)
-	clone := startBackup(t, c, bucket, "--takeover-timeout=1h")
-	clone.awaitLog(t, "waiting until no instance writes")
-	require.Contains(t, clone.Output(), "revision 4 has other contents")
-	require.Zero(t, clone.metric("last_success_timestamp_seconds"))
-	clone.Kill()
-	require.Equal(t, before, segments(t, bucket))
+		before := segments(t, bucket)
+		clone := startBackup(t, c, bucket, "--takeover-timeout=1h")
+		clone.awaitLog(t, "waiting until no instance writes")
+		require.Contains(t, clone.Output(), "revision 4 has other contents")
+		require.Zero(t, clone.metric("last_success_timestamp_seconds"))
+		clone.Kill()
+		require.Equal(t, before, segments(t, bucket))
 
-	clone = startBackup(t, c, bucket, "--takeover-timeout=200ms")
-	clone.awaitLog(t, "not counting the progress in the bucket")
-	clone.await(t, "it took over", func() bool {
-		code, _ := clone.get("/health")
-		return code == http.StatusOK && clone.metric("last_snapshot_timestamp_seconds") > 0
+		clone = startBackup(t, c, bucket, "--takeover-timeout=200ms")
+		clone.awaitLog(t, "not counting the progress in the bucket")
+		clone.await(t, "it took over", func() bool {
+			code, _ := clone.get("/health")
+			return code == http.StatusOK && clone.metric("last_snapshot_timestamp_seconds") > 0
+		})
+		require.Equal(t, "new-history", list(t, bucket)[1].Reason)
 	})
-	require.Equal(t, "new-history", list(t, bucket)[1].Reason)
 }

@@ -23,8 +23,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
 
@@ -71,21 +74,33 @@ func command(ctx context.Context, t *testing.T, args ...string) *exec.Cmd {
 
 func succeeds(t *testing.T, args ...string) (stdout string) {
 	t.Helper()
-	var stderr strings.Builder
-	cmd := command(bounded(t), t, args...)
+	var out, stderr strings.Builder
+	ctx := bounded(t)
+	cmd := command(ctx, t, args...)
+	cmd.Stdout = &out
 	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	require.NoError(t, err, "%v: %s", args, &stderr)
-	return string(out)
+	require.NoError(t, launch.Run(ctx, cmd), "%v: %s", args, &stderr)
+	return out.String()
+}
+
+// outcome returns all output of a command, and its exit code.
+func outcome(t *testing.T, args ...string) (string, int) {
+	t.Helper()
+	var out strings.Builder
+	ctx := bounded(t)
+	cmd := command(ctx, t, args...)
+	cmd.Stdout = &out
+	cmd.Stderr = &out
+	code := launch.ExitCode(launch.Run(ctx, cmd))
+	return out.String(), code
 }
 
 // fails returns the error line of a command that must exit with 1.
 func fails(t *testing.T, args ...string) string {
 	t.Helper()
-	cmd := command(bounded(t), t, args...)
-	out, _ := cmd.CombinedOutput()
-	require.Equal(t, 1, cmd.ProcessState.ExitCode(), "%v: %s", args, out)
-	_, line, found := strings.Cut(string(out), "holdfast: ")
+	out, code := outcome(t, args...)
+	require.Equal(t, 1, code, "%v: %s", args, out)
+	_, line, found := strings.Cut(out, "holdfast: ")
 	require.True(t, found, "%s", out)
 	return line
 }
@@ -105,19 +120,32 @@ func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...str
 
 func startBackupAt(t *testing.T, endpoints, bucket string, flags ...string) *instance {
 	t.Helper()
-	dir := ok(os.MkdirTemp("", "backup"))(t) // short enough for a socket
-	socket := filepath.Join(dir, "metrics")
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	network, address, url := metricsListener(t)
 	b := &instance{}
+	from := host.Current()
 	b.http = &http.Client{Timeout: timeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
+			return from.Dial(ctx, network, address)
 		},
 	}}
-	args := []string{"run", endpoints, "--to", bucket, "--flush-interval=50ms", "--listen-metrics-urls=unix://" + socket}
+	args := []string{"run", endpoints, "--to", bucket, "--flush-interval=50ms", "--listen-metrics-urls=" + url}
 	b.Process = launch.Start(t, command(t.Context(), t, append(args, flags...)...), timeout)
 	return b
+}
+
+// metricsListener returns a Unix socket, or a port in a simulated world, which has no Unix sockets.
+func metricsListener(t *testing.T) (network, address, url string) {
+	t.Helper()
+	if sim.Active() {
+		ports := ok(runner.FreePorts(t.Context(), "127.0.0.1"))(t)
+		address = fmt.Sprint("127.0.0.1:", ports["n1"].Admin)
+		return "tcp", address, "http://" + address
+	}
+	dir := ok(os.MkdirTemp("", "backup"))(t) // short enough for a socket
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	address = filepath.Join(dir, "metrics")
+	return "unix", address, "unix://" + address
 }
 
 // stop waits until the backup is complete and then stops it gracefully.

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestCompactionLeavesARecordedGap(t *testing.T) {
@@ -118,33 +119,35 @@ func checkTakeover(t *testing.T, bucket string) {
 }
 
 func TestAnotherClusterWaitsForTheBucket(t *testing.T) {
-	t.Parallel()
-	first, second, bucket := framework.Standalone(t, framework.Options{}), framework.Standalone(t, framework.Options{}), t.TempDir()
-	put(t, second.Client(t), "second", "")
-	owner := startBackup(t, first, bucket)
-	owner.catchUp(t)
-	other := startBackup(t, second, bucket, "--takeover-timeout=1h")
-	other.awaitLog(t, "the bucket holds the backup of another cluster")
-	put(t, first.Client(t), "first", "")
-	owner.stop(t)
-	require.Zero(t, other.metric("last_success_timestamp_seconds"))
-	other.Kill()
-	require.Len(t, list(t, bucket), 1)
-	require.Contains(t, fails(t, "verify", "--from", bucket, endpoints(second)), "at revision 2 the cluster has 1 keys with the hash")
+	sim.Parallel(t, func(t *testing.T) {
+		first, second := framework.Standalone(t, framework.Options{}), framework.Standalone(t, framework.Options{})
+		bucket := t.TempDir()
+		put(t, second.Client(t), "second", "")
+		owner := startBackup(t, first, bucket)
+		owner.catchUp(t)
+		other := startBackup(t, second, bucket, "--takeover-timeout=1h")
+		other.awaitLog(t, "the bucket holds the backup of another cluster")
+		put(t, first.Client(t), "first", "")
+		owner.stop(t)
+		require.Zero(t, other.metric("last_success_timestamp_seconds"))
+		other.Kill()
+		require.Len(t, list(t, bucket), 1)
+		require.Contains(t, fails(t, "verify", "--from", bucket, endpoints(second)),
+			"at revision 2 the cluster has 1 keys with the hash")
 
-	before := segments(t, bucket)
-	require.Contains(t, fails(t, "run", "--to", bucket, endpoints(second), "--flush-interval=50ms", quickTakeover),
-		"pass another bucket or prefix")
-	require.Equal(t, before, segments(t, bucket))
-	require.Contains(t, fileState(t, restore(t, bucket)).Keys, "first")
+		before := segments(t, bucket)
+		require.Contains(t, fails(t, "run", "--to", bucket, endpoints(second), "--flush-interval=50ms", quickTakeover),
+			"pass another bucket or prefix")
+		require.Equal(t, before, segments(t, bucket))
+		require.Contains(t, fileState(t, restore(t, bucket)).Keys, "first")
+	})
 }
 
 // A restore with a new token or address changes the cluster ID. The backup's last state has no key left.
 func TestRestoredClusterWithANewIDKeepsTheBucket(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{"plain": nil, "bumped": {"--bump-revision=1000", "--mark-compacted"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		sim.Run(t, name, func(t *testing.T) {
 			m := startMember(t, false)
 			bucket := t.TempDir()
 			backup := startBackup(t, m.Cluster, bucket)
@@ -163,17 +166,18 @@ func TestRestoredClusterWithANewIDKeepsTheBucket(t *testing.T) {
 }
 
 func TestRunningBackupFollowsAReplacementWithANewID(t *testing.T) {
-	t.Parallel()
-	m := startMember(t, false)
-	bucket := t.TempDir()
-	put(t, m.client, "a", "1")
-	backup := startBackup(t, m.Cluster, bucket, quickTakeover)
-	backup.catchUp(t)
-	m.Kill(t, "s1", syscall.SIGKILL)
-	require.NoError(t, os.RemoveAll(filepath.Join(m.Data, "s1")))
-	m.Restart(t, "s1", "--initial-cluster-token=replaced")
-	backup.await(t, "it started a timeline", func() bool { return len(list(t, bucket)) == 2 })
-	backup.stop(t)
+	sim.Parallel(t, func(t *testing.T) {
+		m := startMember(t, false)
+		bucket := t.TempDir()
+		put(t, m.client, "a", "1")
+		backup := startBackup(t, m.Cluster, bucket, quickTakeover)
+		backup.catchUp(t)
+		m.Kill(t, "s1", syscall.SIGKILL)
+		require.NoError(t, os.RemoveAll(filepath.Join(m.Data, "s1")))
+		m.Restart(t, "s1", "--initial-cluster-token=replaced")
+		backup.await(t, "it started a timeline", func() bool { return len(list(t, bucket)) == 2 })
+		backup.stop(t)
+	})
 }
 
 func TestOutageOfTheStoreShowsInMetrics(t *testing.T) {
