@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 // edit replaces text in the rows of one bucket of a stopped member, as a repair tool would.
@@ -104,7 +105,12 @@ func TestAnEditedLeaseIsNoticed(t *testing.T) {
 		applied := c.members[0].appliedIndex()
 		require.Eventually(t, func() bool { return m.appliedIndex() >= applied }, timeout, poll)
 		const ttlField = "\x10"
-		c.launch(m.stop().edit("lease", ttlField+string(rune(100)), ttlField+string(rune(101))))
+		edited := m.stop().edit("lease", ttlField+string(rune(100)), ttlField+string(rune(101)))
+		// The member returns with the current revision, and its slow disk delays this lease.
+		_, err = c.members[0].client().Grant(t.Context(), 200)
+		require.NoError(t, err)
+		world.Current().Machine(m.machine).SetSyncTime(300 * time.Millisecond)
+		c.launch(edited)
 		m.answers("/health", http.StatusServiceUnavailable, differs)
 	})
 }

@@ -145,20 +145,36 @@ func (m Members) healthy(ctx context.Context, other member.Member) bool {
 	return false
 }
 
-// sameTables compares the users, roles and leases with those of another member.
+// sameTables compares the users, roles and leases with those of another member. It waits up to m.Timeout for both
+// to have the same version of the leases. A member that has just started can lack changes that take no revision.
 func (m Members) sameTables(ctx context.Context, other member.Member) (same, known bool) {
+	waiting, cancel := context.WithTimeout(ctx, m.Timeout)
+	defer cancel()
+	for attempts := 0; ; attempts++ {
+		own, theirs, err := m.tableSums(ctx, other)
+		if err != nil {
+			return false, false
+		}
+		settled := theirs == nil || own.GetLeaseSequence() == theirs.GetLeaseSequence()
+		if settled || waiting.Err() != nil {
+			return compareTables(own, theirs)
+		}
+		_ = clock.Pause(waiting, verifyBackoff.Delay(attempts)) // the last attempt follows the timeout
+	}
+}
+
+func (m Members) tableSums(ctx context.Context, other member.Member) (own, theirs *statusv1.TableSums, err error) {
 	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
-	theirs, err := m.Client.TableSums(ctx, other)
-	if err != nil {
-		return false, false
+	if theirs, err = m.Client.TableSums(ctx, other); err != nil {
+		return nil, nil, err
 	}
 	view, err := m.Node.Current()
 	if err != nil {
-		return false, false
+		return nil, nil, err
 	}
 	defer view.Release()
-	return compareTables(view.TableSums(), theirs)
+	return view.TableSums(), theirs, nil
 }
 
 // compareTables compares two members' sums. Leases may change too often for two members to have the same
