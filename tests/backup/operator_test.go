@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 // Whatever an operator did to the cluster, the backup and the bucket, a restore that exits with 0 has the state that
@@ -25,11 +26,18 @@ func TestPropertyRestoreIsRightOrRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed, end := first, time.Now().Add(*durationFlag); seed == first || time.Now().Before(end) && !t.Failed(); seed++ {
-				t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+				play := func(t *testing.T) {
 					m := startMember(t, etcd)
 					o := &operator{member: m, bucket: filepath.Join(t.TempDir(), "bucket")}
 					o.history = history{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), cluster: m.Cluster, client: m.client, polled: etcd}
 					o.run()
+				}
+				t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
+					if etcd {
+						play(t)
+					} else { // the world's process plays only this seed
+						sim.Test(t, play, fmt.Sprint("-seed=", seed), "-duration=0")
+					}
 				})
 			}
 		})

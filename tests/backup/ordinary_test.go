@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestRestoredClusterFitsTheSourcesQuota(t *testing.T) {
@@ -75,26 +76,28 @@ func TestInterruptedDownloadsResume(t *testing.T) {
 
 // A snapshot has no checksum over its version, flags and encryption header.
 func TestDamagedHeaderOfASnapshot(t *testing.T) {
-	t.Parallel()
-	c, key := framework.Standalone(t, framework.Options{}), filepath.Join(t.TempDir(), "key")
-	put(t, c.Client(t), "k", "v")
-	want := liveState(t, c.Client(t))
-	succeeds(t, "keygen", "--output", key)
-	for _, flags := range [][]string{nil, {"--encryption-key-file=" + key}} {
-		bucket := t.TempDir()
-		backup := startBackup(t, c, bucket, append(flags, "--snapshot-interval=100ms")...)
-		backup.snapshot(t)
-		backup.stop(t)
-		path := slices.Max(snapshots(t, bucket))
-		intact := ok(os.ReadFile(path))(t)
-		for _, offset := range []int{0, 4, 5, 6, 7, 8, 33, 45, 95, 140, len(intact) - 1} {
-			damaged := slices.Clone(intact)
-			damaged[offset] ^= 1
-			require.NoError(t, os.WriteFile(path, damaged, 0o600))
-			require.Contains(t, fails(t, append([]string{"verify", "--from", bucket}, flags...)...), filepath.Base(path)+" is damaged", offset)
-			require.Equal(t, want, fileState(t, restore(t, bucket, flags...)), offset)
+	sim.Parallel(t, func(t *testing.T) {
+		c, key := framework.Standalone(t, framework.Options{}), filepath.Join(t.TempDir(), "key")
+		put(t, c.Client(t), "k", "v")
+		want := liveState(t, c.Client(t))
+		succeeds(t, "keygen", "--output", key)
+		for _, flags := range [][]string{nil, {"--encryption-key-file=" + key}} {
+			bucket := t.TempDir()
+			backup := startBackup(t, c, bucket, append(flags, "--snapshot-interval=100ms")...)
+			backup.snapshot(t)
+			backup.stop(t)
+			path := slices.Max(snapshots(t, bucket))
+			intact := ok(os.ReadFile(path))(t)
+			for _, offset := range []int{0, 4, 5, 6, 7, 8, 33, 45, 95, 140, len(intact) - 1} {
+				damaged := slices.Clone(intact)
+				damaged[offset] ^= 1
+				require.NoError(t, os.WriteFile(path, damaged, 0o600))
+				require.Contains(t, fails(t, append([]string{"verify", "--from", bucket}, flags...)...),
+					filepath.Base(path)+" is damaged", offset)
+				require.Equal(t, want, fileState(t, restore(t, bucket, flags...)), offset)
+			}
 		}
-	}
+	})
 }
 
 // putLargest puts the largest value that the cluster accepts.

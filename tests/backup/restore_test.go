@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestBothToolsAcceptTheRestoredFile(t *testing.T) {
@@ -82,36 +83,39 @@ func featureLevel(t *testing.T, path string) (level string) {
 
 // The backup is down while the changes are made, so their times must come from the cluster.
 func TestRestoreByTime(t *testing.T) {
-	t.Parallel()
-	c, bucket, ctx := framework.Standalone(t, quickPasswords()), t.TempDir(), bounded(t)
-	client := c.Client(t)
-	tooEarly := time.Now()
-	startBackup(t, c, bucket).stop(t)
-	want := map[time.Time]state{}
-	var lease clientv3.LeaseID
-	for _, change := range []func(){
-		func() { put(t, client, "a", "1") },
-		func() { ok(client.UserAdd(ctx, "app", "password"))(t) },
-		func() { lease = ok(client.Grant(ctx, 900))(t).ID },
-		func() { put(t, client, "a", "2", clientv3.WithLease(lease)) },
-		func() { ok(client.UserDelete(ctx, "app"))(t) },
-		func() { ok(client.Revoke(ctx, lease))(t) },
-	} {
-		change()
-		want[time.Now()] = liveState(t, client)
-	}
-	put(t, client, "last", "")
-	startBackup(t, c, bucket).stop(t)
-	for at, state := range want {
-		require.Equal(t, state, fileState(t, restore(t, bucket, atTime(at))))
-	}
-	listed := list(t, bucket)[0]
-	restore(t, bucket, "--time", listed.FirstTime)
-	restore(t, bucket, "--time", listed.LastTime)
-	output := filepath.Join(t.TempDir(), "none.db")
-	require.Contains(t, fails(t, "restore", "--from", bucket, "--output", output, atTime(tooEarly)), "the backup begins after")
-	require.Contains(t, fails(t, "restore", "--from", bucket, "--output", output, atTime(time.Now().Add(time.Hour))), "can be restored in timeline 1 is 5")
-	require.Empty(t, ok(os.ReadDir(filepath.Dir(output)))(t))
+	sim.Parallel(t, func(t *testing.T) {
+		c, bucket, ctx := framework.Standalone(t, quickPasswords()), t.TempDir(), bounded(t)
+		client := c.Client(t)
+		tooEarly := time.Now()
+		startBackup(t, c, bucket).stop(t)
+		want := map[time.Time]state{}
+		var lease clientv3.LeaseID
+		for _, change := range []func(){
+			func() { put(t, client, "a", "1") },
+			func() { ok(client.UserAdd(ctx, "app", "password"))(t) },
+			func() { lease = ok(client.Grant(ctx, 900))(t).ID },
+			func() { put(t, client, "a", "2", clientv3.WithLease(lease)) },
+			func() { ok(client.UserDelete(ctx, "app"))(t) },
+			func() { ok(client.Revoke(ctx, lease))(t) },
+		} {
+			change()
+			want[time.Now()] = liveState(t, client)
+		}
+		put(t, client, "last", "")
+		startBackup(t, c, bucket).stop(t)
+		for at, state := range want {
+			require.Equal(t, state, fileState(t, restore(t, bucket, atTime(at))))
+		}
+		listed := list(t, bucket)[0]
+		restore(t, bucket, "--time", listed.FirstTime)
+		restore(t, bucket, "--time", listed.LastTime)
+		output := filepath.Join(t.TempDir(), "none.db")
+		require.Contains(t, fails(t, "restore", "--from", bucket, "--output", output, atTime(tooEarly)),
+			"the backup begins after")
+		require.Contains(t, fails(t, "restore", "--from", bucket, "--output", output, atTime(time.Now().Add(time.Hour))),
+			"can be restored in timeline 1 is 5")
+		require.Empty(t, ok(os.ReadDir(filepath.Dir(output)))(t))
+	})
 }
 
 // More changes than one response of the changelog holds, of leases that have ended before the backup returns.

@@ -27,8 +27,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
-	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 func TestMain(m *testing.M) {
@@ -120,6 +120,10 @@ func startBackup(t *testing.T, c *framework.Cluster, bucket string, flags ...str
 
 func startBackupAt(t *testing.T, endpoints, bucket string, flags ...string) *instance {
 	t.Helper()
+	if w := world.Current(); w != nil { // the tests compare their own times with those of the backup and the member
+		w.Machine("").SetClock(0)
+		w.Machine("s1").SetClock(0)
+	}
 	network, address, url := metricsListener(t)
 	b := &instance{}
 	from := host.Current()
@@ -137,7 +141,7 @@ func startBackupAt(t *testing.T, endpoints, bucket string, flags ...string) *ins
 // metricsListener returns a Unix socket, or a port in a simulated world, which has no Unix sockets.
 func metricsListener(t *testing.T) (network, address, url string) {
 	t.Helper()
-	if sim.Active() {
+	if world.Current() != nil {
 		ports := ok(runner.FreePorts(t.Context(), "127.0.0.1"))(t)
 		address = fmt.Sprint("127.0.0.1:", ports["n1"].Admin)
 		return "tcp", address, "http://" + address
