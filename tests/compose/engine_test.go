@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -115,8 +116,12 @@ func (e *engine) down(t *testing.T) {
 		out, err := e.run(ctx, append(append([]string{}, e.compose...), "logs", "--no-color", "--tail", "40")...)
 		t.Log(out, err)
 	}
-	_, err := e.run(ctx, append(append([]string{}, e.compose...), "down", "--volumes", "--remove-orphans", "--timeout", "0")...)
+	down := []string{"--profile", "*", "down", "--volumes", "--remove-orphans", "--timeout", "0"}
+	_, err := e.run(ctx, slices.Concat(e.compose, down)...)
 	require.NoError(t, err)
+	left, err := e.run(ctx, "docker", "ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+e.project)
+	require.NoError(t, err)
+	require.Empty(t, left, "containers are left")
 }
 
 // containers are the ids of a service's containers, running or not.
