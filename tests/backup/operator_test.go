@@ -131,6 +131,8 @@ func (o *operator) force() {
 
 func (o *operator) emptyBucket() {
 	require.NoError(o.T, os.Rename(o.bucket, filepath.Join(o.TempDir(), "lost")))
+	// The timelines of these snapshots are gone, so a backup would rightly refuse a cluster that was restored from one.
+	o.saved = nil
 	if o.histories = 0; o.backup != nil {
 		o.backup.awaitLog(o.T, "the bucket has lost")
 	}
