@@ -25,7 +25,7 @@ import (
 var (
 	composeFlag = flag.Bool("compose", false, "run the system of docker-compose.yml; needs a Docker engine and the images")
 	jaegerFlag  = flag.Bool("jaeger", true, "ask Jaeger for traces; without it everything else is checked")
-	programFlag = flag.String("compose-dir", "", "the absolute directory of the docker-compose to test; the default is bin")
+	programFlag = flag.String("compose-dir", "", "the absolute directory of the docker-compose to test, instead of bin")
 )
 
 // TestWholeSystem is one run of everything: the start, the proxies scaled, each service killed and cut off in turn, all under one load,
