@@ -96,10 +96,14 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 	e.must(t, "cp", "-R", current+"/deploy", current+"/docker-compose.yml", current+"/Makefile",
 		current+"/.dockerignore", ".")
 	e.must(t, "chmod", "-R", "o-rwx", "deploy")
+	// As after a rebuild, the tag now names this version's programs, but still the release's HAProxy and NATS.
+	for _, program := range []string{"consensus-node", "watch-hub", "lease-service", "proxy"} {
+		e.must(t, "docker", "tag", "holdfast/"+program+":test", "holdfast/"+program+":"+tag)
+	}
 	e.forgetImageIDs(t)
 	ports := e.ports
 	e.ports = nil // the update must keep the published ports
-	e.env = nil
+	e.env = []string{"HOLDFAST_TAG=" + tag}
 	require.NoError(t, e.update(t))
 	e.ports = ports
 	h.intact(t, "after the update")
@@ -113,7 +117,6 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 	e.console(t)
 
 	// A later `up` without --build finds a valid configuration in each image.
-	e.env = []string{"HOLDFAST_TAG=" + tag}
 	e.upAlone(t, "--force-recreate", "haproxy", "nats")
 	e.healthy(t, e.containers(t, "haproxy")[0])
 	e.healthy(t, e.containers(t, "nats")[0])
