@@ -6,6 +6,8 @@ package leaseowner
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -129,9 +131,7 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 		// instance that the change removes.
 		Term: term,
 		Done: func(outcome propose.Outcome) {
-			if outcome.Err != nil {
-				c.backend.Logger.Warn("failed to change the lease-service membership", "epoch", cluster.GetEpoch(), "error", outcome.Err)
-			}
+			logFailure(c.backend.Logger, change, outcome.Err)
 			ended <- c.tracker.ended(term, change, outcome)
 			<-c.tracker.changing
 		},
@@ -141,6 +141,14 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 		return err
 	case <-bounded.Done():
 		return bounded.Err()
+	}
+}
+
+// logFailure warns if a change of the lease-service membership has failed. lease.ErrEpoch is no fault: the start of
+// a generation and a migration also advance the epoch, and the next call of changeView decides again.
+func logFailure(logger *slog.Logger, change *journalv1.ViewChange, err error) {
+	if err != nil && !errors.Is(err, lease.ErrEpoch) {
+		logger.Warn("failed to change the lease-service membership", "epoch", change.GetFromEpoch(), "error", err)
 	}
 }
 
