@@ -1,5 +1,5 @@
-// Command figures runs the benchmark rows that the manual cites, and writes their tables into the manual and
-// the README. `make figures` runs it in the repository's root.
+// Command figures runs the benchmark rows that the manual cites, and writes their tables and charts into the
+// manual and the README. `make figures` runs it in the repository's root.
 package main
 
 import (
@@ -43,6 +43,7 @@ func run(ctx context.Context, only string) error {
 		}
 	}
 	measured, all := results{}, tables()
+	all["chart"] = table{lines: linesOf(comparison())} // no page has this table; it is kept if a part is missing
 	for _, p := range parts() {
 		switch err := measured.read(p.file(dir)); {
 		case errors.Is(err, fs.ErrNotExist):
@@ -60,7 +61,10 @@ func run(ctx context.Context, only string) error {
 			return fmt.Errorf("%s: %w", page, err)
 		}
 	}
-	return nil
+	if all["chart"].kept {
+		return nil
+	}
+	return writeChart("docs/images/comparison.svg", comparison(), measured)
 }
 
 // part is one run of the benchmark program.

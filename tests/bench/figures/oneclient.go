@@ -54,22 +54,3 @@ func besideOthers() table {
 	}
 	return t
 }
-
-// oneClientHeadlines returns the README's table for one client. Its last lines are the worst calls.
-func oneClientHeadlines() table {
-	const row = "lone-2-follower"
-	lines := []line{
-		versus("Put", row, "call_ms.put", ""),
-		versus("Get", row, "call_ms.get", ""),
-		versus("Get, then a conditional update", row, "call_ms.update", ""),
-		versus("Handing over a lock", row, "call_ms.lock", ""),
-		versus("Resuming 1,000 watches, with members 10 ms apart", "lone-resume", "p50_ms", ""),
-		versus("Creating a watch from now, which asks a quorum", row, "call_ms.watch", ""),
-		versus("Requesting a watch's progress, which does too", row, "call_ms.progress", ""),
-	}
-	for i := range lines {
-		lines[i].cells = lines[i].cells[1:]
-	}
-	const head = "Latency of one client at a follower, 2 ms from the leader | Standalone | Split"
-	return table{head: head, lines: lines, ratiosOnly: true}
-}

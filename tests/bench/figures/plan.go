@@ -52,11 +52,10 @@ func parts() []part {
 func tables() map[string]table {
 	const systems = "Measure | etcd | Standalone | Split"
 	return map[string]table{
-		"readme":            headlines(),
-		"readme-one-client": oneClientHeadlines(),
-		"one-shared":        besideOthers(),
-		"one-standalone":    oneClient(standalone),
-		"one-split":         oneClient(split),
+		"etcd-wins":      etcdWins(),
+		"one-shared":     besideOthers(),
+		"one-standalone": oneClient(standalone),
+		"one-split":      oneClient(split),
 		"resume": {head: systems, lines: []line{
 			versus("Without auth", "lone-resume", "p50_ms", " ms"),
 			versus("With TLS and a token", "lone-resume-token", "p50_ms", " ms"),
@@ -151,24 +150,6 @@ func tables() map[string]table {
 	}
 }
 
-// headlines returns the README's table, which has no column for etcd.
-func headlines() table {
-	lines := []line{
-		versus("Writes per second, from 1,000 clients", "put-1000-equal", rate, "", compose),
-		versus("Reads per second, from 1,000 clients", "range-1000", rate, "", compose),
-		versus("Median latency of a write, under control plane traffic", "control-plane", "p50_ms", ""),
-		versus("CPU time per call, under control plane traffic", "control-plane", cpu, ""),
-		versus("Memory after 100,000 writes, without cached files", "put-1000-equal", memory, "", compose),
-		versus("Database size for Kubernetes objects, with compression on", "replay-highest-compressed", "file_mb", ""),
-		versus("Time to restart after a crash, with 1 GB of data", "large", "start_ms", ""),
-		versus("Traffic between idle servers", "light-watch", "peer_kb_per_s", ""),
-	}
-	for i := range lines {
-		lines[i].cells = lines[i].cells[1:]
-	}
-	return table{head: "Measure | Standalone | Split | Compose, as shipped", lines: lines, ratiosOnly: true}
-}
-
 // versus compares both shapes, and any further systems, with etcd.
 func versus(label, row, field, unit string, further ...string) line {
 	base := series{strings.TrimSuffix(row, "-compressed"), etcd, field} // etcd has no compression
@@ -176,7 +157,7 @@ func versus(label, row, field, unit string, further ...string) line {
 	for _, system := range append([]string{standalone, split}, further...) {
 		cells = append(cells, cell{series{asShipped(row, system), system, field}, base})
 	}
-	return line{label, unit, cells}
+	return line{label: label, unit: unit, cells: cells}
 }
 
 // asShipped returns the row that has a system's default settings. Only Compose traces by default.
@@ -191,25 +172,26 @@ func asShipped(row, system string) string {
 // firstStart compares holdfast dev with a new cluster of etcd.
 func firstStart(label, row string) line {
 	base := series{row, etcd, "start_ms"}
-	return line{label, " ms", []cell{{value: base}, {series{row, standalone, "start_ms"}, base}}}
+	return line{label: label, unit: " ms", cells: []cell{{value: base}, {series{row, standalone, "start_ms"}, base}}}
 }
 
 // onCheapDisk compares standalone members with etcd, at a number of puts per second.
 func onCheapDisk(label, perSecond, field, unit string) line {
 	row := "cheap-disk-" + perSecond
 	base := series{row, etcd, field}
-	return line{label, unit, []cell{{value: base}, {series{row, standalone, field}, base}}}
+	return line{label: label, unit: unit, cells: []cell{{value: base}, {series{row, standalone, field}, base}}}
 }
 
 // withSmallHeap shows what GOGC=33 changes for standalone members.
 func withSmallHeap(label, field, unit string) line {
 	base := series{"put-1000-equal", standalone, field}
-	return line{label, unit, []cell{{value: base}, {series{"put-small-heap", standalone, field}, base}}}
+	small := series{"put-small-heap", standalone, field}
+	return line{label: label, unit: unit, cells: []cell{{value: base}, {small, base}}}
 }
 
 // alone shows a figure that etcd has no equivalent of.
 func alone(label string, s series, unit string) line {
-	return line{label, unit, []cell{{value: s}}}
+	return line{label: label, unit: unit, cells: []cell{{value: s}}}
 }
 
 // across compares the rates of rows on one system with the first of them.

@@ -15,6 +15,7 @@ type table struct {
 	head       string // the titles of the columns, separated by " | "
 	lines      []line
 	ratiosOnly bool
+	noRatios   bool
 	kept       bool // the page keeps the table that it has
 }
 
@@ -26,11 +27,12 @@ func (t table) needs(p part) bool {
 	})
 }
 
-// line is one line of a table. Columns beyond its cells stay empty.
+// line is one line of a table. Columns beyond its cells stay empty, unless it has a reason.
 type line struct {
-	label string
-	unit  string
-	cells []cell
+	label  string
+	unit   string
+	cells  []cell
+	reason string
 }
 
 // cell shows a value, and its ratio to base if that is set.
@@ -77,6 +79,9 @@ func (t table) render(measured results) (string, error) {
 			}
 			fmt.Fprintf(&out, " %s |", text)
 		}
+		if l.reason != "" {
+			fmt.Fprintf(&out, " %s", l.reason)
+		}
 		fmt.Fprintln(&out, strings.Repeat(" |", columns-len(l.cells)))
 	}
 	return out.String(), nil
@@ -88,7 +93,7 @@ func (t table) renderCell(c cell, unit string, measured results) (string, error)
 		return "", err
 	}
 	text := number(value) + unit
-	if c.base == (series{}) {
+	if c.base == (series{}) || t.noRatios {
 		return text, nil
 	}
 	base, err := measured.median(c.base)
