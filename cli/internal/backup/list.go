@@ -56,9 +56,6 @@ func declareList(f *pflag.FlagSet) subcommand.Action {
 
 func listRanges(ctx context.Context, a *archive.Archive) (listed []listedRange, _ error) {
 	timelines, err := a.Timelines(ctx)
-	if err == nil && len(timelines) == 0 {
-		err = replay.ErrEmpty
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup"
+	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
@@ -167,7 +168,7 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		defer s.noteLag()
 	}
 	err := use(s)
-	if errors.Is(err, replay.ErrEmpty) {
+	if errors.Is(err, archive.ErrEmpty) {
 		return fmt.Errorf("--from is %q: %w", o.set.Lookup("from").Value, err)
 	}
 	return advise(err)

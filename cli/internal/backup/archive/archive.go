@@ -10,6 +10,7 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"path"
@@ -120,9 +121,15 @@ type Timeline struct {
 	Limit uint64
 }
 
-// Timelines returns the timelines that have a snapshot, oldest first.
+// ErrEmpty is returned for a bucket without a snapshot.
+var ErrEmpty = errors.New("the bucket holds no backup")
+
+// Timelines returns the timelines that have a snapshot, oldest first, or ErrEmpty if there is none.
 func (a *Archive) Timelines(ctx context.Context) (all []Timeline, _ error) {
 	snapshots, err := a.Snapshots(ctx)
+	if len(snapshots) == 0 {
+		return nil, cmp.Or(err, ErrEmpty)
+	}
 	for _, s := range snapshots {
 		if n := len(all); n == 0 || all[n-1].ID != s.Timeline {
 			if all = append(all, Timeline{ID: s.Timeline}); n > 0 {
@@ -132,7 +139,7 @@ func (a *Archive) Timelines(ctx context.Context) (all []Timeline, _ error) {
 		last := &all[len(all)-1]
 		last.Snapshots = append(last.Snapshots, s)
 	}
-	return all, err
+	return all, nil
 }
 
 // From returns the timeline without the snapshots before number i.

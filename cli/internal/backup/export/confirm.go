@@ -95,7 +95,7 @@ func (e *Exporter) compare(ctx context.Context, c replay.Comparison) (result err
 			result = err
 		case archive.IsFault(err), errors.Is(err, segment.ErrKey), errors.Is(err, segment.ErrVersion):
 			result = fmt.Errorf("%w: %s", errUnreadable, err.Error())
-		case !errors.Is(err, replay.ErrEmpty): // nothing is restorable yet, so nothing can be wrong
+		case !errors.Is(err, archive.ErrEmpty): // nothing is restorable yet, so nothing can be wrong
 			return err
 		}
 		return nil

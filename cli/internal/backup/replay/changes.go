@@ -2,7 +2,6 @@ package replay
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +17,8 @@ import (
 // After a missing or damaged segment it continues from the next snapshot, and returns the problems at the end.
 func (r *Replayer) Changes(ctx context.Context, timeline uint32, prefix []byte, visit func(timeline uint32, r follow.Record, e *mvccpb.Event) error) error {
 	all, err := r.Archive.Timelines(ctx)
-	if err != nil || len(all) == 0 {
-		return cmp.Or(err, ErrEmpty)
+	if err != nil {
+		return err
 	}
 	if all = slices.DeleteFunc(all, func(t archive.Timeline) bool { return timeline != 0 && t.ID != timeline }); len(all) == 0 {
 		return fmt.Errorf("the backup has no timeline %d%s", timeline, seeList)

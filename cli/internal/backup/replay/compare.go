@@ -26,7 +26,7 @@ type Comparison struct {
 }
 
 // CompareSnapshot replays the timeline from its newest snapshot. It returns follow.ErrDiverged if the keys, users
-// or roles contradict the source's snapshot, and ErrEmpty if the timeline has no snapshot yet.
+// or roles contradict the source's snapshot, and archive.ErrEmpty if the timeline has no snapshot yet.
 func (r *Replayer) CompareSnapshot(ctx context.Context, c Comparison) error {
 	compacted := c.Snapshot.CompactRevision > c.Revision
 	source, err := readKeyspace(c.Snapshot.File, max(c.Revision, c.Snapshot.CompactRevision))
@@ -80,7 +80,7 @@ func (r *Replayer) newestKeys(ctx context.Context, c Comparison) (base archive.S
 		return s.Timeline != c.Last.Timeline || s.Revision > c.Revision || s.Sequence > c.Last.Sequence
 	})
 	if len(snapshots) == 0 {
-		return base, nil, ErrEmpty
+		return base, nil, archive.ErrEmpty
 	}
 	file, err := scratch.Create(c.TempDir)
 	if err != nil {

@@ -65,7 +65,7 @@ func (r *Replayer) CheckOwner(ctx context.Context, c Takeover) error {
 // describeTimelines returns the timelines that have a write, with their generations.
 func (r *Replayer) describeTimelines(ctx context.Context, tempDir string) (described []timelineEvidence, _ error) {
 	timelines, err := r.Archive.Timelines(ctx)
-	if err != nil {
+	if err != nil && !errors.Is(err, archive.ErrEmpty) {
 		return nil, err
 	}
 	const firstWrite = 2

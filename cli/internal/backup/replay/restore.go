@@ -106,8 +106,8 @@ func publish(file *os.File, to string) error {
 // build fills file with the target's database. If a snapshot is damaged it tries the one before.
 func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, error) {
 	all, err := r.Archive.Timelines(ctx)
-	if err != nil || len(all) == 0 {
-		return Result{}, cmp.Or(err, ErrEmpty)
+	if err != nil {
+		return Result{}, err
 	}
 	// If the end cannot be read, an error about an object that the restore needs takes precedence.
 	endErr := r.checkEnd(ctx, all[len(all)-1], t)

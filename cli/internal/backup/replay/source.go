@@ -121,8 +121,8 @@ func (s Source) Events(ctx context.Context, q history.Query) iter.Seq2[*mvccpb.E
 // timeline returns the timeline that has a target, among those that the source may read.
 func (s Source) timeline(ctx context.Context, target Target) (archive.Timeline, error) {
 	all, err := s.Replayer.Archive.Timelines(ctx)
-	if err != nil || len(all) == 0 {
-		return archive.Timeline{}, cmp.Or(err, ErrEmpty)
+	if err != nil {
+		return archive.Timeline{}, err
 	}
 	target.Timeline = s.Timeline
 	first := slices.IndexFunc(all, func(t archive.Timeline) bool { return s.Timeline == 0 || t.ID == s.Timeline })

@@ -3,7 +3,6 @@
 package replay
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -32,9 +31,6 @@ type Target struct {
 	// Compact drops the history before the point from a restored file.
 	Compact bool
 }
-
-// ErrEmpty is returned for a bucket without a snapshot.
-var ErrEmpty = errors.New("the bucket holds no backup")
 
 const seeList = `; "holdfast backup list" shows what can be restored`
 

@@ -57,9 +57,6 @@ var errPruned = errors.New("retention has deleted the object")
 
 func (r *Replayer) verify(ctx context.Context, tempDir string) (Report, error) {
 	timelines, err := r.Archive.Timelines(ctx)
-	if err == nil && len(timelines) == 0 {
-		err = ErrEmpty
-	}
 	if err != nil {
 		return Report{}, err
 	}
