@@ -22,7 +22,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replay
 		return err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
-	if err := client.CheckWithin(ctx, r.timeout); err != nil {
+	if err := client.Check(ctx, r.timeout); err != nil {
 		return err
 	}
 	client.Announce(c.Stderr, r.dryRun)

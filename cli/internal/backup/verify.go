@@ -45,7 +45,7 @@ func compare(ctx context.Context, c subcommand.Console, replayer *replay.Replaye
 		return err
 	}
 	defer func() { err = errors.Join(err, client.Close()) }()
-	if err := client.Check(ctx); err != nil {
+	if err := client.Check(ctx, 0); err != nil {
 		return err
 	}
 	newerAuth, differs := replayer.Compare(ctx, client, last)

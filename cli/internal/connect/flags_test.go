@@ -77,7 +77,7 @@ func TestAMistypedEndpointIsNamedAsSuch(t *testing.T) {
 		flags := connect.Flags{Endpoints: []string{endpoint}}
 		client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
 		require.NoError(t, err)
-		require.ErrorContains(t, client.Check(t.Context()), "the endpoint is mistyped")
+		require.ErrorContains(t, client.Check(t.Context(), 0), "the endpoint is mistyped")
 		require.NoError(t, client.Close())
 	}
 }

@@ -66,8 +66,14 @@ func Retry(ctx context.Context, logger *slog.Logger, action string, attempt func
 }
 
 // Check returns an error unless an endpoint answers and accepts the credentials. It tries each endpoint
-// once, so that a command can fail on wrong flags before it starts to retry.
-func (c *Client) Check(ctx context.Context) (err error) {
+// once, so that a command can fail on wrong flags before it starts to retry. timeout limits all attempts
+// together; 0 means no limit.
+func (c *Client) Check(ctx context.Context, timeout time.Duration) (err error) {
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
 	for range c.conns {
 		attempt, cancel := context.WithTimeout(ctx, CallTimeout)
 		_, err = pb.NewClusterClient(c).MemberList(attempt, &pb.MemberListRequest{})
@@ -79,16 +85,6 @@ func (c *Client) Check(ctx context.Context) (err error) {
 		return fmt.Errorf("cannot use the cluster: %w", cluster.Cause(err))
 	}
 	return nil
-}
-
-// CheckWithin is Check with a timeout; 0 means no limit.
-func (c *Client) CheckWithin(ctx context.Context, timeout time.Duration) error {
-	if timeout <= 0 {
-		return c.Check(ctx)
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return c.Check(ctx)
 }
 
 // CallTimeout limits each attempt of [Call]. One call takes up to five round trips, and the next attempt reuses the

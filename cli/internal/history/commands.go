@@ -160,7 +160,7 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 			return err
 		}
 		defer client.Close() //nolint:errcheck // the command's work is done
-		if err := client.CheckWithin(ctx, o.timeout); err != nil {
+		if err := client.Check(ctx, o.timeout); err != nil {
 			return err
 		}
 		s.client = client
