@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"golang.org/x/term"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
@@ -59,8 +60,10 @@ func declare(f *pflag.FlagSet) subcommand.Action {
 
 // run prints the overview even if it returns an error because something is down.
 func (o *options) run(ctx context.Context, c subcommand.Console) error {
-	screen := screenOf(c.Stdout, c.Env)
-	screen.allMemory = o.memory
+	screen := screen{colour: c.Colour, allMemory: o.memory}
+	if file, ok := c.Stdout.(interface{ Fd() uintptr }); ok {
+		screen.width, _, _ = term.GetSize(int(file.Fd())) // 0 if it is unknown, or the output is not a terminal
+	}
 	write := screen.writeTable
 	switch {
 	case o.format != "table" && o.format != "json":

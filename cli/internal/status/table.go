@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/mattn/go-runewidth"
-	"golang.org/x/term"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
@@ -22,16 +20,6 @@ type screen struct {
 	colour bool
 	// allMemory lists the memory budget of every process, however little of it is held.
 	allMemory bool
-}
-
-func screenOf(w io.Writer, env []string) screen {
-	file, ok := w.(interface{ Fd() uintptr })
-	if !ok || !term.IsTerminal(int(file.Fd())) {
-		return screen{}
-	}
-	width, _, _ := term.GetSize(int(file.Fd())) // 0 if unknown
-	colour := cmdline.Getenv(env, "NO_COLOR") == "" && cmdline.Getenv(env, "TERM") != "dumb"
-	return screen{width: width, colour: colour}
 }
 
 // colours has the SGR parameters of severities and of health.

@@ -23,7 +23,6 @@ type Console struct {
 	Reporter       *progress.Reporter
 	// Colour is set if Stdout is a terminal and the user has not turned colours off.
 	Colour bool
-	Env    []string
 }
 
 // Action runs a command once its flags are parsed.
@@ -42,7 +41,7 @@ func New(declare func(*pflag.FlagSet) Action, s cmdline.Spec) process.Command {
 				logger = logging.NewConsole(stderr, slog.LevelInfo, "")
 			}
 			colour := progress.IsTerminal(stdout) && cmdline.Getenv(env, "NO_COLOR") == ""
-			return act(ctx, Console{stdout, stderr, logger, progress.New(stderr, logger), colour, env})
+			return act(ctx, Console{stdout, stderr, logger, progress.New(stderr, logger), colour})
 		}
 	})
 }
