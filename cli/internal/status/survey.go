@@ -102,28 +102,23 @@ func askAll(ctx context.Context, via *connect.Dialer, endpoints []string) []*ans
 	deadline, _ := ctx.Deadline()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers, done := make([]*answer, len(endpoints)), make(chan *answer, len(endpoints))
+	answers := make([]*answer, len(endpoints))
+	var asking sync.WaitGroup
+	var first sync.Once
 	for i, endpoint := range endpoints {
-		a := &answer{endpoint: endpoint}
-		answers[i] = a
-		go func() {
+		asking.Go(func() {
 			began := time.Now()
-			if a.overview, a.err = fetch(ctx, via, endpoint); a.err != nil && errors.Is(ctx.Err(), context.Canceled) {
-				a.err = errors.New("no response in time")
+			overview, err := fetch(ctx, via, endpoint)
+			took := time.Since(began)
+			if err == nil {
+				first.Do(func() { time.AfterFunc(min(time.Until(deadline)*3/4, stragglerWaitMax+2*took), cancel) })
+			} else if errors.Is(ctx.Err(), context.Canceled) {
+				err = errors.New("no response in time")
 			}
-			a.took = time.Since(began)
-			done <- a
-		}()
+			answers[i] = &answer{endpoint: endpoint, overview: overview, err: err, took: took}
+		})
 	}
-	var stragglers *time.Timer
-	for range endpoints {
-		if a := <-done; stragglers == nil && a.err == nil {
-			stragglers = time.AfterFunc(min(time.Until(deadline)*3/4, stragglerWaitMax+2*a.took), cancel)
-		}
-	}
-	if stragglers != nil {
-		stragglers.Stop()
-	}
+	asking.Wait()
 	return answers
 }
 
