@@ -20,6 +20,21 @@ func declareGlobal(f *pflag.FlagSet) {
 	f.ParseErrorsAllowlist.UnknownFlags = true // those of etcdctl's commands
 }
 
+// newFlags returns a set with etcdctl's global flags, which prints nothing.
+func newFlags() *pflag.FlagSet {
+	f := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
+	f.SetOutput(io.Discard)
+	cmdline.DeclareEtcdctl(f)
+	return f
+}
+
+// newLenientFlags is like newFlags, and skips the flags of etcdctl's commands.
+func newLenientFlags() *pflag.FlagSet {
+	f := newFlags()
+	f.ParseErrorsAllowlist.UnknownFlags = true
+	return f
+}
+
 // commandTree returns a copy of etcdctl's commands, whose root it does not export. It resets the variables of their
 // flags, so it must not be called once etcdctl runs.
 func commandTree() *cobra.Command {
@@ -73,9 +88,7 @@ func checkCommand(args []string) error {
 // completions.
 func completeGlobalFlags(args []string, stdout io.Writer) {
 	typed := args[len(args)-1]
-	f := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
-	cmdline.DeclareEtcdctl(f)
-	f.VisitAll(func(flag *pflag.Flag) {
+	newFlags().VisitAll(func(flag *pflag.Flag) {
 		if name := "--" + flag.Name; typed != "" && strings.HasPrefix(name, typed) {
 			fmt.Fprintln(stdout, name)
 		}

@@ -2,7 +2,6 @@ package ctl
 
 import (
 	"context"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -29,11 +28,9 @@ type connection struct {
 	timeout time.Duration
 }
 
-// parse adds etcdctl's connection flags to f, and reads them. It returns false unless the settings are valid and the
+// parse reads the connection flags of f, a result of newFlags. It returns false unless the settings are valid and the
 // arguments are the words of command, which may be abbreviated. Without those words, any command will do.
 func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...string) bool {
-	f.SetOutput(io.Discard)
-	cmdline.DeclareEtcdctl(f)
 	if f.Parse(src.Args) != nil || !applyVariables(f, src.Env) {
 		return false
 	}

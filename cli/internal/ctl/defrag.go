@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -31,7 +30,7 @@ type defrag struct {
 // and invalid settings, which etcdctl explains.
 func parseDefrag(src config.Source) *defrag {
 	d := &defrag{}
-	f := pflag.NewFlagSet("defrag", pflag.ContinueOnError)
+	f := newFlags()
 	f.BoolVar(&d.cluster, "cluster", false, "")
 	if !d.parse(f, src, "defrag") || len(f.Arg(0)) < len("def") || f.Changed("command-timeout") {
 		return nil

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -24,7 +23,7 @@ const fenceWarning = "holdfast: warning: this lifts the fence of a live migratio
 // error if the user declines.
 func checkDisarm(ctx context.Context, src config.Source, stderr io.Writer) error {
 	var c connection
-	f := pflag.NewFlagSet("alarm disarm", pflag.ContinueOnError)
+	f := newFlags()
 	f.Bool("debug", false, "")
 	if !c.parse(f, src, "alarm", "disarm") {
 		return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -19,7 +18,7 @@ const hashAdvice = "--cluster would show the hash of one member for several. " +
 // each lead to their own member. Equal hashes would then prove nothing.
 func checkHashKV(ctx context.Context, src config.Source) error {
 	var c connection
-	f := pflag.NewFlagSet("endpoint hashkv", pflag.ContinueOnError)
+	f := newFlags()
 	f.Bool("debug", false, "")
 	f.Int64("rev", 0, "")
 	cluster := f.Bool("cluster", false, "")

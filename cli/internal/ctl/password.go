@@ -3,7 +3,6 @@ package ctl
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -27,7 +26,6 @@ func usePasswordFile(ctx context.Context, src config.Source) (config.Source, err
 		return src, nil
 	}
 	f := newLenientFlags()
-	declareGlobal(f)
 	if f.Parse(args) != nil {
 		return src, nil //nolint:nilerr // etcdctl prints its help, or reports the invalid flag
 	}
@@ -56,9 +54,7 @@ func usePasswordFile(ctx context.Context, src config.Source) (config.Source, err
 // listPasswordFile adds --password-file to etcdctl's help. Cobra counts the flags of pflag.CommandLine among the
 // global ones of every root command.
 func listPasswordFile() {
-	f := newLenientFlags()
-	declareGlobal(f)
-	pflag.CommandLine.AddFlag(f.Lookup("password-file"))
+	pflag.CommandLine.AddFlag(newFlags().Lookup("password-file"))
 }
 
 // cutPasswordFile returns the last value of --password-file, and the other arguments.
@@ -84,12 +80,4 @@ func refusesLogin(ctx context.Context, src config.Source) bool {
 	var c connection
 	logIn := func(context.Context, *clientv3.Client) error { return nil }
 	return c.parse(newLenientFlags(), src) && errors.Is(c.call(ctx, c.client.Endpoints, logIn), rpctypes.ErrAuthFailed)
-}
-
-// newLenientFlags returns a set that skips the flags of etcdctl's commands.
-func newLenientFlags() *pflag.FlagSet {
-	f := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
-	f.ParseErrorsAllowlist.UnknownFlags = true
-	f.SetOutput(io.Discard)
-	return f
 }

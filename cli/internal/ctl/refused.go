@@ -47,7 +47,6 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 // endpoints returns the addresses that etcdctl uses, or nil if it looks them up in DNS.
 func endpoints(src config.Source) []string {
 	flags := newLenientFlags()
-	cmdline.DeclareEtcdctl(flags)
 	if flags.Parse(src.Args) != nil || valueOf(flags.GetString)("discovery-srv") != "" ||
 		cmdline.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
 		return nil
