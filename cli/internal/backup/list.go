@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -48,9 +47,7 @@ func declareList(f *pflag.FlagSet) subcommand.Action {
 		if format.String() == "table" {
 			return writeTable(c.Stdout, ranges)
 		}
-		encoder := json.NewEncoder(c.Stdout)
-		encoder.SetIndent("", "  ")
-		return encoder.Encode(map[string]any{"ranges": ranges})
+		return subcommand.WriteJSON(c.Stdout, map[string]any{"ranges": ranges})
 	}
 }
 

@@ -2,12 +2,12 @@ package status
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 	"time"
 
+	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
@@ -99,7 +99,5 @@ func writeJSON(w io.Writer, overview *statusv1.OverviewResponse) error {
 	for _, e := range overview.GetEvents() {
 		out.Events = append(out.Events, newEvent(e))
 	}
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(out)
+	return subcommand.WriteJSON(w, out)
 }

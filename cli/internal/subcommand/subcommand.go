@@ -3,6 +3,7 @@ package subcommand
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"log/slog"
 	"strings"
@@ -44,4 +45,11 @@ func New(declare func(*pflag.FlagSet) Action, s cmdline.Spec) process.Command {
 			return act(ctx, Console{stdout, stderr, logger, progress.New(stderr, logger), colour})
 		}
 	})
+}
+
+// WriteJSON writes a command's result as indented JSON.
+func WriteJSON(w io.Writer, result any) error {
+	encoder := json.NewEncoder(w)
+	encoder.SetIndent("", "  ")
+	return encoder.Encode(result)
 }

@@ -2,9 +2,7 @@ package top
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -121,12 +119,6 @@ func storageOf(s *statusv1.PrefixStorage) storageRow {
 func (r rates) compare(other rates, order string) int {
 	calls, bytes := cmp.Compare(r.Calls, other.Calls), cmp.Compare(r.Bytes, other.Bytes)
 	return cmp.Or(map[string]int{"calls": calls, "bytes": bytes, "time": cmp.Compare(r.Time, other.Time)}[order], calls, bytes)
-}
-
-func (r *report) writeJSON(w io.Writer) error {
-	encoder := json.NewEncoder(w)
-	encoder.SetIndent("", "  ")
-	return encoder.Encode(r)
 }
 
 // tables returns the report as text with a limited number of rows per table, with or without trace IDs.

@@ -97,7 +97,7 @@ func (o *options) run(ctx context.Context, c subcommand.Console) error {
 	case err != nil:
 		return err
 	case o.format == "json":
-		return r.writeJSON(c.Stdout)
+		return subcommand.WriteJSON(c.Stdout, r)
 	}
 	_, err = io.WriteString(c.Stdout, r.tables(int(o.rows), true))
 	return err
