@@ -116,7 +116,6 @@ type Proxy struct {
 	intake   *intake.Intake
 	usage    *usage.Server
 	prober   *topology.Prober
-	observer *edge.Observer
 	metrics  *edge.Metrics
 	http     *httpapi.API
 	server   *grpcserver.Server
@@ -221,7 +220,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Announcement: self, Health: p.status,
 		Details: func(report *consensusv1.ServiceHealth) {
 			report.Memory = deps.Memory.Report()
-			report.Watches = new(uint64(max(0, p.observer.OpenWatches()-p.consoleWatches.Load())))
+			report.Watches = new(uint64(max(0, p.hubs.OpenWatches()-p.consoleWatches.Load())))
 			if p.spreader != nil {
 				report.MovableStreams = p.spreader.Counts()
 			}
@@ -237,10 +236,9 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	})
 	p.rights = rights.New(p.calls, p.topology)
 	p.metrics = edge.NewMetrics(deps.Metrics, p.config.Metrics.String() == "extensive")
-	p.observer = edge.NewObserver(p.metrics, tracer)
 	p.hubs = fanout.NewHubs(fanout.HubsConfig{
-		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Seen: p.observer, Memory: deps.Memory, Log: p.log,
-		Written: written,
+		Name: p.config.Name, Pool: p.pool, Topology: p.topology, Memory: deps.Memory, Log: p.log,
+		Metrics: deps.Metrics, Written: written,
 	})
 	p.fresh = freshness.New(freshness.Config{Hubs: p.hubs, Topology: p.topology, Calls: p.calls, Log: p.log})
 	p.http = httpapi.New(httpapi.Config{Calls: p.calls, Topology: p.topology, Prober: p.prober, Freshness: p.fresh, Metrics: deps.Metrics})
@@ -268,7 +266,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Roots: roots, Others: others, Written: written,
 		Watches: fanout.NewServer(fanout.Config{
 			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
-			NotifyInterval: p.config.WatchNotifyInterval, Observer: p.observer, Log: p.log, Opened: movableWatches,
+			NotifyInterval: p.config.WatchNotifyInterval, Tracer: tracer, Log: p.log, Opened: movableWatches,
 			Known:  func() (wire.Header, bool) { return p.edge.KnownHeader() },
 			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 		}),
@@ -310,7 +308,7 @@ func (p *Proxy) status() (lag uint64, problem error) {
 		noHub := condition == freshness.NoHub
 		problem = cause.Wrap(errors.New(condition.String()), &consensusv1.Causes{NoHub: noHub, CutOff: !noHub})
 	}
-	return p.observer.LastLag(), problem
+	return p.hubs.LastLag(), problem
 }
 
 // barrier returns the revision at which a new watch starts: that of a linearizable read, or that of any member

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
 
-// Metrics holds the proxy's metrics. They use etcd's names where the meaning is the same.
+// Metrics holds the metrics of client calls. They use etcd's names where the meaning is the same.
 type Metrics struct {
 	started   *prometheus.CounterVec
 	finished  *prometheus.CounterVec
@@ -26,13 +26,6 @@ type Metrics struct {
 	seconds   *prometheus.HistogramVec // nil unless extensive
 	sentBytes prometheus.Counter
 	gotBytes  prometheus.Counter
-	events    prometheus.Counter
-	watches   prometheus.Gauge
-	streams   prometheus.Gauge
-	slow      prometheus.Gauge
-	lag       prometheus.Gauge
-	lagTime   prometheus.Gauge
-	moved     *prometheus.CounterVec
 	hasLeader prometheus.Gauge
 
 	// SharedReads is for read.Config.
@@ -67,16 +60,7 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 			Name: "etcd_network_server_stream_failures_total", Help: "Total number of stream send and receive failures, excluding client disconnects.",
 		}, []string{"Type", "API"}),
 		gotBytes:  counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages received from clients."),
-		events:    counter("etcd_debugging_mvcc_events_total", "Total number of events sent to watchers."),
 		sentBytes: counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages sent to clients."),
-		watches:   gauge("etcd_debugging_mvcc_watcher_total", "Total number of watchers."),
-		streams:   gauge("etcd_debugging_mvcc_watch_stream_total", "Total number of watch streams."),
-		slow:      gauge("etcd_debugging_mvcc_slow_watcher_total", "Number of watchers suspended because their clients read too slowly."),
-		lag:       gauge("holdfast_watch_proxy_lag_revisions", "Number of revisions by which the slowest watch-hub in use lags the latest known revision."),
-		lagTime:   gauge("holdfast_watch_proxy_lag_seconds", "Seconds for which the slowest watch-hub in use has been lagging, up to 60."),
-		moved: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_watch_moved_total", Help: "Total number of watches re-registered with a watch-hub, by cause.",
-		}, []string{"cause"}),
 		hasLeader: gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not."),
 	}
 	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -85,7 +69,7 @@ func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
 	m.unaryCalls, m.streamCalls = newClientVersions(requests, "unary"), newClientVersions(requests, "stream")
 	m.SharedReads = counter("holdfast_proxy_shared_reads_total", "Range calls that used the fetch of an equal call instead of their own.")
 	registerer.MustRegister(m.SharedReads)
-	registerer.MustRegister(requests, m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes, m.events, m.watches, m.streams, m.slow, m.lag, m.lagTime, m.moved)
+	registerer.MustRegister(requests, m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes)
 	// Replace the gauge of a node in the same process, because the proxy knows what the member's clients get.
 	registerer.Unregister(m.hasLeader)
 	registerer.MustRegister(m.hasLeader)

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
@@ -26,7 +25,7 @@ func tracing(t *testing.T) Config {
 }
 
 // A call that is not sampled pays only for its record, which holds its request too. If it has a trace context, it also
-// pays for a span that records nothing. A message of a watch stream pays nothing at all.
+// pays for a span that records nothing.
 func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 	client := metadata.NewIncomingContext(t.Context(), metadata.Pairs("client-api-version", "3.7"))
 	unsampled := metadata.NewIncomingContext(t.Context(),
@@ -56,8 +55,6 @@ func TestWhatIsNotSampledCostsNextToNothing(t *testing.T) {
 		if keepalive != nil {
 			require.LessOrEqual(t, testing.AllocsPerRun(1000, func() { _, _ = keepalive(1) }), c.keepalive, name)
 		}
-		observer := NewObserver(NewMetrics(prometheus.NewRegistry(), false), c.config.Tracer)
-		require.Zero(t, testing.AllocsPerRun(1000, func() { _ = observer.Sent(client, 100, 1, nil) }), name)
 	}
 }
 

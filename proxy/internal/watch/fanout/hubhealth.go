@@ -90,12 +90,9 @@ func (h *Hubs) noteLoss(now time.Time) {
 	}
 }
 
-// reportLag reports the lag of the slowest hub with watches to the metrics (HubsConfig.Seen). The caller
-// holds h.mu.
+// reportLag updates the metrics with how far the slowest hub with watches is behind the highest known revision, and
+// for how long it has been behind. The caller holds h.mu.
 func (h *Hubs) reportLag(now time.Time) {
-	if h.config.Seen == nil {
-		return
-	}
 	known := h.known.Load()
 	position := known
 	for _, l := range h.links {
@@ -103,7 +100,9 @@ func (h *Hubs) reportLag(now time.Time) {
 			position = min(position, l.raiseRevision.Load())
 		}
 	}
-	h.config.Seen.Lag(known-position, h.lagAt(now, position))
+	h.metrics.lastLag.Store(known - position)
+	h.metrics.lagRevisions.Set(float64(known - position))
+	h.metrics.lagSeconds.Set(h.lagAt(now, position).Seconds())
 }
 
 // healthyHubs returns the healthy hubs: those that have responded and are neither leaving nor stale. If the

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
@@ -41,20 +43,11 @@ type HubsConfig struct {
 	Name     string
 	Pool     *cluster.Pool
 	Topology *topology.Follower
-	Seen     Seen         // may be nil
-	Memory   *fair.Budget // may be nil
+	Metrics  prometheus.Registerer // may be nil
+	Memory   *fair.Budget          // may be nil
 	Log      *slog.Logger
 	// Written records when the proxy learns that a revision exists. It is nil while tracing is off.
 	Written *stage.Timeline
-}
-
-// Seen receives hub statistics for metrics.
-type Seen interface {
-	// Lag reports how far the slowest hub with watches from this proxy is behind the highest known
-	// revision, and for how long it has been behind.
-	Lag(revisions int64, since time.Duration)
-	// Moved reports that watches are being registered again, and why.
-	Moved(cause Cause, watches int)
 }
 
 // Cause is the reason why watches are registered again.
@@ -76,15 +69,16 @@ const (
 )
 
 func (h *Hubs) moved(cause Cause, watches int) {
-	if h.config.Seen != nil && watches > 0 {
-		h.config.Seen.Moved(cause, watches)
+	if watches > 0 {
+		h.metrics.moved.WithLabelValues(string(cause)).Add(float64(watches))
 	}
 }
 
 // Hubs holds the registrations of all client streams and one stream to each hub in use.
 type Hubs struct {
-	config HubsConfig
-	lastID atomic.Uint64
+	config  HubsConfig
+	metrics *metrics
+	lastID  atomic.Uint64
 
 	mu      sync.Mutex
 	ctx     context.Context // Run's context, the parent of the links' contexts
@@ -142,7 +136,7 @@ type request struct {
 func NewHubs(config HubsConfig) *Hubs {
 	return &Hubs{
 		config: config, links: map[routing.Hub]*link{}, avoid: map[routing.Hub]time.Time{}, wake: make(chan struct{}, 1),
-		staleSince: time.Now(),
+		staleSince: time.Now(), metrics: newMetrics(config.Metrics),
 	}
 }
 

@@ -1,7 +1,6 @@
 package fanout
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"runtime"
@@ -29,7 +28,7 @@ func TestMemoryOfIdleWatches(t *testing.T) {
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
 	l := c.links[c.a]
-	server := NewServer(Config{Hubs: c.Hubs, Observer: unobserved{}})
+	server := NewServer(Config{Hubs: c.Hubs})
 	before := liveBytes()
 	all := make([]*clientStream, streams)
 	for i := range all {
@@ -109,19 +108,11 @@ func liveBytes() int {
 	return int(stats.HeapAlloc)
 }
 
-// unobserved is an Observer that nobody asks.
-type unobserved struct{}
-
-func (unobserved) StreamOpened()                                          {}
-func (unobserved) StreamClosed()                                          {}
-func (unobserved) Watches(int, int)                                       {}
-func (unobserved) Sent(context.Context, int, int, [][]byte) (done func()) { return nil }
-
 func TestALargeRevisionIsNotCopied(t *testing.T) {
 	const keys, valueBytes = 2000, 10_000
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
-	server := NewServer(Config{Hubs: c.Hubs, Observer: unobserved{}})
+	server := NewServer(Config{Hubs: c.Hubs})
 	cs := &clientStream{server: server, guard: &fakeGuard{}, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
 	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	request := createRequest(t, "key")

@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -38,18 +39,6 @@ const (
 	NotifyIntervalShortest = 100 * time.Millisecond
 )
 
-// Observer receives events for metrics and traces. Its methods are called often and must be cheap.
-type Observer interface {
-	StreamOpened()
-	StreamClosed()
-	// Watches reports changes in the number of watches, and of watches suspended because of slow
-	// clients.
-	Watches(change, suspendedChange int)
-	// Sent is called before each response with events is sent. Its result, if not nil, is called
-	// afterwards. spans holds the encoded span contexts of sampled writes and is usually empty.
-	Sent(ctx context.Context, bytes, events int, spans [][]byte) func()
-}
-
 // Config configures a Server.
 type Config struct {
 	Hubs           *Hubs
@@ -57,7 +46,7 @@ type Config struct {
 	Limits         watch.Limits
 	Memory         *Memory // nil means that of a default budget
 	NotifyInterval time.Duration
-	Observer       Observer
+	Tracer         trace.Tracer // nil disables spans
 	// Known, if not nil, returns the header for a watch that is created before its barrier, or false if
 	// watches must wait for that. It must not block.
 	Known func() (wire.Header, bool)
@@ -74,6 +63,7 @@ type Server struct {
 	config     Config
 	workerPool *workerPool
 	streams    streamSet
+	delivered  deliveredWrites
 	awaiting   atomic.Int64 // streams that wait for a turn
 	reclaiming atomic.Bool  // reclaim is scheduled or running
 	late       LateTracer   // may be nil
@@ -152,8 +142,8 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 	cs.guard = guard(cs.task.wake)
 	cs.mu.Unlock()
 	defer cs.guard.Close()
-	s.config.Observer.StreamOpened()
-	defer s.config.Observer.StreamClosed()
+	s.config.Hubs.metrics.streams.Inc()
+	defer s.config.Hubs.metrics.streams.Dec()
 	defer cs.close()
 	s.streams.add(cs)
 	defer s.streams.remove(cs)
@@ -277,11 +267,14 @@ func (cs *clientStream) settle(later bool) {
 	}
 }
 
-// count reports changes in the number of watches to the Observer. The caller holds cs.mu.
+// count reports changes in the number of watches to the metrics. The caller holds cs.mu.
 func (cs *clientStream) count() {
 	watches, suspended := cs.core.Watches(), cs.core.Suspended()
 	if watches != cs.watches || suspended != cs.suspended {
-		cs.server.config.Observer.Watches(watches-cs.watches, suspended-cs.suspended)
+		metrics := cs.server.config.Hubs.metrics
+		metrics.openWatches.Add(int64(watches - cs.watches))
+		metrics.watches.Add(float64(watches - cs.watches))
+		metrics.suspended.Add(float64(suspended - cs.suspended))
 		cs.watches, cs.suspended = watches, suspended
 	}
 }

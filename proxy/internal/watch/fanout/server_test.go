@@ -61,7 +61,7 @@ func serve(t *testing.T, unread int, leader *bool) (server *Server, c *client, e
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	server = NewServer(Config{
-		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log, Observer: unobserved{},
+		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log,
 		Limits: watch.DefaultLimits(),
 		Barriers: NewBarriers(func(context.Context) (watch.Barrier, error) {
 			if *leader {
@@ -112,7 +112,7 @@ func endsWithout(t *testing.T, watches int) {
 func TestAWatchCancelledBehindItsCreationIsLetGo(t *testing.T) {
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
-	server := NewServer(Config{Hubs: c.Hubs, Observer: unobserved{}})
+	server := NewServer(Config{Hubs: c.Hubs})
 	cs := &clientStream{server: server, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
 	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	cs.with(true, func(core *watch.Core) {

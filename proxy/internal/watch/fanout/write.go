@@ -25,7 +25,8 @@ func (cs *clientStream) write(response *watch.Response) error {
 		release(response.Held)
 	}
 	clear(response.Held)
-	done := cs.server.config.Observer.Sent(cs.grpc.Context(), bytes, response.Events, response.Spans)
+	cs.server.config.Hubs.metrics.events.Add(float64(response.Events))
+	done := cs.server.startSpans(cs.grpc.Context(), bytes, response.Spans)
 	err := cs.send(frame)
 	departure.end(err != nil)
 	if done != nil {
