@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -36,48 +37,40 @@ type Metrics struct {
 // NewMetrics creates and registers the metrics. extensive adds a latency histogram, like etcd's
 // --metrics=extensive.
 func NewMetrics(registerer prometheus.Registerer, extensive bool) *Metrics {
-	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
+	factory := promauto.With(registerer)
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+		return factory.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
-	gauge := func(name, help string) prometheus.Gauge {
-		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
+	counters := func(name, help string, labels ...string) *prometheus.CounterVec {
+		return factory.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 	}
+	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
+	requests := counters("etcd_server_client_requests_total",
+		"Total number of client requests, by the client's API version.", "type", "client_api_version")
 	m := &Metrics{
-		started: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "grpc_server_started_total", Help: "Total number of RPCs started on the server.",
-		}, labels),
-		finished: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "grpc_server_handled_total", Help: "Total number of RPCs completed on the server, by code.",
-		}, append(labels, "grpc_code")),
-		received: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "grpc_server_msg_received_total", Help: "Total number of messages received from clients.",
-		}, labels),
-		sent: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "grpc_server_msg_sent_total", Help: "Total number of messages sent to clients.",
-		}, labels),
-		broken: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "etcd_network_server_stream_failures_total", Help: "Total number of stream send and receive failures, excluding client disconnects.",
-		}, []string{"Type", "API"}),
+		started: counters("grpc_server_started_total", "Total number of RPCs started on the server.", labels...),
+		finished: counters("grpc_server_handled_total",
+			"Total number of RPCs completed on the server, by code.", append(labels, "grpc_code")...),
+		received: counters("grpc_server_msg_received_total", "Total number of messages received from clients.", labels...),
+		sent:     counters("grpc_server_msg_sent_total", "Total number of messages sent to clients.", labels...),
+		broken: counters("etcd_network_server_stream_failures_total",
+			"Total number of stream send and receive failures, excluding client disconnects.", "Type", "API"),
 		gotBytes:  counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages received from clients."),
 		sentBytes: counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages sent to clients."),
-		hasLeader: gauge("etcd_server_has_leader", "Whether or not a leader exists. 1 is existence, 0 is not."),
+		hasLeader: prometheus.NewGauge(prometheus.GaugeOpts{
+			Name: "etcd_server_has_leader", Help: "Whether or not a leader exists. 1 is existence, 0 is not.",
+		}),
+		SharedReads: counter("holdfast_proxy_shared_reads_total",
+			"Range calls that used the fetch of an equal call instead of their own."),
 	}
-	requests := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "etcd_server_client_requests_total", Help: "Total number of client requests, by the client's API version.",
-	}, []string{"type", "client_api_version"})
 	m.unaryCalls, m.streamCalls = newClientVersions(requests, "unary"), newClientVersions(requests, "stream")
-	m.SharedReads = counter("holdfast_proxy_shared_reads_total", "Range calls that used the fetch of an equal call instead of their own.")
-	registerer.MustRegister(m.SharedReads)
-	registerer.MustRegister(requests, m.started, m.finished, m.received, m.sent, m.broken, m.sentBytes, m.gotBytes)
 	// Replace the gauge of a node in the same process, because the proxy knows what the member's clients get.
 	registerer.Unregister(m.hasLeader)
 	registerer.MustRegister(m.hasLeader)
 	if extensive {
-		m.seconds = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		m.seconds = factory.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "grpc_server_handling_seconds", Help: "Response latency of RPCs that the server handled, in seconds.",
 		}, labels)
-		registerer.MustRegister(m.seconds)
 	}
 	return m
 }
