@@ -23,7 +23,7 @@ func TestVeryManyWatchesAreCancelledQuickly(t *testing.T) {
 	for name, suspended := range map[string]bool{"idle": false, "suspended": true} {
 		t.Run(name, func(t *testing.T) {
 			last := uint64(0)
-			c := NewCore(DefaultLimits(), func() uint64 { last++; return last })
+			c := NewCore(DefaultLimits(), unlimited{}, func() uint64 { last++; return last })
 			for id := range int64(watches) {
 				create(c, id)
 			}
@@ -54,7 +54,8 @@ func TestVeryManyWatchesAreCancelledQuickly(t *testing.T) {
 func TestVeryManyWatchesComeBackInPieces(t *testing.T) {
 	const watches = 5 * resumeMax
 	last := uint64(0)
-	c := NewCore(Limits{ResponseBytes: 1 << 20, FragmentBytes: 1 << 20, BufferBytes: 50 << 10}, func() uint64 { last++; return last })
+	limits := Limits{ResponseBytes: 1 << 20, FragmentBytes: 1 << 20, BufferBytes: 50 << 10}
+	c := NewCore(limits, unlimited{}, func() uint64 { last++; return last })
 	for id := range int64(watches) {
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{WatchId: id, Key: []byte("k")}}})
 		c.BarrierDone(1, Barrier{Header: wire.Header{ClusterID: 1, Revision: 9}})

@@ -204,10 +204,10 @@ type Watch struct {
 	atEvent bool
 }
 
-// NewCore returns the state for a new stream. newID must never return the same ID twice in one
-// process.
-func NewCore(limits Limits, newID func() uint64) *Core {
-	return &Core{limits: limits, memory: unlimited{}, newID: newID}
+// NewCore returns the state for a new stream, whose events count against memory. newID must never return the
+// same ID twice in one process.
+func NewCore(limits Limits, memory Memory, newID func() uint64) *Core {
+	return &Core{limits: limits, memory: memory, newID: newID}
 }
 
 // Take returns the effects accumulated since the last Take.

@@ -41,7 +41,7 @@ func TestTranscripts(t *testing.T) {
 func TestEventsAreNoBacklog(t *testing.T) {
 	const watches = 5000
 	last := uint64(0)
-	c := NewCore(DefaultLimits(), func() uint64 { last++; return last })
+	c := NewCore(DefaultLimits(), unlimited{}, func() uint64 { last++; return last })
 	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}}
 	for range watches {
 		c.Request(create)
@@ -103,7 +103,7 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		if n := a.int("response"); n > 0 {
 			limits = Limits{ResponseBytes: int(n), FragmentBytes: int(n), BufferBytes: int(a.int("buffer"))}
 		}
-		tr.core = NewCore(limits, func() uint64 { last++; return last })
+		tr.core = NewCore(limits, unlimited{}, func() uint64 { last++; return last })
 		tr.feeds, tr.watches = map[string]*Position{}, map[uint64]*Watch{}
 		tr.hold, tr.manualProgress = false, d.HasArg("manual")
 		return ""

@@ -18,7 +18,7 @@ func TestInvalidChangesOfStatePanic(t *testing.T) {
 		{canceled, registered},
 		{canceled, canceled},
 	} {
-		c := NewCore(DefaultLimits(), func() uint64 { return 1 })
+		c := NewCore(DefaultLimits(), unlimited{}, func() uint64 { return 1 })
 		require.Panics(t, func() { c.enter(&Watch{state: change[0]}, change[1]) }, change)
 	}
 }
@@ -36,7 +36,7 @@ func TestRevisionsThatGoBackPanic(t *testing.T) {
 		"an event that a notification covered": {progress(10), event},
 		"a notification below an event":        {event, progress(9)},
 	} {
-		c, w := NewCore(DefaultLimits(), func() uint64 { return 1 }), &Watch{}
+		c, w := NewCore(DefaultLimits(), unlimited{}, func() uint64 { return 1 }), &Watch{}
 		steps[0](c, w)
 		require.Panics(t, func() { steps[1](c, w) }, name)
 	}

@@ -28,16 +28,6 @@ type Need struct {
 	BufferedBytes int
 }
 
-// unlimited is the Memory of a stream that only its own Limits restrict.
-type unlimited struct{}
-
-func (unlimited) Admit(*wire.Events, Need) bool { return true }
-func (unlimited) Turn(int) bool                 { return true }
-func (unlimited) EndTurn()                      {}
-
-// Share makes the stream's events count against memory. It must be called before any other method.
-func (c *Core) Share(memory Memory) { c.memory = memory }
-
 // yieldAfter is how long a client may take to read its buffered events while others wait for memory.
 const yieldAfter = time.Second
 

@@ -13,7 +13,8 @@ import (
 
 // A revision that goes out in fragments is large, and its watch may be idle for days after it.
 func TestFragmentsAreLetGoOnceSent(t *testing.T) {
-	c := NewCore(Limits{ResponseBytes: 300, FragmentBytes: 300, BufferBytes: 4000}, func() uint64 { return 1 })
+	limits := Limits{ResponseBytes: 300, FragmentBytes: 300, BufferBytes: 4000}
+	c := NewCore(limits, unlimited{}, func() uint64 { return 1 })
 	c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 		CreateRequest: &pb.WatchCreateRequest{Key: []byte("a"), Fragment: true},
 	}})

@@ -44,11 +44,9 @@ const lastRevision = 30
 
 func newScarceStream(random *rand.Rand, watches int) *scarceStream {
 	var id uint64
-	s := &scarceStream{
-		Core:   NewCore(Limits{ResponseBytes: 500, FragmentBytes: 300, BufferBytes: 4000}, func() uint64 { id++; return id }),
-		memory: &scarce{random: random}, received: map[int64]int64{},
-	}
-	s.Share(s.memory)
+	s := &scarceStream{memory: &scarce{random: random}, received: map[int64]int64{}}
+	limits := Limits{ResponseBytes: 500, FragmentBytes: 300, BufferBytes: 4000}
+	s.Core = NewCore(limits, s.memory, func() uint64 { id++; return id })
 	for i := range watches {
 		s.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 			CreateRequest: &pb.WatchCreateRequest{Key: []byte("a"), StartRevision: 1, Fragment: i == 0},
@@ -128,6 +126,13 @@ func TestScarceMemoryLosesNothing(t *testing.T) {
 	}
 }
 
+// unlimited is the Memory of a stream that only its own Limits restrict.
+type unlimited struct{}
+
+func (unlimited) Admit(*wire.Events, Need) bool { return true }
+func (unlimited) Turn(int) bool                 { return true }
+func (unlimited) EndTurn()                      {}
+
 // exhausted is a Memory that grants turns and refuses every delivery.
 type exhausted struct{ unlimited }
 
@@ -136,7 +141,7 @@ func (exhausted) Admit(*wire.Events, Need) bool { return false }
 // The next turn has the size of the refused delivery, so no other watch may take it.
 func TestAWatchStaysFirstIfItsTurnWasTooSmall(t *testing.T) {
 	s := newScarceStream(nil, 2)
-	s.Share(exhausted{})
+	s.Core.memory = exhausted{}
 	refuse := func(r Registration) { s.Deliver(r.Watch, r.ID, 0, 1, events(t, "1 a:10\n")) }
 	for _, r := range s.Take().Register {
 		refuse(r)
@@ -152,7 +157,7 @@ func TestAWatchStaysFirstIfItsTurnWasTooSmall(t *testing.T) {
 // A barrier that was requested before the watch yielded says nothing about the revision that it waits at afterwards.
 func TestABarrierDoesNotResolveALaterWithheldRevision(t *testing.T) {
 	s, now := newScarceStream(nil, 1), time.Now()
-	s.Share(unlimited{})
+	s.Core.memory = unlimited{}
 	withhold := func() {
 		r := s.Take().Register[0]
 		s.Deliver(r.Watch, r.ID, 0, 2, events(t, "1 ~a\n2 -a\n"))

@@ -30,16 +30,13 @@ type Memory struct {
 	ConnOf   func(context.Context) *transit.Conn
 }
 
-// NewMemory adds the queues for events to the budget of a process. All streams count as one client that
-// cannot be disconnected, until the caller replaces ClientOf and ConnOf.
+// NewMemory adds the queues for events to the budget of a process. The caller must set ClientOf and ConnOf.
 func NewMemory(budget *fair.Budget, tracker *transit.Tracker) *Memory {
 	quarter := budget.Size() / 4
 	return &Memory{
 		Live: budget.Queue("watch_events", quarter), FirstTurns: budget.Queue("watch_first_turns", quarter/2).Alternate(),
 		CatchUp: budget.Queue("watch_catch_up", quarter), Large: budget.Queue("large_revisions", quarter),
-		Tracker:  tracker,
-		ClientOf: func(context.Context) fair.Client { return fair.Client{} },
-		ConnOf:   func(context.Context) *transit.Conn { return &transit.Conn{} },
+		Tracker: tracker,
 	}
 }
 

@@ -28,11 +28,11 @@ func TestMemoryOfIdleWatches(t *testing.T) {
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
 	l := c.links[c.a]
-	server := NewServer(Config{Hubs: c.Hubs})
+	server := newServer(Config{Hubs: c.Hubs})
 	before := liveBytes()
 	all := make([]*clientStream, streams)
 	for i := range all {
-		cs := &clientStream{server: server, guard: &fakeGuard{}, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
+		cs := &clientStream{server: server, guard: &fakeGuard{}, core: newCore(c.Hubs)}
 		cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 		all[i] = cs
 		for n := range watches {
@@ -112,8 +112,8 @@ func TestALargeRevisionIsNotCopied(t *testing.T) {
 	const keys, valueBytes = 2000, 10_000
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
-	server := NewServer(Config{Hubs: c.Hubs})
-	cs := &clientStream{server: server, guard: &fakeGuard{}, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
+	server := newServer(Config{Hubs: c.Hubs})
+	cs := &clientStream{server: server, guard: &fakeGuard{}, core: newCore(c.Hubs)}
 	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	request := createRequest(t, "key")
 	request.GetCreateRequest().PrevKv = true

@@ -51,7 +51,7 @@ func newGuarded(ctx context.Context, t *testing.T) *guarded {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	g := &guarded{t: t, ended: make(chan error, 1), client: &client{ctx: ctx, requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, 8)}}
-	g.server = NewServer(Config{
+	g.server = newServer(Config{
 		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log,
 		Limits: watch.DefaultLimits(),
 		Barriers: NewBarriers(func(context.Context) (watch.Barrier, error) {

@@ -19,7 +19,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 )
@@ -44,7 +43,7 @@ type Config struct {
 	Hubs           *Hubs
 	Barriers       *Barriers
 	Limits         watch.Limits
-	Memory         *Memory // nil means that of a default budget
+	Memory         *Memory
 	NotifyInterval time.Duration
 	Tracer         trace.Tracer // nil disables spans
 	// Known, if not nil, returns the header for a watch that is created before its barrier, or false if
@@ -79,9 +78,6 @@ func NewServer(config Config) *Server {
 	case *interval < NotifyIntervalShortest:
 		config.Log.Warn("--watch-progress-notify-interval is too short; using the minimum", "asked", *interval, "interval", NotifyIntervalShortest)
 		*interval = NotifyIntervalShortest
-	}
-	if config.Memory == nil {
-		config.Memory = NewMemory(nil, &transit.Tracker{})
 	}
 	return &Server{config: config, workerPool: newWorkerPool()}
 }
@@ -127,16 +123,14 @@ func (s *Server) Serve(stream grpc.ServerStream, lost <-chan struct{}, raiseRevi
 		return rpctypes.ErrGRPCNoLeader
 	default:
 	}
-	cs := &clientStream{
-		server: s, grpc: stream, raiseRevision: raiseRevision, core: watch.NewCore(s.config.Limits, s.config.Hubs.newID), inbox: make(chan *wire.Frame, 1),
-	}
+	cs := &clientStream{server: s, grpc: stream, raiseRevision: raiseRevision, inbox: make(chan *wire.Frame, 1)}
+	cs.core = watch.NewCore(s.config.Limits, &cs.turns, s.config.Hubs.newID)
 	if s.late != nil {
 		cs.delays = &delays{}
 	}
 	cs.outgoing.memory = s.config.Memory
 	cs.outgoing.conn = s.config.Memory.ConnOf(stream.Context())
 	cs.turns.stream = cs
-	cs.core.Share(&cs.turns)
 	cs.task.init(s.workerPool, cs.work)
 	cs.mu.Lock() // the task may be woken at once
 	cs.guard = guard(cs.task.wake)

@@ -16,11 +16,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/internal/transit"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
@@ -54,13 +56,32 @@ func (c *client) SendMsg(m any) error {
 	}
 }
 
+// newServer returns a Server with a default budget. All its streams count as one client that cannot be disconnected.
+func newServer(config Config) *Server {
+	config.Memory = NewMemory(nil, &transit.Tracker{})
+	config.Memory.ClientOf = func(context.Context) fair.Client { return fair.Client{} }
+	config.Memory.ConnOf = func(context.Context) *transit.Conn { return &transit.Conn{} }
+	return NewServer(config)
+}
+
+// newCore returns the state of a stream that only the default limits restrict.
+func newCore(hubs *Hubs) *watch.Core {
+	return watch.NewCore(watch.DefaultLimits(), unlimited{}, hubs.newID)
+}
+
+type unlimited struct{}
+
+func (unlimited) Admit(*wire.Events, watch.Need) bool { return true }
+func (unlimited) Turn(int) bool                       { return true }
+func (unlimited) EndTurn()                            {}
+
 const requestTimeout = 7 * time.Second
 
 // serve serves a stream to a client that is sent so many responses before it reads one. While leader is false barriers fail.
 func serve(t *testing.T, unread int, leader *bool) (server *Server, c *client, ended <-chan error) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	server = NewServer(Config{
+	server = newServer(Config{
 		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log,
 		Limits: watch.DefaultLimits(),
 		Barriers: NewBarriers(func(context.Context) (watch.Barrier, error) {
@@ -112,8 +133,8 @@ func endsWithout(t *testing.T, watches int) {
 func TestAWatchCancelledBehindItsCreationIsLetGo(t *testing.T) {
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
-	server := NewServer(Config{Hubs: c.Hubs})
-	cs := &clientStream{server: server, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
+	server := newServer(Config{Hubs: c.Hubs})
+	cs := &clientStream{server: server, core: newCore(c.Hubs)}
 	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	cs.with(true, func(core *watch.Core) {
 		core.Request(createRequest(t, "a"))

@@ -75,8 +75,8 @@ func TestWatchesArePlacedInPieces(t *testing.T) {
 func TestAStreamEndsInPieces(t *testing.T) {
 	c := newChoices(t.Context())
 	c.ctx = t.Context()
-	server := NewServer(Config{Hubs: c.Hubs})
-	cs := &clientStream{server: server, core: watch.NewCore(watch.DefaultLimits(), c.newID)}
+	server := newServer(Config{Hubs: c.Hubs})
+	cs := &clientStream{server: server, core: newCore(c.Hubs)}
 	cs.task.init(server.workerPool, func() (more, ok bool) { return false, true })
 	cs.with(true, func(core *watch.Core) {
 		for i := range manyPieces {
