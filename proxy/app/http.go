@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"net"
 	"net/http"
 
 	"github.com/spf13/pflag"
@@ -36,14 +35,6 @@ func (c *HTTPConfig) declare(set *config.Set) {
 	})
 }
 
-// httpConnections returns the http.Server.ConnContext of a server of the JSON API.
-func httpConnections() func(context.Context, net.Conn) context.Context {
-	attach := edge.HTTPConnections()
-	return func(ctx context.Context, conn net.Conn) context.Context {
-		return gateway.ConnContext(attach(ctx, conn), conn)
-	}
-}
-
 // serveHTTP returns the HTTP handler for the client URLs. If HTTP has its own URLs, it binds them and returns nil.
 func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMax int) (handler http.Handler, err error) {
 	c := p.config.HTTP
@@ -56,7 +47,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	}
 	if c.Gateway {
 		handler, err = gateway.New(ctx, gateway.Config{
-			Conn: p.local, RequestBytesMax: requestBytesMax, Connection: edge.HTTPConnection, Origins: origins, Refused: refused,
+			Conn: p.local, RequestBytesMax: requestBytesMax, Origins: origins, Refused: refused,
 			Admit:      p.intake.Admit,
 			Unreceived: p.edge.Unreceived,
 			CertAuth:   func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
@@ -72,7 +63,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	listeners, err := deps.listen(ctx, c.ListenURLs)
 	if err == nil {
 		p.httpServer = deps.Network.Serve(grpcserver.Config{
-			Logger: deps.Logger, HTTP: handler, HTTPConnContext: httpConnections(), GraceMax: p.config.DrainTimeout,
+			Logger: deps.Logger, HTTP: handler, HTTPConnContext: gateway.ConnContext(), GraceMax: p.config.DrainTimeout,
 		}, listeners...)
 	}
 	return nil, err

@@ -49,6 +49,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/httpapi"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -165,7 +166,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	}
 	age := edge.Age{Max: config.ConnectionAgeMax, Grace: config.ConnectionGrace}
 	p.server = deps.Network.Serve(grpcserver.Config{
-		Logger: deps.Logger, HTTP: handler, HTTPConnContext: httpConnections(), IgnoreHalfClose: true,
+		Logger: deps.Logger, HTTP: handler, HTTPConnContext: gateway.ConnContext(), IgnoreHalfClose: true,
 		RecvBytesMax: requestBytesMax, Workers: clientWorkers, GraceMax: config.DrainTimeout, StreamsMax: config.StreamsMax,
 		KeepaliveMinTime: config.keepalive.minTime, KeepaliveInterval: config.keepalive.pingInterval(), KeepaliveTimeout: config.keepalive.timeout,
 		ClosesWithRequest: clients.ClosesWithRequest,

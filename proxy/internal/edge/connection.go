@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net"
-	"net/http"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -100,23 +99,15 @@ func connectionOf(ctx context.Context) *connection {
 	return c
 }
 
-// HTTPConnections returns an http.Server.ConnContext that attaches state to each connection.
-// HTTP clients often open a connection per call, so all of them form one group.
-func HTTPConnections() func(context.Context, net.Conn) context.Context {
+// HTTPConnections returns a function that creates the state of an HTTP connection, for use as the local address of
+// in-process calls. HTTP clients often open a connection per call, so all of them form one group.
+func HTTPConnections() func(net.Conn) net.Addr {
 	group := &connection{}
-	return func(ctx context.Context, conn net.Conn) context.Context {
-		return context.WithValue(ctx, httpConnectionKey{}, &connection{
+	return func(conn net.Conn) net.Addr {
+		return &connection{
 			Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}, group: group, proxied: proxied.Accepted(conn.LocalAddr()),
-		})
+		}
 	}
-}
-
-type httpConnectionKey struct{}
-
-// HTTPConnection returns the state that HTTPConnections has attached, for use as the local address of in-process calls.
-func HTTPConnection(r *http.Request) net.Addr {
-	state, _ := r.Context().Value(httpConnectionKey{}).(net.Addr)
-	return state
 }
 
 // Connections wraps server credentials to attach state to each connection. gRPC passes only the

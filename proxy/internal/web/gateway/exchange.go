@@ -43,15 +43,30 @@ type (
 	exchangeKey struct{}
 )
 
-// ConnContext must be part of the http.Server.ConnContext of a gateway.
-func ConnContext(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, conn)
+// connection is a client's connection, with the local address that the handlers of its requests see.
+type connection struct {
+	socket net.Conn
+	local  net.Addr
+}
+
+// ConnContext returns the http.Server.ConnContext for a server of the gateway.
+func ConnContext() func(context.Context, net.Conn) context.Context {
+	localOf := edge.HTTPConnections()
+	return func(ctx context.Context, conn net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, connection{conn, localOf(conn)})
+	}
+}
+
+// connectionOf returns the connection that ConnContext has attached to a request, or the zero value.
+func connectionOf(r *http.Request) connection {
+	conn, _ := r.Context().Value(connKey{}).(connection)
+	return conn
 }
 
 // newExchange returns the exchange of a request. hangUp must make a blocked write fail.
 func newExchange(w http.ResponseWriter, r *http.Request, hangUp func() error) *exchange {
 	x := &exchange{ResponseWriter: w, releaseRequest: func() {}}
-	x.reader.Socket, _ = r.Context().Value(connKey{}).(net.Conn)
+	x.reader.Socket = connectionOf(r).socket
 	x.chunked = x.reader.Socket != nil && r.ProtoMajor == 1 && r.ProtoMinor >= 1
 	x.reader.HangUp = func() error {
 		x.mu.Lock()

@@ -6,7 +6,6 @@ package gateway
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -34,8 +33,6 @@ type Config struct {
 	Conn grpc.ClientConnInterface
 	// RequestBytesMax is the limit that Conn applies to an encoded request.
 	RequestBytesMax int
-	// Connection, if not nil, returns the local address that the handlers of a request see.
-	Connection func(*http.Request) net.Addr
 	// Origins are the web pages that may call the API.
 	Origins AllowList
 	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
@@ -95,12 +92,10 @@ func matchHeader(name string) (string, bool) {
 const errCommonName = "CommonName of client sending a request against gateway will be ignored and not used as expected"
 
 func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
-	client := &peer.Peer{Addr: remoteAddr(r.RemoteAddr)}
-	if g.config.Connection != nil {
-		client.LocalAddr = g.config.Connection(r)
-	}
+	client := &peer.Peer{Addr: remoteAddr(r.RemoteAddr), LocalAddr: connectionOf(r).local}
 	if r.TLS != nil {
-		client.AuthInfo = credentials.TLSInfo{State: *r.TLS} // for the audit log; the user comes from Connection, which has none
+		// This is for the audit log. The user comes from LocalAddr, which has none.
+		client.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 	}
 	r = r.WithContext(direct.WithValues(r.Context(), peer.NewContext(context.Background(), client)))
 	switch {
