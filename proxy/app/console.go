@@ -64,10 +64,10 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 	}
 	handler := console.New(console.Config{
 		Conn: p.local, AsClient: edge.AsHTTPClient(deps.Network.ClientCertAuth()), Hosts: hosts, JaegerURL: strings.TrimSuffix(c.jaeger, "/"),
-		Viewer: func(ctx context.Context) (console.Viewer, error) {
+		Viewer: func(ctx context.Context) (edge.ClientRights, error) {
 			rights, err := p.edge.RightsOf(ctx)
 			p.edge.AuditRefusal(ctx, "Console", err)
-			return console.Viewer(rights), err
+			return rights, err
 		},
 		Watches: &p.consoleWatches, Timing: p.topology.Timing, Writes: c.writes, FallbackURLs: c.fallbacks.Strings(),
 		Refused: func(ctx context.Context, err error) { p.edge.AuditRefusal(ctx, "Console", err) },

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -38,21 +38,13 @@ const (
 	bodyBytesMax = 8 * valueBytesMax
 )
 
-// Viewer is what a caller may see.
-type Viewer struct {
-	AuthEnabled bool
-	User        string
-	Root        bool
-	Readable    access.Ranges
-}
-
 // Config configures the console.
 type Config struct {
 	Conn grpc.ClientConnInterface
 	// AsClient returns a context that carries the HTTP request's credentials and address, for calls on Conn
 	// and for Viewer.
 	AsClient func(context.Context, *http.Request) context.Context
-	Viewer   func(context.Context) (Viewer, error)
+	Viewer   func(context.Context) (edge.ClientRights, error)
 	// Refused records that the console itself refuses the caller.
 	Refused func(context.Context, error)
 	// Watches is kept at the number of the console's own watches.
