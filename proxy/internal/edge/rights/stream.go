@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -136,18 +137,15 @@ func (a *Authorizer) Run(ctx context.Context) {
 	var confirming sync.WaitGroup
 	defer confirming.Wait()
 	confirming.Go(func() { a.confirm(ctx) })
-	for last := access.Version(0); ; {
-		table, changed := a.topology.Changed()
-		if version := table.AuthVersion; version != last {
-			last = version
-			for _, s := range a.open() {
-				s.changed()
-			}
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+	var last access.Version
+	for {
+		table, ok := await.Until(ctx, a.topology.Changed, func(t *routing.Table) bool { return t.AuthVersion != last })
+		if !ok {
 			return
+		}
+		last = table.AuthVersion
+		for _, s := range a.open() {
+			s.changed()
 		}
 	}
 }
@@ -167,13 +165,10 @@ func (a *Authorizer) idle() bool {
 func (a *Authorizer) confirm(ctx context.Context) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
+	enabled := func(t *routing.Table) bool { return t.AuthVersion.Enabled() }
 	for ctx.Err() == nil {
-		if table, changed := a.topology.Changed(); !table.AuthVersion.Enabled() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
-			continue
+		if _, ok := await.Until(ctx, a.topology.Changed, enabled); !ok {
+			return
 		}
 		if !a.idle() {
 			reading.Go(func() {

@@ -178,23 +178,13 @@ func (f *Checker) await(ctx context.Context, timeout time.Duration, acceptable f
 		f.watched.Store(true)
 		f.check()
 	}
-	var expired <-chan time.Time
-	for {
-		condition, changed := f.Condition()
-		if acceptable(condition) {
-			return true
-		}
-		if expired == nil {
-			expired = time.After(timeout)
-		}
-		select {
-		case <-changed:
-		case <-expired:
-			return false
-		case <-ctx.Done():
-			return false
-		}
+	if condition, _ := f.Condition(); acceptable(condition) { // the usual case needs no timer
+		return true
 	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_, ok := await.Until(ctx, f.Condition, acceptable)
+	return ok
 }
 
 // Run takes read barriers and updates the condition until ctx is done.

@@ -163,18 +163,13 @@ func (h *Hubs) Run(ctx context.Context) {
 		if h.reconcile(table) { //nolint:contextcheck // h.ctx is this context
 			next = placeShortest + rand.N(placeLongest-placeShortest)
 		}
-		again := time.After(next)
 		select {
 		case <-changed:
 		case <-h.wake:
 			// Delay the retry by one interval, or a hub that refuses immediately would cause a busy
 			// loop.
-			again = time.After(placeShortest)
-			select {
-			case <-again:
-			case <-ctx.Done():
-			}
-		case <-again:
+			_ = clock.Pause(ctx, placeShortest) // ctx is checked below
+		case <-time.After(next):
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
