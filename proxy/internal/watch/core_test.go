@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -215,7 +216,7 @@ func events(t *testing.T, input string) *wire.Events {
 		}
 		revisions = append(revisions, r)
 	}
-	return wire.EncodeEvents(revisions, true)
+	return wire.EncodeEvents(revisions, true, math.MaxInt, nil)
 }
 
 // output is what follows, with so many responses at most.

@@ -2,6 +2,7 @@ package wire_test
 
 import (
 	"bytes"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -31,7 +32,7 @@ func TestBorrowedValuesHaveTheSameEncoding(t *testing.T) {
 			}
 		}
 		previous, head := random.IntN(4) > 0, &wire.WatchHead{WatchID: 1}
-		want, got := wire.EncodeEvents(source, previous), wire.BorrowEvents(source, previous, 100, nil)
+		want, got := wire.EncodeEvents(source, previous, math.MaxInt, nil), wire.EncodeEvents(source, previous, 100, nil)
 		require.Equal(t, want.Response(head), got.Response(head))
 		for i := range source {
 			require.Equal(t, want.Bytes(i, want.Len()), slices.Concat(got.AppendParts(nil, i, got.Len())...))

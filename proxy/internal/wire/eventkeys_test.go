@@ -25,7 +25,7 @@ func TestEventKeysSkipsValuesThatLookLikeEvents(t *testing.T) {
 	}
 	head := &wire.WatchHead{WatchID: 300, Fragment: true}
 	for _, copiedMax := range []int{0, len(value)} {
-		events := wire.BorrowEvents([]*feedv1.Revision{revision}, true, copiedMax, nil)
+		events := wire.EncodeEvents([]*feedv1.Revision{revision}, true, copiedMax, nil)
 		require.Equal(t, keys, slices.Collect(events.AppendParts(wire.Parts{head.Append(nil)}, 0, 1).EventKeys))
 		require.Equal(t, keys, slices.Collect(wire.Parts{events.Response(head)}.EventKeys))
 	}

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"bytes"
-	"math"
 	"sort"
 	"sync/atomic"
 
@@ -60,15 +59,10 @@ type revisionSpan struct {
 }
 
 // EncodeEvents encodes the events of revisions, which must be in increasing order. It includes
-// previous values only if previous is true.
-func EncodeEvents(revisions []*feedv1.Revision, previous bool) *Events {
-	return BorrowEvents(revisions, previous, math.MaxInt, nil)
-}
-
-// BorrowEvents is like EncodeEvents, but refers to the previous values of more than copiedMax bytes instead of copying
+// previous values only if previous is true, and refers to those of more than copiedMax bytes instead of copying
 // them. The result keeps the messages that contain them alive, and these must not be modified.
 // It takes its buffer from pool, which may be nil; see Recycle.
-func BorrowEvents(revisions []*feedv1.Revision, previous bool, copiedMax int, pool *buffers.Pool) *Events {
+func EncodeEvents(revisions []*feedv1.Revision, previous bool, copiedMax int, pool *buffers.Pool) *Events {
 	size, count := 0, 0
 	for _, revision := range revisions {
 		for _, event := range revision.GetEvents() {

@@ -28,13 +28,7 @@ type Frame struct {
 const MessageBytesMax = math.MaxInt32 - 1<<10
 
 // Size returns the size of the message in bytes. It must not be called after the frame is sent.
-func (f *Frame) Size() int {
-	size := len(f.Data) + f.Pooled.Len()
-	for _, part := range f.Shared {
-		size += len(part)
-	}
-	return size
-}
+func (f *Frame) Size() int { return len(f.Data) + f.Pooled.Len() + Parts(f.Shared).Size() }
 
 // Counter counts bytes.
 type Counter interface{ Add(bytes float64) }

@@ -2,6 +2,7 @@ package wire_test
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"testing"
 
@@ -118,7 +119,7 @@ func TestEventsDecode(t *testing.T) {
 		WatchID: -1, Created: true, Canceled: true, CompactRevision: 4, CancelReason: "why", Fragment: true,
 	}
 	for _, previous := range []bool{false, true} {
-		events := wire.EncodeEvents(revisions(), previous)
+		events := wire.EncodeEvents(revisions(), previous, math.MaxInt, nil)
 		require.Equal(t, 2, events.Len(), "a revision without events is left out")
 		require.Equal(t, []int{0, 2, 3, 1}, []int{events.Count(1, 1), events.Count(0, 1), events.Count(0, 2), events.Count(1, 2)})
 		var got pb.WatchResponse
@@ -142,7 +143,7 @@ func TestEventsDecode(t *testing.T) {
 
 // Streams that send the same share its bytes, and another head gets its own.
 func TestAResponseForMany(t *testing.T) {
-	events := wire.EncodeEvents(revisions(), false)
+	events := wire.EncodeEvents(revisions(), false, math.MaxInt, nil)
 	events.ForMany()
 	head := wire.WatchHead{Header: wire.Header{ClusterID: 1, Revision: 7}}
 	other := head
@@ -152,11 +153,12 @@ func TestAResponseForMany(t *testing.T) {
 	require.Equal(t, want(head), first)
 	require.Equal(t, want(other), events.Response(&other))
 	require.Same(t, &first[0], &events.Response(&head)[0])
-	require.Equal(t, want(other), wire.EncodeEvents(revisions(), false).Response(&other))
+	require.Equal(t, want(other), wire.EncodeEvents(revisions(), false, math.MaxInt, nil).Response(&other))
 }
 
 func TestEventsWithoutPrevious(t *testing.T) {
-	with, without := wire.EncodeEvents(revisions(), true), wire.EncodeEvents(revisions(), false)
+	with := wire.EncodeEvents(revisions(), true, math.MaxInt, nil)
+	without := wire.EncodeEvents(revisions(), false, math.MaxInt, nil)
 	for i := range with.Len() {
 		bare := with.WithoutPrevious(i)
 		require.Equal(t, 1, bare.Len())
@@ -171,7 +173,7 @@ func TestEventsWithoutPrevious(t *testing.T) {
 }
 
 func TestEventsCut(t *testing.T) {
-	events := wire.EncodeEvents(revisions(), true)
+	events := wire.EncodeEvents(revisions(), true, math.MaxInt, nil)
 	require.Equal(t, 0, events.After(4))
 	require.Equal(t, 1, events.After(5))
 	require.Equal(t, 1, events.After(6))
@@ -192,9 +194,9 @@ func TestEventsKeepNothingOfTheirMessage(t *testing.T) {
 	message := marshal(t, &feedv1.Message{Revisions: revisions()})
 	var decoded feedv1.Message
 	require.NoError(t, decoded.UnmarshalVTUnsafe(message)) // as package codec does
-	events := wire.EncodeEvents(decoded.GetRevisions(), true)
+	events := wire.EncodeEvents(decoded.GetRevisions(), true, math.MaxInt, nil)
 	clear(message)
-	require.Equal(t, wire.EncodeEvents(revisions(), true), events)
+	require.Equal(t, wire.EncodeEvents(revisions(), true, math.MaxInt, nil), events)
 }
 
 func TestKeepAliveResponse(t *testing.T) {

@@ -25,7 +25,7 @@ func encodePiece(revisions []*feedv1.Revision, previous bool, copiedMax int, reu
 	if reuse {
 		pool = eventBuffers
 	}
-	events := wire.BorrowEvents(revisions, previous, copiedMax, pool)
+	events := wire.EncodeEvents(revisions, previous, copiedMax, pool)
 	c := &charge{bytes: int64(events.Size(0, events.Len()))}
 	if events.Charge = c; reuse {
 		c.reusable.Store(events)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"math"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -94,7 +95,8 @@ func (g *guarded) deliver() {
 	registrations := maps.Clone(hubs.waiting)
 	hubs.mu.Unlock()
 	require.Len(g.t, registrations, 2)
-	events := wire.EncodeEvents([]*feedv1.Revision{{Revision: 10, Events: []*feedv1.Event{{}}}}, false)
+	revisions := []*feedv1.Revision{{Revision: 10, Events: []*feedv1.Event{{}}}}
+	events := wire.EncodeEvents(revisions, false, math.MaxInt, nil)
 	for id, r := range registrations {
 		r.owner.with(true, func(c *watch.Core) { c.Deliver(r.Watch, id, 9, 10, events) })
 	}

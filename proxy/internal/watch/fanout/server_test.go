@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -164,7 +165,8 @@ func TestABusyStreamEndsWhereNoWatchCanBeCreated(t *testing.T) {
 		watched := slices.Collect(maps.Values(server.config.Hubs.waiting))[0]
 		began := time.Now()
 		for revision := int64(10); time.Since(began) < 2*requestTimeout; revision++ {
-			events := wire.EncodeEvents([]*feedv1.Revision{{Revision: revision, Events: []*feedv1.Event{{Key: []byte("a")}}}}, false)
+			revisions := []*feedv1.Revision{{Revision: revision, Events: []*feedv1.Event{{Key: []byte("a")}}}}
+			events := wire.EncodeEvents(revisions, false, math.MaxInt, nil)
 			watched.owner.with(false, func(core *watch.Core) { core.Deliver(watched.Watch, watched.ID, revision-1, revision, events) })
 			synctest.Wait()
 			if revision%2 == 0 {
@@ -202,7 +204,8 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 		change := func(watched request, id int64) {
 			revision := max(9, revisions[id]) + 1
 			revisions[id] = revision
-			events := wire.EncodeEvents([]*feedv1.Revision{{Revision: revision, Events: []*feedv1.Event{{Key: []byte("a")}}}}, false)
+			revisions := []*feedv1.Revision{{Revision: revision, Events: []*feedv1.Event{{Key: []byte("a")}}}}
+			events := wire.EncodeEvents(revisions, false, math.MaxInt, nil)
 			watched.owner.with(false, func(core *watch.Core) { core.Deliver(watched.Watch, watched.ID, revision-1, revision, events) })
 		}
 		registered := maps.Clone(server.config.Hubs.waiting) // the ids are those of the watches, from 1 on

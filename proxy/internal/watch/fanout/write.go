@@ -55,9 +55,7 @@ func (cs *clientStream) stamp(head *wire.WatchHead) {
 
 // frameOf assembles a response and returns it with its size in bytes.
 func frameOf(response *watch.Response) (frame *wire.Frame, bytes int) {
-	for _, part := range response.Parts {
-		bytes += len(part)
-	}
+	bytes = wire.Parts(response.Parts).Size()
 	if response.All != nil && bytes <= copiedMax {
 		data := response.All.Response(&response.Head)
 		return &wire.Frame{Data: data}, len(data)
