@@ -42,7 +42,7 @@ type Config struct {
 	Rights   *rights.Authorizer
 	Topology *topology.Follower
 	Metrics  *Metrics
-	// Gate holds back calls until the proxy has joined its cluster. It may be nil.
+	// Gate holds back calls until the proxy has joined its cluster.
 	Gate *startgate.Gate
 	// Freshness ends the watch streams that require a leader.
 	Freshness *freshness.Checker

@@ -48,7 +48,6 @@ var errNotJoined = status.Error(codes.Unavailable,
 	"holdfast: this server has not joined its cluster since it started: use another endpoint, or check its log")
 
 // Gate is closed until the proxy has joined, and then stays open. It is safe for concurrent use.
-// A nil Gate is open.
 type Gate struct {
 	topology *topology.Follower
 	created  time.Time
@@ -69,9 +68,6 @@ func (g *Gate) Open() { g.once.Do(func() { close(g.opened) }) }
 
 // IsOpen reports whether Open has been called.
 func (g *Gate) IsOpen() bool {
-	if g == nil {
-		return true
-	}
 	select {
 	case <-g.opened:
 		return true

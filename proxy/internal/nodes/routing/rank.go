@@ -42,13 +42,6 @@ const (
 	excluded
 )
 
-func (r Reason) String() string {
-	return [...]string{
-		"hinted", "local", "near replica", "near follower", "replica", "near leader", "relief", "leader", "voter", "slow",
-		"detached", "unhealthy", "last replica",
-	}[r]
-}
-
 // sharesLoad reports whether the members with this reason take turns. The others keep the table's order.
 func (r Reason) sharesLoad() bool { return r >= NearReplica && r <= Relief }
 

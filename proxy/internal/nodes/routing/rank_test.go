@@ -118,3 +118,10 @@ func TestAReplicaOnlyAddsACandidate(t *testing.T) {
 		require.True(t, slices.Equal(table.Rank(q, nil), with), "%+v %+v", table, q)
 	}
 }
+
+func (r Reason) String() string {
+	return [...]string{
+		"hinted", "local", "near replica", "near follower", "replica", "near leader", "relief", "leader", "voter", "slow",
+		"detached", "unhealthy", "last replica",
+	}[r]
+}
