@@ -197,15 +197,11 @@ func (ks *keepStreamState) live() bool {
 
 func (ks *keepStreamState) done(lease int64, o outcome) {
 	ks.mu.Lock()
-	if o.err != nil {
-		if ks.err == nil {
-			ks.err = o.err
-		}
-		ks.mu.Unlock()
-		ks.notify()
-		return
+	if o.err == nil {
+		ks.ready = append(ks.ready, response{lease, o.ttl, o.revision})
+	} else if ks.err == nil {
+		ks.err = o.err
 	}
-	ks.ready = append(ks.ready, response{lease, o.ttl, o.revision})
 	ks.mu.Unlock()
 	ks.notify()
 }
