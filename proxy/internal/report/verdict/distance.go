@@ -18,17 +18,13 @@ const (
 
 // tooFar advises other timeouts if a member's are too short for its round trip to a voter, any of which may lead.
 // Voters get the same values. A learner's concern only itself.
-func (c cluster) tooFar() (findings []*statusv1.Finding) {
+func (c cluster) tooFar() []*statusv1.Finding {
 	voters := c.voters()
-	if f := voters.adviseTimeouts(voters, "every voter, one at a time"); f != nil {
-		findings = append(findings, f)
-	}
+	findings := []*statusv1.Finding{voters.adviseTimeouts(voters, "every voter, one at a time")}
 	for _, learner := range c.withRole(statusv1.Role_ROLE_LEARNER, statusv1.Role_ROLE_REPLICA) {
-		if f := (cluster{learner}).adviseTimeouts(voters, label(learner.Instance)); f != nil {
-			findings = append(findings, f)
-		}
+		findings = append(findings, cluster{learner}.adviseTimeouts(voters, label(learner.Instance)))
 	}
-	return findings
+	return present(findings...)
 }
 
 func (c cluster) adviseTimeouts(voters cluster, where string) *statusv1.Finding {
