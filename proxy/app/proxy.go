@@ -358,13 +358,8 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	endless := func(run func(context.Context)) func(context.Context) error {
 		return func(ctx context.Context) error { run(ctx); return nil }
 	}
-	closing := func(closers ...func()) func(context.Context) error {
-		return func(context.Context) error {
-			for _, c := range closers {
-				c()
-			}
-			return nil
-		}
+	closing := func(stop func()) func(context.Context) error {
+		return func(context.Context) error { stop(); return nil }
 	}
 	rollbacks := rollback.Detector{Cluster: p.topology.Client, Own: p.config.Own, Seen: p.topology.Position}
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
