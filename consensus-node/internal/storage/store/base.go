@@ -35,6 +35,10 @@ type base struct {
 
 	compressible bool  // the feature level allows compressed rows
 	saved        int64 // see Store.Saved
+	size         int64 // see Store.Size
+	// sizeInUse is the size of the pages that are not free. Freed pages that a Reader still pins count as free,
+	// because the current content does not need them.
+	sizeInUse int64
 }
 
 // openBase begins a read transaction on the file's current content.
@@ -52,6 +56,9 @@ func openBase(f *file, generation uint64) (*base, error) {
 	b := &base{file: f, tx: tx, keys: tx.Bucket([]byte(BucketKey)), meta: meta, sealed: lastWriterOf(tx) == writerStore, generation: generation}
 	b.bases, b.compressible = tx.Bucket([]byte(bucketBases)), allowsCompression(tx)
 	b.saved = readNumber(tx.Bucket([]byte(bucketBaseUses)), []byte(savedKey))
+	stats := f.db.Stats()
+	b.size = tx.Size()
+	b.sizeInUse = b.size - int64(stats.FreePageN+stats.PendingPageN)*int64(f.db.Info().PageSize)
 	b.refs.Store(1)
 	return b, nil
 }
@@ -76,13 +83,6 @@ func (b *base) release() {
 		_ = b.tx.Rollback() // fails only if called twice
 		b.file.release()
 	}
-}
-
-// sizeInUse returns the bytes of the pages that are not free. b must be the file's latest transaction. Freed pages that
-// a Reader still pins count as free, because the current content does not need them.
-func (b *base) sizeInUse() int64 {
-	stats := b.file.db.Stats()
-	return b.tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*int64(b.file.db.Info().PageSize)
 }
 
 // lookup holds reusable state for finding a revision. It is pooled because a cursor allocates a

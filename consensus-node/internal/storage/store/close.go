@@ -51,7 +51,7 @@ func (s *Store) Close(ctx context.Context) error { return s.CloseWithIndex(ctx, 
 func (s *Store) CloseWithIndex(ctx context.Context, index Index) error {
 	s.mu.Lock()
 	s.closing = true
-	s.file.ending.Store(true)
+	s.currentFile().ending.Store(true)
 	s.broadcast()
 	err := s.flush(ctx)
 	unfinished := s.err == nil && s.done < s.seq
@@ -87,13 +87,12 @@ func (s *Store) dropReferences() *file {
 	s.commitMu.Lock() // wait for an install in progress
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
-	b, f := s.base, s.file
-	s.base = nil
-	s.view.Store(nil)
+	open := s.view.Swap(nil) != nil
 	s.mu.Unlock()
-	if b != nil {
+	b := s.base.Load()
+	if open {
 		b.release()
-		f.release()
+		b.file.release()
 	}
-	return f
+	return b.file
 }

@@ -119,7 +119,7 @@ func (s *Store) commit() error {
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
-	g, last := s.cur, s.base
+	g, last := s.cur, s.base.Load()
 	if g.seq == 0 || s.err != nil { // an install came first, or the Store failed
 		defer s.mu.Unlock()
 		return s.err
@@ -147,7 +147,7 @@ func (s *Store) commit() error {
 	}
 	s.observeShrinkage(g, sums.saved)
 	s.encoderSize.Store(last.file.encoder.MemoryBytes())
-	b, err := openBase(last.file, s.generation.Load()+1)
+	b, err := openBase(last.file, last.generation+1)
 	if err != nil {
 		return fmt.Errorf("after commit to %s: %w", s.path, err)
 	}
@@ -159,16 +159,13 @@ func (s *Store) commit() error {
 
 // replaceBase switches new Readers to the read transaction b, which includes the just committed changes g.
 func (s *Store) replaceBase(b *base, g *generation) {
+	s.mu.Lock()
 	// Reduce the pending size first, so that a caller adding Pending and SizeInUse never counts g
 	// twice.
 	s.bytes.Add(-int64(g.bytes))
 	s.grows.Add(-int64(g.grows))
-	s.measure(b)
-	s.mu.Lock()
-	old := s.base
-	s.base, s.frozen, s.done = b, nil, g.seq
-	s.durable.Store(b.meta.Index)
-	s.generation.Store(b.generation)
+	old := s.base.Swap(b)
+	s.frozen, s.done = nil, g.seq
 	s.publish()
 	s.broadcast()
 	s.mu.Unlock()

@@ -69,13 +69,13 @@ func allowsCompression(tx *bbolt.Tx) bool {
 }
 
 // Compressing reports whether new values are compressed: Options.Compress is set and the committed feature level allows it.
-func (s *Store) Compressing() bool { return s.compressing.Load() }
+func (s *Store) Compressing() bool { return s.opts.Compress && s.base.Load().compressible }
 
 // CompressionBytes estimates the memory that the compression of values has kept since the last commit.
 func (s *Store) CompressionBytes() int64 { return s.encoderSize.Load() }
 
 // Saved returns by how many bytes compression has shrunk the committed rows. It can be negative.
-func (s *Store) Saved() int64 { return s.saved.Load() }
+func (s *Store) Saved() int64 { return s.base.Load().saved }
 
 // pendingShareMin is the least share of their size that uncommitted changes are expected to take in the database.
 const pendingShareMin = 0.1

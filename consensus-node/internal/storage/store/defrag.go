@@ -155,7 +155,7 @@ func (d *defragmentation) begin() error {
 	s.commitMu.Lock()
 	err := s.mayInstall()
 	if err == nil {
-		d.src = s.file
+		d.src = s.currentFile()
 		d.src.acquire()
 		s.notes = &notes{}
 	}
@@ -244,7 +244,7 @@ func (d *defragmentation) snapshot(rows bool) (*bbolt.Tx, error) {
 	if err := d.mayGoOn(); err != nil {
 		return nil, err
 	}
-	s.notes.withRows, d.others = rows, s.base.seal.Sum.Others
+	s.notes.withRows, d.others = rows, s.base.Load().seal.Sum.Others
 	return d.src.db.Begin(false)
 }
 
@@ -253,7 +253,7 @@ func (d *defragmentation) mayGoOn() error {
 	if err := d.store.mayInstall(); err != nil {
 		return err
 	}
-	if d.store.file != d.src {
+	if d.store.currentFile() != d.src {
 		return errReplaced
 	}
 	return cmp.Or(d.src.knownDamage(), d.ctx.Err())
@@ -278,7 +278,7 @@ func (d *defragmentation) finish() error {
 	}
 	d.dst.db.NoSync = s.opts.NoSync
 	d.step("synced")
-	b, _, err := adopt(d.dst, s.generation.Load()+1)
+	b, _, err := adopt(d.dst, s.Generation()+1)
 	if err != nil {
 		return err
 	}
@@ -299,18 +299,18 @@ func (d *defragmentation) finish() error {
 		s.fail(err)
 		return err
 	}
-	s.swapFile(d.dst, b)
+	s.swapFile(b)
 	s.opts.OnDurable(b.meta.Index)
-	s.opts.Logger.Debug("database defragmented", "bytes", s.size.Load(), "commits_held", time.Since(start).String())
+	s.opts.Logger.Debug("database defragmented", "bytes", s.Size(), "commits_held", time.Since(start).String())
 	return nil
 }
 
 // check returns an error if the finished copy b must not replace the source. The caller holds commitMu.
 func (d *defragmentation) check(b *base) error {
-	if want := d.store.base.meta.Index; b.meta.Index != want {
+	if want := d.store.Durable(); b.meta.Index != want {
 		return fmt.Errorf("%w: the copy ends at index %d, not %d", ErrCorrupt, b.meta.Index, want)
 	}
-	return d.store.checkCopy(b.sizeInUse())
+	return d.store.checkCopy(b.sizeInUse)
 }
 
 // copyPause brings the copy up to the last commit, and returns its seal. The caller holds commitMu. The recorded rows
@@ -337,7 +337,7 @@ func (d *defragmentation) copyPause() (seal, error) {
 		return seal{}, err
 	}
 	// The copy differs from its checksum by as much as the source did, so damage after the verification still shows.
-	s := d.store.base.seal
+	s := d.store.base.Load().seal
 	s.Sum.Revisions.Rows += d.written.Revisions.Rows - d.read.Revisions.Rows
 	s.Sum.Others = d.others + d.written.Others - d.read.Others
 	if err := s.write(tx); err != nil {
@@ -362,19 +362,15 @@ func (d *defragmentation) dropRevisions(tx *bbolt.Tx) error {
 	return w.finish()
 }
 
-// swapFile switches the Store to the defragmented file f and its read transaction b, which have the same
+// swapFile switches the Store to the read transaction b of the defragmented file, which has the same
 // content as the current file. The caller holds commitMu.
-func (s *Store) swapFile(f *file, b *base) {
+func (s *Store) swapFile(b *base) {
 	s.mu.Lock()
-	oldFile, oldBase := s.file, s.base
-	s.file, s.base = f, b
-	s.generation.Store(b.generation)
-	s.sizeMax.Store(f.sizeMax())
-	s.measure(b)
+	old := s.base.Swap(b)
 	s.publish()
 	s.mu.Unlock()
-	oldBase.release()
-	oldFile.release()
+	old.release()
+	old.file.release()
 }
 
 func (d *defragmentation) step(name string) {

@@ -14,7 +14,7 @@ import (
 // free pages for them.
 func fillDisk(t *testing.T, s *Store) (free func()) {
 	t.Helper()
-	fd := int(s.file.handle.Fd())
+	fd := int(s.currentFile().handle.Fd())
 	saved, err := syscall.Dup(fd)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, syscall.Close(saved)) })

@@ -111,9 +111,9 @@ func (s *Store) saveIndex(ctx context.Context, source Index) error {
 	s.commitMu.Lock() // excludes an install
 	defer s.commitMu.Unlock()
 	s.mu.Lock()
-	b, failed := s.base, s.err != nil
+	b, closed, failed := s.base.Load(), s.view.Load() == nil, s.err != nil
 	s.mu.Unlock()
-	if b == nil || failed || b.tx.Size() < s.opts.LargeBytes || b.file.damage.Load() != nil {
+	if closed || failed || b.size < s.opts.LargeBytes || b.file.damage.Load() != nil {
 		return nil
 	}
 	if deadline, ok := ctx.Deadline(); ok {

@@ -42,7 +42,7 @@ func (s *Store) install(path string, f *file) error {
 	if err := s.mayInstall(); err != nil {
 		return err
 	}
-	b, last, err := adopt(f, s.generation.Load()+1)
+	b, last, err := adopt(f, s.Generation()+1)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (s *Store) install(path string, f *file) error {
 		return err
 	}
 	_ = removeMarkers(s.path) // they refer to the replaced file; the next Open reports a leftover
-	s.replaceFile(f, b, last)
+	s.replaceFile(b, last)
 	s.opts.OnDurable(b.meta.Index)
 	return nil
 }
@@ -75,16 +75,18 @@ func (s *Store) mayInstall() error {
 	return s.err
 }
 
-// replaceFile publishes the new file and discards pending changes.
-func (s *Store) replaceFile(f *file, b *base, last mvcc.Revision) {
+// replaceFile publishes the read transaction b of a new file, whose highest revision is last, and discards pending
+// changes.
+func (s *Store) replaceFile(b *base, last mvcc.Revision) {
 	s.mu.Lock()
-	oldFile, oldBase := s.file, s.base
 	s.bytes.Add(-int64(s.cur.bytes))
 	s.grows.Add(-int64(s.cur.grows))
 	s.cur, s.done = newGeneration(0, 0), s.seq
-	s.use(f, b, last)
+	s.lastRev, s.applied = last, b.meta.Index
+	old := s.base.Swap(b)
+	s.publish()
 	s.broadcast()
 	s.mu.Unlock()
-	oldBase.release()
-	oldFile.release()
+	old.release()
+	old.file.release()
 }

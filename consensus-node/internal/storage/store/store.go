@@ -18,18 +18,15 @@ type Store struct {
 	path string
 	opts Options
 
-	view       atomic.Pointer[view] // nil once closed
-	generation atomic.Uint64
-	durable    atomic.Uint64
+	view atomic.Pointer[view] // nil once closed
+	// base is the latest committed state. It is replaced while holding both commitMu and mu. After Close its
+	// transaction has ended, but its statistics stay valid.
+	base atomic.Pointer[base]
+
 	commitSlot atomic.Int64 // see CommitSlot
 	bytes      atomic.Int64 // size of uncommitted changes in memory
 	grows      atomic.Int64 // their estimated size in the database
-	size       atomic.Int64
-	sizeInUse  atomic.Int64
-	sizeMax    atomic.Int64
 
-	compressing atomic.Bool
-	saved       atomic.Int64
 	encoderSize atomic.Int64
 	shrinkage   atomic.Uint64 // a float64; see observeShrinkage
 
@@ -49,8 +46,6 @@ type Store struct {
 
 	// mu guards the fields below. It is held briefly, never across I/O.
 	mu       sync.Mutex
-	file     *file
-	base     *base
 	frozen   *generation // changes being committed; nil between commits
 	cur      *generation
 	applied  uint64
@@ -117,19 +112,10 @@ func (s *Store) start(f *file) error {
 		b.release()
 		return err
 	}
-	s.use(f, b, last)
-	return nil
-}
-
-// use makes f the Store's current file. b is the read transaction on f, and last its highest stored revision.
-// The caller holds mu or has exclusive access.
-func (s *Store) use(f *file, b *base, last mvcc.Revision) {
-	s.file, s.base, s.lastRev, s.applied = f, b, last, b.meta.Index
-	s.durable.Store(b.meta.Index)
-	s.generation.Store(b.generation)
-	s.measure(b)
-	s.sizeMax.Store(f.sizeMax())
+	s.base.Store(b)
+	s.lastRev, s.applied = last, b.meta.Index
 	s.publish()
+	return nil
 }
 
 // adopt begins the read transaction (base) that Readers of the newly opened file f will share, and returns it
@@ -156,17 +142,9 @@ func adopt(f *file, generation uint64) (b *base, last mvcc.Revision, err error) 
 	return b, last, nil
 }
 
-// measure updates the size statistics.
-func (s *Store) measure(b *base) {
-	s.size.Store(b.tx.Size())
-	s.saved.Store(b.saved)
-	s.compressing.Store(s.opts.Compress && b.compressible)
-	s.sizeInUse.Store(b.sizeInUse())
-}
-
 // publish makes the current state visible to new Readers. The caller holds mu.
 func (s *Store) publish() {
-	v := &view{base: s.base, cur: s.cur.segment, index: s.applied}
+	v := &view{base: s.base.Load(), cur: s.cur.segment, index: s.applied}
 	if s.frozen != nil {
 		v.frozen = s.frozen.segment
 	}
@@ -257,10 +235,10 @@ func (s *Store) wake() {
 
 // Durable returns the index of the last entry in the fsynced file. The log must keep all later
 // entries.
-func (s *Store) Durable() uint64 { return s.durable.Load() }
+func (s *Store) Durable() uint64 { return s.base.Load().meta.Index }
 
 // Generation returns a counter that increases with each commit, install and defragmentation.
-func (s *Store) Generation() uint64 { return s.generation.Load() }
+func (s *Store) Generation() uint64 { return s.base.Load().generation }
 
 // PendingBytes returns the size of the changes that are not committed yet.
 func (s *Store) PendingBytes() int64 { return s.bytes.Load() }
@@ -271,17 +249,17 @@ func (s *Store) Pressure() float64 {
 }
 
 // Size returns the size of the database in bytes as of the last commit.
-func (s *Store) Size() int64 { return s.size.Load() }
+func (s *Store) Size() int64 { return s.base.Load().size }
 
 // SizeInUse returns Size without the free pages: the dbSizeInUse of etcd's Status.
-func (s *Store) SizeInUse() int64 { return s.sizeInUse.Load() }
+func (s *Store) SizeInUse() int64 { return s.base.Load().sizeInUse }
 
 // Pending returns the estimated database size of the uncommitted changes in bytes.
 func (s *Store) Pending() int64 { return s.grows.Load() }
 
 // SizeMax returns the limit in bytes that Size must stay below: three quarters of the memory map,
 // so that in-flight writes still fit.
-func (s *Store) SizeMax() int64 { return s.sizeMax.Load() }
+func (s *Store) SizeMax() int64 { return s.base.Load().file.sizeMax() }
 
 // Path returns the path of the database file.
 func (s *Store) Path() string { return s.path }

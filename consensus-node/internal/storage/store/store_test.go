@@ -23,7 +23,7 @@ import (
 // hold keeps the committer from finishing: bbolt has one writer at a time.
 func hold(t *testing.T, s *Store) (release func()) {
 	t.Helper()
-	tx, err := s.file.db.Begin(true)
+	tx, err := s.currentFile().db.Begin(true)
 	require.NoError(t, err)
 	return func() { require.NoError(t, tx.Rollback()) }
 }

@@ -38,11 +38,7 @@ func (s *Store) Verified() time.Time {
 	return time.Time{}
 }
 
-func (s *Store) currentFile() *file {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.file
-}
+func (s *Store) currentFile() *file { return s.base.Load().file }
 
 func (f *file) knownDamage() error {
 	if err := f.damage.Load(); err != nil {

@@ -208,7 +208,7 @@ func TestALostMetaPageFailsTheNextCommit(t *testing.T) {
 	s := open(t, path, testOptions())
 	require.NoError(t, s.Apply(Batch{Index: 1, Term: 1, Writes: []mvcc.Write{putAt(rev(2, 0), "a", "1")}}))
 	require.NoError(t, s.Flush(t.Context()))
-	overwrite(t, path, s.base.tx.ID()%2*os.Getpagesize(), make([]byte, 512))
+	overwrite(t, path, s.base.Load().tx.ID()%2*os.Getpagesize(), make([]byte, 512))
 	require.NoError(t, s.Apply(Batch{Index: 2, Term: 1, Writes: []mvcc.Write{putAt(rev(3, 0), "b", "2")}}))
 	require.ErrorIs(t, s.Flush(t.Context()), ErrCorrupt)
 }
