@@ -168,7 +168,7 @@ func (w *chunkWriter) flush() error {
 	if err := w.pause(time.Since(w.since)); err != nil {
 		return err
 	}
-	w.d.step("chunk")
+	w.d.store.step("chunk")
 	return w.d.store.mayInstall()
 }
 

@@ -208,7 +208,7 @@ func (d *defragmentation) copyAhead() error {
 		if err != nil {
 			return err
 		}
-		d.step("round")
+		d.store.step("round")
 		if copied < roundBytes {
 			break
 		}
@@ -216,7 +216,7 @@ func (d *defragmentation) copyAhead() error {
 	if _, err := d.round(true, true); err != nil {
 		return err
 	}
-	d.step("rows")
+	d.store.step("rows")
 	// Sync now to shorten the final sync, which blocks commits.
 	return d.dst.db.Sync()
 }
@@ -272,12 +272,12 @@ func (d *defragmentation) finish() error {
 	if err != nil {
 		return err
 	}
-	d.step("copied")
+	s.step("copied")
 	if err := d.dst.db.Sync(); err != nil {
 		return err
 	}
 	d.dst.db.NoSync = s.opts.NoSync
-	d.step("synced")
+	s.step("synced")
 	b, _, err := adopt(d.dst, s.Generation()+1)
 	if err != nil {
 		return err
@@ -288,15 +288,8 @@ func (d *defragmentation) finish() error {
 		b.release()
 		return err
 	}
-	if err := s.opts.Pins.Rename(d.temp, s.path); err != nil {
+	if err := s.moveIntoPlace(d.temp); err != nil {
 		b.release()
-		return err
-	}
-	d.step("renamed")
-	if err := syncDir(s.path); err != nil {
-		b.release()
-		err = fmt.Errorf("sync directory of %s: %w", s.path, err)
-		s.fail(err)
 		return err
 	}
 	s.swapFile(b)
@@ -373,8 +366,8 @@ func (s *Store) swapFile(b *base) {
 	old.file.release()
 }
 
-func (d *defragmentation) step(name string) {
-	if d.store.onStep != nil {
-		d.store.onStep(name)
+func (s *Store) step(name string) {
+	if s.onStep != nil {
+		s.onStep(name)
 	}
 }

@@ -50,20 +50,28 @@ func (s *Store) install(path string, f *file) error {
 		b.release()
 		return fmt.Errorf("%w: index %d, applied %d", ErrStale, b.meta.Index, s.applied)
 	}
-	if err := s.opts.Pins.Rename(path, s.path); err != nil {
+	if err := s.moveIntoPlace(path); err != nil {
 		b.release()
-		return err
-	}
-	if err := syncDir(s.path); err != nil {
-		b.release()
-		err = fmt.Errorf("sync directory of %s: %w", s.path, err)
-		s.fail(err)
 		return err
 	}
 	_ = removeMarkers(s.path) // they refer to the replaced file; the next Open reports a leftover
 	s.replaceFile(b, last)
 	s.opts.OnDurable(b.meta.Index)
 	return nil
+}
+
+// moveIntoPlace durably renames the file at path over the database. A failure after the rename is fatal to the Store.
+func (s *Store) moveIntoPlace(path string) error {
+	if err := s.opts.Pins.Rename(path, s.path); err != nil {
+		return err
+	}
+	s.step("renamed")
+	err := syncDir(s.path)
+	if err != nil {
+		err = fmt.Errorf("sync directory of %s: %w", s.path, err)
+		s.fail(err)
+	}
+	return err
 }
 
 func (s *Store) mayInstall() error {

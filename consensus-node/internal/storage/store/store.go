@@ -41,7 +41,7 @@ type Store struct {
 	copying chan struct{}
 	// verifying is held by VerifyIfSmall.
 	verifying sync.Mutex
-	// onStep is a test hook called after each step of a Defragment.
+	// onStep is a test hook called after each step of a Defragment, and after the rename of an Install.
 	onStep func(step string)
 
 	// mu guards the fields below. It is held briefly, never across I/O.
