@@ -67,7 +67,7 @@ func openFile(path string, opts Options) (*file, error) {
 	err := inspect(path, opts, func(tx *bbolt.Tx) (err error) {
 		found, err = surveyFile(path, tx, opts)
 		return err
-	})
+	}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -136,8 +136,8 @@ func (f *file) settleChecksum() error {
 // inspect validates a database through a read-only handle, which reads pages only on demand.
 // Opening for writing reads all pages, and on a truncated file that causes a memory fault instead
 // of an error. check, if not nil, runs before bbolt reads any data page; its error is reported as
-// corruption.
-func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error) {
+// corruption. read, if not nil, runs once the database has passed.
+func inspect(path string, opts Options, check, read func(*bbolt.Tx) error) (err error) {
 	defer recoverDamage(path, &err)()
 	info, err := os.Stat(path)
 	switch {
@@ -164,7 +164,10 @@ func inspect(path string, opts Options, check func(*bbolt.Tx) error) (err error)
 				return damaged(path, err)
 			}
 		}
-		return checkMarker(path, tx)
+		if err := checkMarker(path, tx); err != nil || read == nil {
+			return err
+		}
+		return read(tx)
 	})
 }
 

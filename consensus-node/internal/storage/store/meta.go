@@ -51,17 +51,8 @@ func forEachIn(tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) er
 	return nil
 }
 
-func peek(path string, fn func(tx *bbolt.Tx) error) (err error) {
-	defer recoverDamage(path, &err)()
-	opts := Options{}.withDefaults()
-	if err := inspect(path, opts, nil); err != nil {
-		return err
-	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: opts.LockTimeout})
-	if err != nil {
-		return openError(path, err)
-	}
-	return errors.Join(db.View(fn), db.Close())
+func peek(path string, fn func(tx *bbolt.Tx) error) error {
+	return inspect(path, Options{}.withDefaults(), nil, fn)
 }
 
 // readMeta reads the meta bucket within the transaction.

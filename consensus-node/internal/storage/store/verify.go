@@ -137,7 +137,7 @@ func VerifyFile(path string, checkRows RowCheck) (meta Meta, err error) {
 			return err
 		}
 		return a.check(lastWriterOf(tx), false)
-	})
+	}, nil)
 	if err != nil {
 		return Meta{}, err
 	}
