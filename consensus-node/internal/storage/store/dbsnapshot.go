@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // DBSnapshot is a snapshot of the whole database as of one transaction. Close it promptly: pages freed
@@ -44,7 +45,7 @@ func (s *Store) DBSnapshot(ctx context.Context) (*DBSnapshot, error) {
 	// metadata was read in that transaction, so it matches the snapshot.
 	b := r.v.base
 	return &DBSnapshot{
-		Index: b.meta.Index, Term: b.meta.Term, ConfState: cloneConfState(b.meta.ConfState),
+		Index: b.meta.Index, Term: b.meta.Term, ConfState: proto.CloneOf(b.meta.ConfState),
 		StorageVersion: b.meta.StorageVersion, Size: b.tx.Size(), base: b, checkRows: s.opts.CheckRows,
 		opened: time.Now(), observe: s.opts.ObserveSnapshot,
 	}, nil

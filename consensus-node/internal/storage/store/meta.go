@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 )
@@ -100,12 +101,9 @@ func (s *Store) Meta() (Meta, error) {
 		return Meta{}, err
 	}
 	defer r.Close()
-	return r.v.base.meta.clone(), nil
-}
-
-func (m Meta) clone() Meta {
-	m.ConfState = cloneConfState(m.ConfState)
-	return m
+	meta := r.v.base.meta
+	meta.ConfState = proto.CloneOf(meta.ConfState)
+	return meta, nil
 }
 
 // ForEach calls fn for each committed row of a bucket in key order. It does not see uncommitted

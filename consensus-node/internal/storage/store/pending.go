@@ -2,6 +2,7 @@ package store
 
 import (
 	"slices"
+	"sort"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -25,16 +26,7 @@ type segment struct {
 
 // from returns the position of the first record at or above rev.
 func (s *segment) from(rev mvcc.Revision) int {
-	lo, hi := 0, len(s.recs)
-	for lo < hi {
-		mid := int(uint(lo+hi) >> 1)
-		if s.recs[mid].rev.Less(rev) {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	return lo
+	return sort.Search(len(s.recs), func(i int) bool { return !s.recs[i].rev.Less(rev) })
 }
 
 func (s *segment) find(rev mvcc.Revision) *record {

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
@@ -110,11 +109,4 @@ func parseConfState(value []byte) (*raftpb.ConfState, error) {
 		return nil, fmt.Errorf("stored ConfState: %w", err)
 	}
 	return cs, nil
-}
-
-func cloneConfState(cs *raftpb.ConfState) *raftpb.ConfState {
-	if cs == nil {
-		return nil
-	}
-	return proto.CloneOf(cs)
 }
