@@ -66,21 +66,14 @@ func checkLevel(rows []Row) error {
 	return nil
 }
 
-// encodeWrites returns the stored form of each write, in one allocation for all.
+// encodeWrites returns the stored form of each write. The batches of package apply already have it.
 func encodeWrites(b *Batch) [][]byte {
 	if b.Encoded != nil || len(b.Writes) == 0 {
 		return b.Encoded
 	}
-	total := 0
-	for i := range b.Writes {
-		total += dbformat.EncodedSize(b.Writes[i].KeyValue())
-	}
-	buf := make([]byte, 0, total)
 	encoded := make([][]byte, len(b.Writes))
 	for i := range b.Writes {
-		start := len(buf)
-		buf = dbformat.AppendEncoded(buf, b.Writes[i].KeyValue())
-		encoded[i] = buf[start:len(buf):len(buf)]
+		encoded[i] = dbformat.Encode(b.Writes[i].KeyValue())
 	}
 	return encoded
 }
