@@ -141,7 +141,7 @@ func (r *replay) event(rev Revision, tombstone bool, kv *mvccpb.KeyValue) {
 	}
 	if rev.Main > r.v.compact && !ev.creates() {
 		if h := lookup(r.v.tree, kv.Key); h != nil {
-			if p, ok := h.before(rev.Main); ok && !p.tombstone() {
+			if p, ok := h.at(rev.Main - 1); ok {
 				ev.Prev = p.rev
 			}
 		}

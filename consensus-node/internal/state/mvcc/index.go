@@ -24,7 +24,7 @@ func (r record) tombstone() bool { return r.version == 0 }
 // there is one writer and one chain of successors, so no two append at the same position.
 //
 // The trees of several Views share the pointer to a key's history (its slot), so a View may see a history
-// that extends past its revision. It must therefore use the methods at and before, and never assume that last
+// that extends past its revision. It must therefore use the methods at and between, and never assume that last
 // is visible to it.
 type history struct {
 	last  record
@@ -33,7 +33,7 @@ type history struct {
 }
 
 // at returns the key's record as of revision main, false if the key did not
-// exist then.
+// exist then. In that case the record is the key's tombstone, or zero if the index has none.
 func (h *history) at(main int64) (record, bool) {
 	if h.last.rev.Main <= main {
 		return h.last, !h.last.tombstone()
@@ -44,18 +44,6 @@ func (h *history) at(main int64) (record, bool) {
 	}
 	r := h.older[i-1]
 	return r, !r.tombstone()
-}
-
-// before returns the newest record below revision main, tombstones included;
-// false if the index has none.
-func (h *history) before(main int64) (record, bool) {
-	if h.last.rev.Main < main {
-		return h.last, true
-	}
-	if i := firstAfter(h.older, main-1); i > 0 {
-		return h.older[i-1], true
-	}
-	return record{}, false
 }
 
 // between calls fn in order for each record with a main revision in [from, to], until fn returns

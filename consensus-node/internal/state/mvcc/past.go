@@ -90,8 +90,8 @@ func (v *View) left(h *history, rev Revision) bool {
 	if h == nil {
 		return false
 	}
-	last, ok := h.before(v.compact + 1)
-	return ok && last.rev == rev
+	last, _ := h.at(v.compact) // may be a tombstone
+	return last.rev == rev
 }
 
 // cut sorts the changes and truncates them at p.upTo, which it first lowers to the revision of

@@ -198,7 +198,7 @@ func (w *writer) event(ev Event, h *history, prev *mvccpb.KeyValue) {
 		h, prev = nil, nil
 	}
 	if h != nil {
-		if r, ok := h.before(w.main); ok && !r.tombstone() {
+		if r, ok := h.at(w.main - 1); ok {
 			ev.Prev = r.rev
 		}
 	}
