@@ -31,12 +31,6 @@ func (s *State) View() *View {
 	return s.view
 }
 
-// Revision returns the main revision of the last change.
-func (s *State) Revision() int64 { return s.rev }
-
-// CompactRevision returns the revision of the last compaction, -1 for none.
-func (s *State) CompactRevision() int64 { return s.compact }
-
 // Leased calls fn for every key that is attached to a lease, in key order. It is used to rebuild
 // the lease table after a restart.
 func (s *State) Leased(fn func(key string, lease int64)) {

@@ -22,12 +22,12 @@ type View struct {
 	compacting bool // the view is from CompactionsAfter
 }
 
-// Revision returns the newest main revision that the view holds.
-func (v *View) Revision() int64 { return v.rev }
+// Revision returns the main revision of the last change.
+func (s *snapshot) Revision() int64 { return s.rev }
 
 // CompactRevision returns the revision of the last compaction, below which reads fail. As in etcd,
 // it is -1 if there has been none.
-func (v *View) CompactRevision() int64 { return v.compact }
+func (s *snapshot) CompactRevision() int64 { return s.compact }
 
 // Keys returns the number of keys that exist at Revision.
 func (v *View) Keys() int64 { return v.live }
