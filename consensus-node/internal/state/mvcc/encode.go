@@ -132,7 +132,9 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Rows) (f found, err e
 			return found{}, loadError(rev, err)
 		}
 		e.stored = append(e.stored, data)
-		e.bytes += fieldSize(compressed.Size(data))
+		size := fieldSize(compressed.Size(data))
+		e.bytes += size
+		f.size += size
 		if e.BytesMax > 0 && (e.bytes > e.BytesMax || i == sampleValues) {
 			left := int64(len(e.revs) - 1 - i)
 			if estimate := int64(e.bytes) + left*int64(e.bytes/len(e.stored)); estimate > int64(e.BytesMax) {
@@ -142,9 +144,6 @@ func (e *Encoder) read(v *View, req *pb.RangeRequest, vals Rows) (f found, err e
 	}
 	f.to = len(e.stored)
 	f.size += protofield.IntSize(int64(protowire.EncodeBool(f.more))) + protofield.IntSize(f.count)
-	for _, data := range e.stored[f.from:] {
-		f.size += fieldSize(compressed.Size(data))
-	}
 	return f, nil
 }
 

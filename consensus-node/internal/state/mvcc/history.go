@@ -51,7 +51,16 @@ func (v *View) History(src Changes, from, to int64, opts HistoryOptions, fn func
 	if err == nil {
 		err = r.seq.end(to)
 	}
-	return r.finish(to, err)
+	if err == nil {
+		r.flush()
+	}
+	switch {
+	case r.stopped > 0:
+		return r.stopped - 1, nil
+	case err != nil:
+		return 0, err
+	}
+	return to, nil
 }
 
 func (v *View) checkHistory(from, to int64) error {
@@ -74,20 +83,6 @@ type replay struct {
 	seq     sequence // checks the changes above the compact revision for gaps
 	events  []Event  // events of the current main revision
 	stopped int64    // revision that fn rejected; 0 if none
-}
-
-// finish flushes the pending events and returns the revision up to which fn consumed all events.
-func (r *replay) finish(to int64, err error) (reached int64, _ error) {
-	if r.stopped == 0 && err != nil {
-		return 0, err
-	}
-	if r.stopped == 0 {
-		r.flush()
-	}
-	if r.stopped > 0 {
-		return r.stopped - 1, nil
-	}
-	return to, nil
 }
 
 // ended flushes the pending events if next starts a new main revision, and reports whether fn

@@ -61,11 +61,8 @@ func (l *entries) sort(list, scratch []ranked, from int) {
 }
 
 // common returns the lengths of the keys' common prefix, which is known to be at least from, and of
-// the longest key. Keys shorter than from count as padded with zeros.
+// the longest key. Keys shorter than from count as padded with zeros. list must not be empty.
 func (l *entries) common(list []ranked, from int) (n, longest int) {
-	if len(list) == 0 {
-		return from, from
-	}
 	first := l.at(list[0].at).key
 	n = max(from, len(first))
 	for _, r := range list {
