@@ -93,7 +93,7 @@ func (a Alarms) without(al Alarm) (Alarms, bool) {
 
 // alarm applies an alarm request. As in etcd, the response lists the alarm that the request
 // activated (even if it was already active) or deactivated.
-func (s *step) alarm(req *pb.AlarmRequest) *pb.AlarmResponse {
+func (s *step) alarm(req *pb.AlarmRequest) (Outcome, error) {
 	m, al := s.m, Alarm{Member: req.MemberID, Type: req.Alarm}
 	resp := &pb.AlarmResponse{Header: s.header()}
 	switch {
@@ -115,5 +115,5 @@ func (s *step) alarm(req *pb.AlarmRequest) *pb.AlarmResponse {
 		s.res.Batch.Remove(AlarmBucket, al.row())
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	}
-	return resp
+	return s.answered(resp, resp.Header), nil
 }

@@ -15,7 +15,7 @@ func (s *step) identify(c *journalv1.Command) (err error) {
 	return err
 }
 
-func (s *step) changeAuth(req *pb.InternalRaftRequest) (answer, error) {
+func (s *step) changeAuth(req *pb.InternalRaftRequest) (Outcome, error) {
 	if err := s.caller.Root(); err != nil {
 		return refused(err), nil
 	}
@@ -30,7 +30,7 @@ func (s *step) changeAuth(req *pb.InternalRaftRequest) (answer, error) {
 	return s.answered(resp, header), nil
 }
 
-func (s *step) login(c *journalv1.Command) answer {
+func (s *step) login(c *journalv1.Command) Outcome {
 	if err := s.m.auth.Login(c.GetUser(), c.GetAuthRevision(), c.GetLogin(), &s.res.Batch); err != nil {
 		return refused(err)
 	}

@@ -20,24 +20,17 @@ import (
 // same outcome, so a malformed request does not stop the cluster.
 var ErrRequest = status.Error(codes.Internal, "holdfast: cannot decode a request in the raft log")
 
-// answer is a command's response or error.
-type answer struct {
-	response proto.Message
-	revision int64
-	err      error
-}
-
-// refused returns an answer that fails with err, a gRPC status.
-func refused(err error) answer { return answer{err: err} }
+// refused returns an outcome that fails with err, a gRPC status.
+func refused(err error) Outcome { return Outcome{Err: err} }
 
 // decided classifies an mvcc error: a gRPC status is the request's outcome, and any other error is
 // a storage failure.
-func decided(err error) (answer, error) {
+func decided(err error) (Outcome, error) {
 	// Do not use errors.As: a wrapped status comes from the storage.
 	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
 		return refused(err), nil
 	}
-	return answer{}, err
+	return Outcome{}, err
 }
 
 // header returns a response header with the current revision.
@@ -45,15 +38,15 @@ func (s *step) header() *pb.ResponseHeader {
 	return &pb.ResponseHeader{Revision: s.m.kv.Revision(), RaftTerm: s.m.term}
 }
 
-// answered sets the term in header and returns an answer with response.
-func (s *step) answered(response proto.Message, header *pb.ResponseHeader) answer {
+// answered sets the term in header and returns an outcome with response.
+func (s *step) answered(response proto.Message, header *pb.ResponseHeader) Outcome {
 	header.RaftTerm = s.m.term
-	return answer{response: response, revision: header.Revision}
+	return Outcome{Response: response, Revision: header.Revision}
 }
 
-// done returns a successful answer at the current revision, for a command whose response has no etcd header.
-func (s *step) done(response proto.Message) answer {
-	return answer{response: response, revision: s.m.kv.Revision()}
+// done returns a successful outcome at the current revision, for a command whose response has no etcd header.
+func (s *step) done(response proto.Message) Outcome {
+	return Outcome{Response: response, Revision: s.m.kv.Revision()}
 }
 
 func (s *step) env(id uint64) mvcc.Env {
@@ -63,17 +56,18 @@ func (s *step) env(id uint64) mvcc.Env {
 // command applies one command. A returned error is fatal to the process; all other failures are
 // reported in the Outcome.
 func (s *step) command(c *journalv1.Command) (Outcome, error) {
-	a, err := s.dispatch(c)
+	out, err := s.dispatch(c)
 	if err != nil {
 		return Outcome{}, err
 	}
 	if s.m.Applied != nil {
-		s.m.Applied(c, opOf(c), a.err != nil)
+		s.m.Applied(c, opOf(c), out.Err != nil)
 	}
-	return Outcome{ID: c.GetId(), Response: a.response, Err: a.err, Revision: a.revision}, nil
+	out.ID = c.GetId()
+	return out, nil
 }
 
-func (s *step) dispatch(c *journalv1.Command) (answer, error) {
+func (s *step) dispatch(c *journalv1.Command) (Outcome, error) {
 	if c.GetLogin() != nil {
 		return s.login(c), nil
 	}
@@ -100,10 +94,7 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	case *journalv1.Command_ViewChange:
 		return s.changeView(cmd.ViewChange)
 	case *journalv1.Command_Alarm:
-		return decode(cmd.Alarm, &pb.AlarmRequest{}, func(req *pb.AlarmRequest) (answer, error) {
-			resp := s.alarm(req)
-			return answer{response: resp, revision: resp.GetHeader().GetRevision()}, nil
-		})
+		return decode(cmd.Alarm, &pb.AlarmRequest{}, s.alarm)
 	case *journalv1.Command_MemberAttributes:
 		return s.memberAttributes(cmd.MemberAttributes), nil
 	case *journalv1.Command_ClusterVersion:
@@ -116,11 +107,11 @@ func (s *step) dispatch(c *journalv1.Command) (answer, error) {
 	case *journalv1.Command_AllowCompression: // its entry has raised the feature level
 		return s.done(nil), nil
 	case *journalv1.Command_ImportStep:
-		return decode(cmd.ImportStep, &migrationv1.ImportRequest{}, func(r *migrationv1.ImportRequest) (answer, error) {
+		return decode(cmd.ImportStep, &migrationv1.ImportRequest{}, func(r *migrationv1.ImportRequest) (Outcome, error) {
 			return s.importStep(r, c.GetStandbyUnixMs())
 		})
 	}
-	return answer{}, ErrEntry
+	return Outcome{}, ErrEntry
 }
 
 // barred returns an error if an import or an active alarm forbids the command. CORRUPT forbids
@@ -151,7 +142,7 @@ func (s *step) barred(c *journalv1.Command) error {
 }
 
 // decode unmarshals data into req and passes it to run.
-func decode[R proto.Message](data []byte, req R, run func(R) (answer, error)) (answer, error) {
+func decode[R proto.Message](data []byte, req R, run func(R) (Outcome, error)) (Outcome, error) {
 	if err := proto.Unmarshal(data, req); err != nil {
 		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
 	}

@@ -21,7 +21,7 @@ func compactRow(rev int64) []byte {
 	return mvcc.AppendBucketKey(nil, mvcc.Revision{Main: rev}, false)
 }
 
-func (s *step) compact(req *pb.CompactionRequest) (answer, error) {
+func (s *step) compact(req *pb.CompactionRequest) (Outcome, error) {
 	if err := s.m.kv.Compact(req.Revision); err != nil {
 		return decided(err)
 	}

@@ -59,7 +59,7 @@ func checkEmpty(revision int64, leases int, users *auth.View) error {
 }
 
 // importStep applies one step. standbyUnixMs is 0 unless it is the step of a standby.
-func (s *step) importStep(r *migrationv1.ImportRequest, standbyUnixMs int64) (answer, error) {
+func (s *step) importStep(r *migrationv1.ImportRequest, standbyUnixMs int64) (Outcome, error) {
 	if err := s.caller.Root(); err != nil {
 		return refused(err), nil
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/unmarshal"
 )
 
-func (s *step) put(data []byte, env mvcc.Env) (answer, error) {
+func (s *step) put(data []byte, env mvcc.Env) (Outcome, error) {
 	req := &s.m.putRequest
 	if err := unmarshal.Put(data, req); err != nil {
 		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
@@ -22,13 +22,13 @@ func (s *step) put(data []byte, env mvcc.Env) (answer, error) {
 	}
 	s.store(eff)
 	if resp == nil { // no local waiter
-		return answer{revision: eff.Revision}, nil
+		return Outcome{Revision: eff.Revision}, nil
 	}
 	return s.answered(resp, resp.Header), nil
 }
 
-func (s *step) deleteRange(data []byte, env mvcc.Env) (answer, error) {
-	return decode(data, &pb.DeleteRangeRequest{}, func(req *pb.DeleteRangeRequest) (answer, error) {
+func (s *step) deleteRange(data []byte, env mvcc.Env) (Outcome, error) {
+	return decode(data, &pb.DeleteRangeRequest{}, func(req *pb.DeleteRangeRequest) (Outcome, error) {
 		if err := s.caller.Delete(req); err != nil {
 			return refused(err), nil
 		}
@@ -41,7 +41,7 @@ func (s *step) deleteRange(data []byte, env mvcc.Env) (answer, error) {
 	})
 }
 
-func (s *step) txn(data []byte, env mvcc.Env) (answer, error) {
+func (s *step) txn(data []byte, env mvcc.Env) (Outcome, error) {
 	req, err := s.m.txns.Next(data)
 	if err != nil {
 		return refused(ErrRequest), nil //nolint:nilerr // the error is reported in the outcome
@@ -58,7 +58,7 @@ func (s *step) txn(data []byte, env mvcc.Env) (answer, error) {
 	}
 	s.store(eff)
 	if resp == nil { // no local waiter
-		return answer{revision: s.m.kv.Revision()}, nil
+		return Outcome{Revision: s.m.kv.Revision()}, nil
 	}
 	return s.answered(resp, resp.Header), nil
 }

@@ -29,7 +29,7 @@ func (s *step) putLease(id int64) {
 	}
 }
 
-func (s *step) grant(req *pb.LeaseGrantRequest) (answer, error) {
+func (s *step) grant(req *pb.LeaseGrantRequest) (Outcome, error) {
 	if err := s.caller.Identified(); err != nil {
 		return refused(err), nil
 	}
@@ -45,7 +45,7 @@ func (s *step) grant(req *pb.LeaseGrantRequest) (answer, error) {
 
 // revoke applies a client's revoke. If the request identifies a specific grant, a later grant of the same ID
 // is not revoked, because the owning lease-service blocked keepalives only for the earlier grant.
-func (s *step) revoke(req *consensusv1.LeaseRevoke) (answer, error) {
+func (s *step) revoke(req *consensusv1.LeaseRevoke) (Outcome, error) {
 	if err := s.caller.WriteLease(req.GetId(), s.m.leases); err != nil {
 		return refused(err), nil
 	}
@@ -87,7 +87,7 @@ func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 // its own revision; leases without keys create no revision and share one change. Leases that the instance
 // does not own are left for their owner to evaluate again. So are leases granted after the expiry decision,
 // which concerned an earlier lease with the same ID.
-func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
+func (s *step) expire(cmd *journalv1.LeaseExpire) (Outcome, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	decided := cmd.GetDecidedSequence()
 	resp := &consensusv1.ExpireLeasesResponse{Outcomes: make([]consensusv1.ExpireOutcome, len(cmd.GetIds())), Revisions: make([]int64, len(cmd.GetIds()))}
@@ -107,14 +107,14 @@ func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 				continue
 			}
 			if err := s.revokeLease(id, keys, true); err != nil {
-				return answer{}, err
+				return Outcome{}, err
 			}
 			resp.Revisions[i] = s.m.kv.Revision()
 		}
 	}
 	if len(bare) > 0 {
 		if err := s.removeLeases(bare, true, 0); err != nil {
-			return answer{}, err
+			return Outcome{}, err
 		}
 	}
 	resp.Sequence = s.m.leases.Sequence()
@@ -123,7 +123,7 @@ func (s *step) expire(cmd *journalv1.LeaseExpire) (answer, error) {
 
 // checkpoint records the remaining TTLs in cmd, either all or none, so that the requesting lease-service
 // cannot believe it cleared a checkpoint that still exists. Missing leases and stale checkpoints are skipped.
-func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (answer, error) {
+func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (Outcome, error) {
 	claim := lease.Claim{Name: cmd.GetName(), Incarnation: cmd.GetIncarnation(), Epoch: cmd.GetEpoch()}
 	for _, c := range cmd.GetCheckpoints() {
 		l, ok := s.m.leases.Get(c.GetId())
@@ -146,7 +146,7 @@ func (s *step) checkpoint(cmd *journalv1.LeaseCheckpoints) (answer, error) {
 	return s.done(&consensusv1.CheckpointLeasesResponse{Sequence: s.m.leases.Sequence()}), nil
 }
 
-func (s *step) changeView(cmd *journalv1.ViewChange) (answer, error) {
+func (s *step) changeView(cmd *journalv1.ViewChange) (Outcome, error) {
 	before := &View{Leases: s.m.leases.View(), Members: s.m.members}
 	change, err := s.m.leases.ChangeView(cmd)
 	if err != nil {

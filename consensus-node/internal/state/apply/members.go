@@ -86,7 +86,7 @@ func (s *step) memberResponse(kind member.Kind, mb member.Member) proto.Message 
 	return nil
 }
 
-func (s *step) memberAttributes(cmd *journalv1.MemberAttributes) answer {
+func (s *step) memberAttributes(cmd *journalv1.MemberAttributes) Outcome {
 	list, mb, err := s.m.members.WithAttributes(cmd.GetId(), cmd.GetName(), cmd.GetClientUrls())
 	if err != nil {
 		return refused(err)
@@ -96,7 +96,7 @@ func (s *step) memberAttributes(cmd *journalv1.MemberAttributes) answer {
 	return s.done(nil)
 }
 
-func (s *step) clusterVersion(text string) (answer, error) {
+func (s *step) clusterVersion(text string) (Outcome, error) {
 	version, err := member.ParseVersion(text)
 	if err != nil {
 		return refused(err), nil
