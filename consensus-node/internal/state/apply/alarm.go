@@ -74,44 +74,24 @@ func parseAlarm(key []byte) (Alarm, error) {
 	return Alarm{Member: m.MemberID, Type: m.Alarm}, nil
 }
 
-// with returns a copy that includes al, or the receiver and false if al is already active.
-func (a Alarms) with(al Alarm) (Alarms, bool) {
-	i, found := slices.BinarySearchFunc(a, al, compareAlarms)
-	if found {
-		return a, false
-	}
-	return slices.Insert(slices.Clone(a), i, al), true
-}
-
-func (a Alarms) without(al Alarm) (Alarms, bool) {
-	i, found := slices.BinarySearchFunc(a, al, compareAlarms)
-	if !found {
-		return a, false
-	}
-	return slices.Delete(slices.Clone(a), i, i+1), true
-}
-
 // alarm applies an alarm request. As in etcd, the response lists the alarm that the request
 // activated (even if it was already active) or deactivated.
 func (s *step) alarm(req *pb.AlarmRequest) (Outcome, error) {
 	m, al := s.m, Alarm{Member: req.MemberID, Type: req.Alarm}
 	resp := &pb.AlarmResponse{Header: s.header()}
+	at, active := slices.BinarySearchFunc(m.alarms, al, compareAlarms)
 	switch {
 	case req.Action == pb.AlarmRequest_GET:
 		resp.Alarms = m.alarms.Get(req.Alarm)
 	case req.Alarm == pb.AlarmType_NONE:
 	case req.Action == pb.AlarmRequest_ACTIVATE:
-		if alarms, changed := m.alarms.with(al); changed {
-			m.alarms = alarms
+		if !active {
+			m.alarms = slices.Insert(slices.Clone(m.alarms), at, al)
 			s.res.Batch.Put(AlarmBucket, al.row(), nil)
 		}
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
-	case req.Action == pb.AlarmRequest_DEACTIVATE:
-		alarms, changed := m.alarms.without(al)
-		if !changed {
-			break
-		}
-		m.alarms = alarms
+	case req.Action == pb.AlarmRequest_DEACTIVATE && active:
+		m.alarms = slices.Delete(slices.Clone(m.alarms), at, at+1)
 		s.res.Batch.Remove(AlarmBucket, al.row())
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	}
