@@ -26,12 +26,12 @@ func TestRemovedMemberIsEvicted(t *testing.T) {
 	notified := make(chan struct{}, 16)
 	lis, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	in := NewServer(Config{ID: 2, ClusterID: cluster, Removed: func(uint64) bool { return removed.Load() }}, &fakeNode{})
+	in := newServer(Config{ID: 2, ClusterID: cluster, Removed: func(uint64) bool { return removed.Load() }}, &fakeNode{})
 	server := grpc.NewServer(grpc.WaitForHandlers(true))
 	peerv1.RegisterPeerServer(server, in)
 	go func() { _ = server.Serve(lis) }()
 	defer server.Stop()
-	out := New(Config{ID: 1, ClusterID: cluster, OnRemoved: func() {
+	out := newTransport(Config{ID: 1, ClusterID: cluster, OnRemoved: func() {
 		select {
 		case notified <- struct{}{}:
 		default:
@@ -79,7 +79,7 @@ func TestHelloReportsWhereTheSenderListens(t *testing.T) {
 		OnHello: func(id uint64, urls []string) { said <- heard{id, urls} },
 	}, &fakeNode{}, "127.0.0.1:0")
 	for _, id := range []uint64{9, 1} { // what a removed member says is not heard
-		out := New(Config{ID: id, ClusterID: cluster, PeerURLs: []string{"http://127.0.0.1:4711"}})
+		out := newTransport(Config{ID: id, ClusterID: cluster, PeerURLs: []string{"http://127.0.0.1:4711"}})
 		defer out.Close()
 		require.NoError(t, out.AddPeer(2, []string{url}))
 	}

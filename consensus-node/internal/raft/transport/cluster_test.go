@@ -204,7 +204,7 @@ func (r *real) start(t *testing.T) {
 	require.NoError(t, err)
 	r.state.node = r.node
 	own := Config{ID: r.id, ClusterID: cluster, Dir: r.dir, Reporter: r.node}
-	out := New(own)
+	out := newTransport(own)
 	for id, url := range r.urls {
 		require.NoError(t, out.AddPeer(id, []string{url}))
 	}

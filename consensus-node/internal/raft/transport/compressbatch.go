@@ -43,7 +43,7 @@ func (c *Config) compressorFor(stream messageStream) *compressor {
 func (c *compressor) wants(batch *outgoing) bool {
 	wanted := c.always && slices.ContainsFunc(batch.messages, carriesEntries) ||
 		batch.bytes >= backlogBytes && slices.ContainsFunc(batch.messages, carriesCommitted)
-	if !wanted || c.confidential != nil && c.confidential() {
+	if !wanted || c.confidential() {
 		return false
 	}
 	return batch.bytes <= compression.MessageBytesMax/2 && c.encoder.Wants(batch.bytes)

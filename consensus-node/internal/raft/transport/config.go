@@ -68,7 +68,8 @@ type Witness interface {
 	Forget(id uint64)
 }
 
-// Config is common to the sending and the receiving side of one member.
+// Config is common to the sending and the receiving side of one member. All of its functions and interfaces, and
+// Metrics, must be set.
 type Config struct {
 	ID, ClusterID uint64
 	// Name is the member name that Identify returns.
@@ -84,61 +85,60 @@ type Config struct {
 	Network *network.Network
 	// Timing sets the timeouts of connections and streams.
 	Timing timing.Model
-	// Reporter, if set, is notified of lost messages and of members that refuse connections.
+	// Reporter is notified of lost messages and of members that refuse connections.
 	Reporter Reporter
 	// SnapshotBytesPerSecond limits the combined send rate of all snapshots. The minimum is 1
 	// MiB/s, before compression. With 0 the rate follows the latencies given to Transport.ObserveWrite.
 	SnapshotBytesPerSecond int64
 	// Compress compresses all entries that are sent, and not only a backlog.
 	Compress bool
-	// Confidential, if set, suspends the compression of all entries while it returns true, because the size of a compressed
+	// Confidential suspends the compression of all entries while it returns true, because the size of a compressed
 	// batch says how much it resembles the earlier ones.
 	Confidential func() bool
 	// KeepRate applies the rate limit even to snapshots that the Raft node marks as urgent, so that they
 	// cannot starve the leader's heartbeats on a slow network.
 	KeepRate bool
-	// ClaimCopy reserves disk space for a snapshot until release is called, or returns an error. If
-	// nil, space is not checked.
+	// ClaimCopy reserves disk space for a snapshot until release is called, or returns an error.
 	ClaimCopy func(bytes int64) (release func(), err error)
-	// Unverified, if set, returns an error while the database must not be sent to another member.
+	// Unverified returns an error while the database must not be sent to another member.
 	Unverified func() error
 	// StallTimeout aborts a stream that has data to send but makes no progress. The default is 10 timing.T.
 	StallTimeout time.Duration
 	// InstallTimeout is how long a sender waits, after the last byte of a snapshot, for it to be
 	// installed. The default is 5m.
 	InstallTimeout time.Duration
-	// Removed, if set, reports whether a member was permanently removed. Such a member is rejected
+	// Removed reports whether a member was permanently removed. Such a member is rejected
 	// with PermissionDenied.
 	Removed func(id uint64) bool
-	// Generation, if set, returns this member's generation. While that is not known, a restored
+	// Generation returns this member's generation. While that is not known, a restored
 	// member returns the generation of its snapshot as predecessor. Either may be nil. Members reject each other
 	// if their generations differ, or if one's is the other's predecessor.
 	Generation func() (own, predecessor *uint64)
-	// StartedEmpty, if set, reports whether this member's generation began without data. It then removed no member of
+	// StartedEmpty reports whether this member's generation began without data. It then removed no member of
 	// another generation, whatever the IDs.
 	StartedEmpty func() bool
-	// Witness may be nil.
+	// Witness compares the running hashes.
 	Witness Witness
-	// Admit, if set, is called with the URLs of member id before streams to or from that member open, and then every
+	// Admit is called with the URLs of member id before streams to or from that member open, and then every
 	// identifyEvery. An error disconnects the member. It is not called for a member that reports that its generation has
 	// not begun. It may block until ctx ends, and is called concurrently.
 	Admit func(ctx context.Context, id uint64, peerURLs []string) error
-	// OnOtherGeneration, if set, is called with the advertised URLs of each caller that belongs to another cluster or
+	// OnOtherGeneration is called with the advertised URLs of each caller that belongs to another cluster or
 	// generation. It must not block.
 	OnOtherGeneration func(peerURLs []string)
-	// OnHello, if set, is called with the ID and advertised URLs of each member whose message
+	// OnHello is called with the ID and advertised URLs of each member whose message
 	// stream is accepted. It must not block.
 	OnHello func(id uint64, peerURLs []string)
-	// Hints, if set, returns the hints to send to each member about once a second. OnHints is called with those that a
+	// Hints returns the hints to send to each member about once a second. OnHints is called with those that a
 	// member has sent to this one, for the first time before any of its messages arrive. Neither may block.
 	Hints   func() *peerv1.Hints
 	OnHints func(id uint64, hints *peerv1.Hints)
-	// OnRemoved, if set, is called when a peer reports that this member was removed. It must not
+	// OnRemoved is called when a peer reports that this member was removed. It must not
 	// block.
 	OnRemoved func()
 	// Logger logs reachability changes. Nil disables logging.
 	Logger *slog.Logger
-	// Metrics records the traffic. It may be nil.
+	// Metrics records the traffic.
 	Metrics *Metrics
 
 	// syncDir makes a directory's entries durable.
@@ -152,15 +152,6 @@ func (c Config) withDefaults() Config {
 	c.StallTimeout = cmp.Or(c.StallTimeout, c.Timing.Of(10*timing.T))
 	c.InstallTimeout = cmp.Or(c.InstallTimeout, 5*time.Minute)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	if c.Hints == nil {
-		c.Hints, c.OnHints = func() *peerv1.Hints { return nil }, func(uint64, *peerv1.Hints) {}
-	}
-	if c.Admit == nil {
-		c.Admit = func(context.Context, uint64, []string) error { return nil }
-	}
-	if c.Metrics == nil {
-		c.Metrics = NewMetrics()
-	}
 	if c.syncDir == nil {
 		c.syncDir = vfs.OS{}.SyncDir
 	}
@@ -170,9 +161,7 @@ func (c Config) withDefaults() Config {
 // hello returns the handshake that opens a stream to member to.
 func (c *Config) hello(to uint64) *peerv1.Hello {
 	h := &peerv1.Hello{Version: Version, ClusterId: c.ClusterID, From: c.ID, To: to, PeerUrls: c.PeerURLs}
-	if c.Generation != nil {
-		h.Lineage, h.Predecessor = c.Generation()
-	}
+	h.Lineage, h.Predecessor = c.Generation()
 	return h
 }
 
@@ -201,7 +190,7 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
 	// generation does not: a restore can give it an ID that this generation has removed.
 	own := c.hello(h.GetFrom())
-	unrelated := otherGeneration(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage() || c.StartedEmpty != nil && c.StartedEmpty())
+	unrelated := otherGeneration(own, h) && (h.Lineage == nil || h.GetLineage() > own.GetLineage() || c.StartedEmpty())
 	if err := c.checkMember(h.GetFrom()); err != nil && !unrelated {
 		return err
 	}
@@ -214,7 +203,7 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 
 // checkMember returns PermissionDenied for a removed member.
 func (c *Config) checkMember(id uint64) error {
-	if c.Removed != nil && c.Removed(id) {
+	if c.Removed(id) {
 		return status.Errorf(codes.PermissionDenied, "member %x was removed from cluster %016x", id, c.ClusterID)
 	}
 	return nil

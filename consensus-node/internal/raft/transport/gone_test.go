@@ -21,7 +21,7 @@ func TestAMemberIsGoneWhenItsAddressesRefuse(t *testing.T) {
 	there := &fakeNode{}
 	url, stop := serve(t, Config{ID: 2, ClusterID: 7, Dir: t.TempDir()}, there, "127.0.0.1:0")
 	node := &fakeNode{}
-	tr := New(Config{ID: 1, ClusterID: 7, Reporter: node})
+	tr := newTransport(Config{ID: 1, ClusterID: 7, Reporter: node})
 	t.Cleanup(tr.Close)
 	require.NoError(t, tr.AddPeer(2, []string{url}))
 	require.NoError(t, tr.AddPeer(3, []string{"http://" + silent.Addr().String()}))

@@ -45,9 +45,9 @@ func TestOverloadedMemberIsReached(t *testing.T) {
 			t.Parallel()
 			listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 			require.NoError(t, err)
-			p := &pair{to: &fakeNode{}, out: New(Config{ID: 1, ClusterID: cluster, Reporter: &fakeNode{}})}
+			p := &pair{to: &fakeNode{}, out: newTransport(Config{ID: 1, ClusterID: cluster, Reporter: &fakeNode{}})}
 			server := grpc.NewServer(grpc.WaitForHandlers(true), option)
-			peerv1.RegisterPeerServer(server, NewServer(Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, p.to))
+			peerv1.RegisterPeerServer(server, newServer(Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, p.to))
 			var serving sync.WaitGroup
 			serving.Go(func() { _ = server.Serve(listener) })
 			defer serving.Wait()

@@ -33,7 +33,7 @@ func (t *Transport) RunningHash(ctx context.Context, id uint64, urls []string) (
 func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
 	who, err := p.ask(ctx, client, to)
 	if err != nil {
-		p.forget()
+		p.cfg.Witness.Forget(p.id)
 		return err
 	}
 	p.mu.Lock()
@@ -83,29 +83,17 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient, to target)
 }
 
 func (p *peer) question() *peerv1.IdentifyRequest {
-	request := &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id), Hints: p.cfg.Hints()}
-	if p.cfg.Witness != nil {
-		request.Indexes = p.cfg.Witness.Ask(p.id)
-	}
-	return request
+	return &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id), Hints: p.cfg.Hints(), Indexes: p.cfg.Witness.Ask(p.id)}
 }
 
 // check returns the error of the Witness or of Config.Admit for the member that has answered at an address.
 func (p *peer) check(ctx context.Context, who *peerv1.IdentifyResponse, to target) error {
 	history := who.GetHistory() // nil for an earlier release
-	if p.cfg.Witness != nil {
-		if err := p.cfg.Witness.Check(p.id, history); err != nil {
-			return err
-		}
+	if err := p.cfg.Witness.Check(p.id, history); err != nil {
+		return err
 	}
 	if history != nil && history.GetHead() == nil { // its generation has not begun
 		return nil
 	}
 	return p.cfg.Admit(ctx, p.id, []string{to.url})
-}
-
-func (p *peer) forget() {
-	if p.cfg.Witness != nil {
-		p.cfg.Witness.Forget(p.id)
-	}
 }

@@ -87,7 +87,7 @@ func TestSnapshotIsSentAgainAfterABreak(t *testing.T) {
 			url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: dir, StallTimeout: stall / 2}, n, "127.0.0.1:0")
 			data := noise(8 << 20)
 			w := newWire(t, url, int64(len(data)/2), freeze)
-			out := New(Config{ID: 1, ClusterID: cluster, StallTimeout: stall})
+			out := newTransport(Config{ID: 1, ClusterID: cluster, StallTimeout: stall})
 			defer out.Close()
 			require.NoError(t, out.AddPeer(2, []string{url}))
 			peer, err := out.peer(2)
@@ -132,7 +132,7 @@ func TestAMemberVanishesWhileItInstalls(t *testing.T) {
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, n, "127.0.0.1:0")
 	t.Cleanup(func() { close(n.end) })
 	w := newWire(t, url, 1<<30, true)
-	out := New(Config{ID: 1, ClusterID: cluster, StallTimeout: stall})
+	out := newTransport(Config{ID: 1, ClusterID: cluster, StallTimeout: stall})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{w.url}))
 	ended := make(chan error, 1)
@@ -159,7 +159,7 @@ func TestSenderLeavesMidway(t *testing.T) {
 	dir := t.TempDir()
 	n := &fakeNode{}
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: dir}, n, "127.0.0.1:0")
-	out := New(Config{ID: 1, ClusterID: cluster, SnapshotBytesPerSecond: 1 << 20})
+	out := newTransport(Config{ID: 1, ClusterID: cluster, SnapshotBytesPerSecond: 1 << 20})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -192,7 +192,7 @@ func TestALaterLeadersSnapshotComesFirst(t *testing.T) {
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, n, "127.0.0.1:0")
 	data := noise(8 << 20)
 	w := newWire(t, url, int64(len(data)/2), true) // stands still midway: the receiver would wait for 20 s
-	old := New(Config{ID: 1, ClusterID: cluster})
+	old := newTransport(Config{ID: 1, ClusterID: cluster})
 	defer old.Close()
 	require.NoError(t, old.AddPeer(2, []string{w.url}))
 	ended := make(chan error, 1)
@@ -201,7 +201,7 @@ func TestALaterLeadersSnapshotComesFirst(t *testing.T) {
 	}()
 	eventually(t, "it stands still", func() bool { return w.left.Load() < 0 })
 
-	next := New(Config{ID: 3, ClusterID: cluster})
+	next := newTransport(Config{ID: 3, ClusterID: cluster})
 	defer next.Close()
 	require.NoError(t, next.AddPeer(2, []string{url}))
 	m := snapMessage()
@@ -247,7 +247,7 @@ func TestASnapshotWithoutDiskSpaceIsRefused(t *testing.T) {
 	}
 	dir := t.TempDir()
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Dir: dir, ClaimCopy: claim}, &fakeNode{}, "127.0.0.1:0")
-	out := New(Config{ID: 1, ClusterID: cluster})
+	out := newTransport(Config{ID: 1, ClusterID: cluster})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
 	err := out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(capacity + 1), size: capacity + 1}, calm)

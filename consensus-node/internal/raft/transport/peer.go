@@ -87,7 +87,7 @@ func (p *peer) send(m *raftpb.Message) bool {
 // run keeps the member connected until ctx ends.
 func (p *peer) run(ctx context.Context) {
 	defer close(p.ended)
-	defer p.forget()
+	defer p.cfg.Witness.Forget(p.id)
 	for retries := 0; ctx.Err() == nil; retries++ {
 		session, cancel := context.WithCancel(ctx)
 		p.mu.Lock()
@@ -172,7 +172,7 @@ func (p *peer) noteRefused(refused bool) {
 		p.refusals = 0
 		return
 	}
-	if p.refusals++; p.refusals >= len(p.addresses()) && p.cfg.Reporter != nil {
+	if p.refusals++; p.refusals >= len(p.addresses()) {
 		p.cfg.Reporter.ReportGone(p.id)
 	}
 }
@@ -236,7 +236,7 @@ func (p *peer) note(err error, lasted time.Duration) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		reason = err.Error()
 	}
-	if s, ok := status.FromError(err); ok && s.Code() == codes.PermissionDenied && p.cfg.OnRemoved != nil {
+	if status.Code(err) == codes.PermissionDenied {
 		p.cfg.OnRemoved()
 	}
 	if lasted >= backoffMost || p.warnings == nil {

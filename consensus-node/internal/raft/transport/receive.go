@@ -54,13 +54,12 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 		return err
 	}
 	defer release()
-	if s.cfg.ClaimCopy != nil { // after reception.claim, so that a superseded snapshot has released its disk space
-		giveBack, err := s.cfg.ClaimCopy(int64(min(first.GetSize(), math.MaxInt64/2)))
-		if err != nil {
-			return status.Error(codes.ResourceExhausted, err.Error())
-		}
-		defer giveBack()
+	// This follows reception.claim, so that a superseded snapshot has released its disk space.
+	giveBack, err := s.cfg.ClaimCopy(int64(min(first.GetSize(), math.MaxInt64/2)))
+	if err != nil {
+		return status.Error(codes.ResourceExhausted, err.Error())
 	}
+	defer giveBack()
 	began := time.Now()
 	path, err := s.receive(ctx, m.GetSnapshot().GetMetadata().GetIndex(), first, chunks)
 	if err != nil {

@@ -61,7 +61,7 @@ func sending(t *testing.T, url string) (*Transport, *fakeNode, *lines) {
 	t.Helper()
 	log := &lines{}
 	from := &fakeNode{}
-	out := New(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
+	out := newTransport(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	t.Cleanup(out.Close)
 	require.NoError(t, out.AddPeer(2, []string{url}))
 	return out, from, log

@@ -36,10 +36,8 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 			p.counts.sentFailures.Inc()
 		}
 	}()
-	if t.cfg.Unverified != nil {
-		if err := t.cfg.Unverified(); err != nil {
-			return err
-		}
+	if err := t.cfg.Unverified(); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

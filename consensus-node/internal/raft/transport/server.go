@@ -54,15 +54,13 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	if hello == nil {
 		return response, nil
 	}
-	if s.cfg.Witness != nil {
-		response.History = s.cfg.Witness.Answer(request.GetIndexes())
-	}
+	response.History = s.cfg.Witness.Answer(request.GetIndexes())
 	if s.cfg.checkHello(hello) == nil {
 		s.recent.Store(hello.GetFrom(), true)
 		s.cfg.OnHints(hello.GetFrom(), request.GetHints())
 		response.Hints, response.WallMs = s.cfg.Hints(), host.Now().UnixMilli()
 	}
-	if s.cfg.OnOtherGeneration != nil && (hello.GetClusterId() != s.cfg.ClusterID || otherGeneration(hello, s.cfg.hello(0))) {
+	if hello.GetClusterId() != s.cfg.ClusterID || otherGeneration(hello, s.cfg.hello(0)) {
 		s.cfg.OnOtherGeneration(hello.GetPeerUrls())
 	}
 	return response, nil
@@ -94,9 +92,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 	if err := stream.SendHeader(metadata.Pairs(acceptedKey, "1", batchEncodingKey, encodingZstd)); err != nil {
 		return err
 	}
-	if s.cfg.OnHello != nil {
-		s.cfg.OnHello(hello.GetFrom(), hello.GetPeerUrls())
-	}
+	s.cfg.OnHello(hello.GetFrom(), hello.GetPeerUrls())
 	evicted := s.evictions.of(hello.GetFrom())
 	// Check again: a removal before the call to evictions.of does not close evicted.
 	if err := s.cfg.checkMember(hello.GetFrom()); err != nil {

@@ -94,7 +94,7 @@ func TestSnapshotThatDoesNotArriveWholeLeavesNothing(t *testing.T) {
 			dir := t.TempDir()
 			n := &fakeNode{}
 			url, stop := serve(t, Config{ID: 2, ClusterID: cluster, Dir: dir}, n, "127.0.0.1:0")
-			out := New(Config{ID: 1, ClusterID: cluster})
+			out := newTransport(Config{ID: 1, ClusterID: cluster})
 			defer out.Close()
 			require.NoError(t, out.AddPeer(2, []string{url}))
 			require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), tc.snap, calm), tc.says)
@@ -112,7 +112,7 @@ func TestASnapshotWithoutADurableNameIsRemoved(t *testing.T) {
 	dir, n := t.TempDir(), &fakeNode{}
 	failing := func(string) error { return errors.New("the disk is broken") }
 	url, stop := serve(t, Config{ID: 2, ClusterID: cluster, Dir: dir, syncDir: failing}, n, "127.0.0.1:0")
-	out := New(Config{ID: 1, ClusterID: cluster})
+	out := newTransport(Config{ID: 1, ClusterID: cluster})
 	defer out.Close()
 	require.NoError(t, out.AddPeer(2, []string{url}))
 	require.ErrorContains(t, out.SendSnapshot(t.Context(), snapMessage(), &bytesSnapshot{data: noise(10), size: 10}, calm), "the disk is broken")

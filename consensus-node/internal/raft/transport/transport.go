@@ -88,12 +88,8 @@ func (t *Transport) Send(msgs []*raftpb.Message) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, m := range msgs {
-		p := t.peers[m.GetTo()]
-		if p != nil && p.send(m) {
-			continue
-		}
-		if n := t.cfg.Reporter; n != nil {
-			n.ReportUnreachable(m.GetTo())
+		if p := t.peers[m.GetTo()]; p == nil || !p.send(m) {
+			t.cfg.Reporter.ReportUnreachable(m.GetTo())
 		}
 	}
 }

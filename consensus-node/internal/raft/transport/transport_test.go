@@ -118,7 +118,7 @@ func serve(t *testing.T, cfg Config, n Node, addr string) (string, func()) {
 	lis, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", addr)
 	require.NoError(t, err)
 	s := grpc.NewServer(grpc.WaitForHandlers(true), grpc.MaxRecvMsgSize(ServerMessageBytes(2<<20)))
-	peerv1.RegisterPeerServer(s, NewServer(cfg, n))
+	peerv1.RegisterPeerServer(s, newServer(cfg, n))
 	done := make(chan struct{})
 	go func() { defer close(done); _ = s.Serve(lis) }()
 	var once sync.Once
@@ -153,7 +153,7 @@ func newPair(t *testing.T, cfg Config, to *fakeNode) *pair {
 	p := &pair{from: &fakeNode{}, to: to}
 	p.url, p.stop = serve(t, Config{ID: 2, ClusterID: cluster, Dir: t.TempDir()}, to, ownHost()+":0")
 	cfg.ID, cfg.ClusterID, cfg.Reporter = 1, cluster, p.from
-	p.out = New(cfg)
+	p.out = newTransport(cfg)
 	t.Cleanup(p.out.Close)
 	require.NoError(t, p.out.AddPeer(2, []string{p.url}))
 	return p
@@ -337,7 +337,7 @@ func TestWrongMemberOrClusterIsNotTalkedTo(t *testing.T) {
 		url, _ := serve(t, cfg, n, "127.0.0.1:0")
 		log := &lines{}
 		from := &fakeNode{}
-		out := New(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
+		out := newTransport(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
 		require.NoError(t, out.AddPeer(2, []string{url}))
 		eventually(t, says, func() bool { return strings.Contains(log.String(), says) })
 		time.Sleep(200 * time.Millisecond) // several attempts, one line
@@ -432,7 +432,7 @@ func TestTheHelloIsAcknowledged(t *testing.T) {
 func TestRemovedMemberLearnsIt(t *testing.T) {
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster, Removed: func(uint64) bool { return true }}, &fakeNode{}, "127.0.0.1:0")
 	notified := make(chan struct{}, 16)
-	out := New(Config{ID: 1, ClusterID: cluster, OnRemoved: func() {
+	out := newTransport(Config{ID: 1, ClusterID: cluster, OnRemoved: func() {
 		select {
 		case notified <- struct{}{}:
 		default:
@@ -448,7 +448,7 @@ func TestRemovedMemberLearnsIt(t *testing.T) {
 }
 
 func TestMalformedURLs(t *testing.T) {
-	out := New(Config{ID: 1, ClusterID: cluster})
+	out := newTransport(Config{ID: 1, ClusterID: cluster})
 	defer out.Close()
 	for _, urls := range [][]string{nil, {"127.0.0.1:2380"}, {"ftp://a:1"}, {"http://a"}, {"http://a:1", "://"}} {
 		require.Error(t, out.AddPeer(2, urls), "%v", urls)

@@ -1,0 +1,48 @@
+package transport
+
+import (
+	"context"
+
+	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+)
+
+func newTransport(cfg Config) *Transport { return New(withFakes(cfg)) }
+
+func newServer(cfg Config, n Node) *Server { return NewServer(withFakes(cfg), n) }
+
+// withFakes completes a test's Config with dependencies that allow everything and report nothing.
+func withFakes(c Config) Config {
+	c.Metrics, c.Witness = NewMetrics(), noWitness{}
+	c.Confidential = func() bool { return false }
+	c.StartedEmpty = func() bool { return false }
+	c.Unverified = func() error { return nil }
+	c.Admit = func(context.Context, uint64, []string) error { return nil }
+	c.Hints = func() *peerv1.Hints { return nil }
+	c.OnHints = func(uint64, *peerv1.Hints) {}
+	c.OnOtherGeneration = func([]string) {}
+	c.Generation = func() (own, predecessor *uint64) { return nil, nil }
+	if c.Reporter == nil {
+		c.Reporter = &fakeNode{}
+	}
+	if c.ClaimCopy == nil {
+		c.ClaimCopy = func(int64) (func(), error) { return func() {}, nil }
+	}
+	if c.Removed == nil {
+		c.Removed = func(uint64) bool { return false }
+	}
+	if c.OnHello == nil {
+		c.OnHello = func(uint64, []string) {}
+	}
+	if c.OnRemoved == nil {
+		c.OnRemoved = func() {}
+	}
+	return c
+}
+
+// noWitness has no running hash, like a member of an earlier release.
+type noWitness struct{}
+
+func (noWitness) Ask(uint64) []uint64                 { return nil }
+func (noWitness) Answer([]uint64) *peerv1.History     { return nil }
+func (noWitness) Check(uint64, *peerv1.History) error { return nil }
+func (noWitness) Forget(uint64)                       {}
