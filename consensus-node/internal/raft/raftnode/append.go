@@ -17,6 +17,10 @@ import (
 // send without a response.
 const groupBytesMax = 8 << 20
 
+// confirmAfter is how long the log must be idle before Log.Confirm is called, which makes corruption of
+// the last synced write detectable. That call does not sync.
+const confirmAfter = 50 * time.Millisecond
+
 // appendWork is a MsgStorageAppend, or a log truncation that the in-memory log has already made.
 type appendWork struct {
 	msg      *raftpb.Message
@@ -47,7 +51,7 @@ func startAppender(n *Node) *appender {
 // run writes the log until the node stops. All queued work is written as one group with at
 // most one sync.
 func (a *appender) run() error {
-	quiet := time.NewTimer(a.n.cfg.ConfirmAfter) // armed at startup too, so that Log.Confirm covers the existing log
+	quiet := time.NewTimer(confirmAfter) // armed at startup too, so that Log.Confirm covers the existing log
 	defer quiet.Stop()
 	for {
 		select {
@@ -58,7 +62,7 @@ func (a *appender) run() error {
 			if err := a.round(w); err != nil {
 				return err
 			}
-			quiet.Reset(a.n.cfg.ConfirmAfter)
+			quiet.Reset(confirmAfter)
 		case <-quiet.C:
 			if err := a.n.cfg.Log.Confirm(); err != nil {
 				return err

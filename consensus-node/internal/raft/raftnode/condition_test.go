@@ -152,7 +152,7 @@ func TestASingleMemberRestrictsWritesAtOnce(t *testing.T) {
 
 		m := c.leader()
 		require.NoError(t, m.crash())
-		c.tune = func(cfg *Config) { cfg.Ticks = make(chan time.Time) }
+		c.tune = func(cfg *Config) { cfg.Tick = 1000 * time.Hour }
 		m.start(nil)
 		m.node.SetCondition(lowCondition())
 		require.True(t, c.leader().node.WritesRestricted(), "before the first tick")

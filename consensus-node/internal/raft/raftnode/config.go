@@ -38,8 +38,6 @@ type Config struct {
 	// a leader that starts an election (default 10).
 	Tick          time.Duration
 	ElectionTicks int
-	// Ticks, if set, replaces the clock: each value received is one tick.
-	Ticks <-chan time.Time
 	// Now reads a clock that keeps running during system suspend. The default is CLOCK_BOOTTIME.
 	Now func() time.Duration
 
@@ -74,9 +72,6 @@ type Config struct {
 	// OffersSaveTime reports whether a leader should let these followers commit early; see DESIGN.md. It is called
 	// for each sync and must be fast. Nil means false.
 	OffersSaveTime func(followers []uint64) bool
-	// ConfirmAfter is how long the log must be idle before Log.Confirm is called, which makes corruption of
-	// the last synced write detectable (default 50 ms). That call does not sync.
-	ConfirmAfter time.Duration
 
 	// AvoidDegraded makes the voters compare their latencies, and keeps one that is much slower than the
 	// others from leading.
@@ -119,7 +114,6 @@ func (c Config) withDefaults() Config {
 		c.LogBytesKept, c.LogBytesMax = min(c.LogBytesKept, c.LogDiskBytes/2), min(c.LogBytesMax, c.LogDiskBytes)
 	}
 	c.UncommittedBytesMax = cmp.Or(c.UncommittedBytesMax, 64<<20)
-	c.ConfirmAfter = cmp.Or(c.ConfirmAfter, 50*time.Millisecond)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Now == nil {
 		c.Now = clock.Boottime{}.Now
@@ -144,7 +138,7 @@ func (c *Config) check() error {
 		return fmt.Errorf("member id %x is reserved", c.ID)
 	case c.ElectionTicks < 2:
 		return fmt.Errorf("election timeout is %d ticks: must be at least 2", c.ElectionTicks)
-	case c.Tick < 0 || c.ConfirmAfter < 0 || c.CommitDelay < 0:
+	case c.Tick < 0 || c.CommitDelay < 0:
 		return errors.New("intervals must not be negative")
 	case c.Log == nil:
 		return errors.New("a log is required")

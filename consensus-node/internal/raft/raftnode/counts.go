@@ -37,7 +37,7 @@ func (n *Node) countRead(err error) error {
 
 // countHeartbeat counts late heartbeats. It is called when heartbeats are sent.
 func (l *loop) countHeartbeat() {
-	if l.n.cfg.Ticks != nil || l.n.stepper != nil {
+	if l.n.stepper != nil {
 		return // ticks are not driven by real time
 	}
 	if l.state != raft.StateLeader {

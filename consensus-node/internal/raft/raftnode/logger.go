@@ -19,7 +19,6 @@ type raftPanic struct{ text string }
 // so each format is limited to linesPerSecond and the suppressed lines are counted.
 type raftLogger struct {
 	out *slog.Logger
-	now func() time.Time
 
 	mu     sync.Mutex
 	second time.Time
@@ -31,7 +30,7 @@ const linesPerSecond = 8
 var _ raft.Logger = (*raftLogger)(nil)
 
 func newRaftLogger(out *slog.Logger) *raftLogger {
-	return &raftLogger{out: out.With("part", "raft"), now: time.Now, lines: map[string]int{}}
+	return &raftLogger{out: out.With("part", "raft"), lines: map[string]int{}}
 }
 
 func (l *raftLogger) log(level slog.Level, format string, args ...any) {
@@ -44,7 +43,7 @@ func (l *raftLogger) log(level slog.Level, format string, args ...any) {
 func (l *raftLogger) admit(format string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if now := l.now(); now.Sub(l.second) >= time.Second {
+	if now := time.Now(); now.Sub(l.second) >= time.Second {
 		l.second = now
 		left := 0
 		for _, n := range l.lines {

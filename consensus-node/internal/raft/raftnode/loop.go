@@ -123,8 +123,8 @@ func (l *loop) bootstrap() error {
 // pending inputs, and dispatches Raft's output.
 func (l *loop) run() (err error) {
 	defer recoverRaft(&err)
-	ticks, stop := l.ticks()
-	defer stop()
+	ticker := clock.Boottime{}.NewTicker(l.n.cfg.Tick)
+	defer ticker.Stop()
 	defer l.refuseBatch(ErrStopped)
 	delay := time.NewTimer(time.Hour)
 	defer delay.Stop()
@@ -162,7 +162,7 @@ func (l *loop) run() (err error) {
 			l.delayedCommits.delayEnded()
 		case <-l.outliers.timer.C:
 			l.outliers.round()
-		case <-ticks:
+		case <-ticker.C():
 			l.tick()
 		}
 		l.drain()
@@ -431,12 +431,4 @@ func (l *loop) setMembers(cs *raftpb.ConfState) {
 		}
 	}
 	l.n.status.learner.Store(slices.Contains(cs.GetLearners(), l.n.cfg.ID))
-}
-
-func (l *loop) ticks() (<-chan time.Time, func()) {
-	if l.n.cfg.Ticks != nil {
-		return l.n.cfg.Ticks, func() {}
-	}
-	t := clock.Boottime{}.NewTicker(l.n.cfg.Tick)
-	return t.C(), t.Stop
 }

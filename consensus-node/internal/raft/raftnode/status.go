@@ -30,9 +30,9 @@ type Status struct {
 
 // Peer is a leader's view of one member.
 type Peer struct {
-	// Match is the highest index known to be in the member's log, Next the next to send.
-	Match, Next uint64
-	State       tracker.StateType
+	// Match is the highest index known to be in the member's log.
+	Match uint64
+	State tracker.StateType
 	// Active is set if the member responded within the last election timeout.
 	Active, Learner bool
 }
@@ -89,7 +89,7 @@ func (l *loop) peers() map[uint64]Peer {
 	peers := map[uint64]Peer{}
 	l.raw.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
 		peers[id] = Peer{
-			Match: p.Match, Next: p.Next, State: p.State,
+			Match: p.Match, State: p.State,
 			Active: p.RecentActive, Learner: typ == raft.ProgressTypeLearner,
 		}
 	})

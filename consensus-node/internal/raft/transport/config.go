@@ -30,6 +30,8 @@ const (
 	messageOverhead = 64
 
 	chunkBytes = 512 << 10
+	// installTimeout is how long a sender waits, after the last byte of a snapshot, for it to be installed.
+	installTimeout = 5 * time.Minute
 )
 
 // ServerMessageBytes returns the message size that the gRPC server must accept for entries of up to
@@ -104,9 +106,6 @@ type Config struct {
 	Unverified func() error
 	// StallTimeout aborts a stream that has data to send but makes no progress. The default is 10 timing.T.
 	StallTimeout time.Duration
-	// InstallTimeout is how long a sender waits, after the last byte of a snapshot, for it to be
-	// installed. The default is 5m.
-	InstallTimeout time.Duration
 	// Removed reports whether a member was permanently removed. Such a member is rejected
 	// with PermissionDenied.
 	Removed func(id uint64) bool
@@ -150,7 +149,6 @@ func (c Config) withDefaults() Config {
 		c.SnapshotBytesPerSecond = max(c.SnapshotBytesPerSecond, 1<<20)
 	}
 	c.StallTimeout = cmp.Or(c.StallTimeout, c.Timing.Of(10*timing.T))
-	c.InstallTimeout = cmp.Or(c.InstallTimeout, 5*time.Minute)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.syncDir == nil {
 		c.syncDir = vfs.OS{}.SyncDir

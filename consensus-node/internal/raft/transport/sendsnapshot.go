@@ -66,7 +66,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	defer stalled.Stop()
 	err = t.stream(ctx, stream, codec, m, img, urgent, stalled, p.counts.sentBytes)
 	if err == nil {
-		stalled.Reset(t.cfg.InstallTimeout)
+		stalled.Reset(installTimeout)
 		err = awaitInstall(stream)
 	}
 	if err != nil {

@@ -73,7 +73,7 @@ func (c *Config) dialer(to target, refused *atomic.Bool) grpc.DialOption {
 // dialBulk is dial for entries and snapshots. On a thin link a ping waits behind megabytes of them, so the
 // caller must find out over another connection whether the member is alive.
 func (c *Config) dialBulk(to target) (*grpc.ClientConn, error) {
-	return c.dial(to, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: c.InstallTimeout}))
+	return c.dial(to, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: installTimeout}))
 }
 
 // dial returns a client connection that connects on first use.
