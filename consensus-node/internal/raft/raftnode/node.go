@@ -113,7 +113,6 @@ func (n *Node) Run(ctx context.Context, transport Transport, applier Applier) er
 	storage.Go(func() { n.guard(CauseLog, startAppender(n).run) })
 	storage.Go(func() { n.guard(CauseApply, n.applyLoop.run) })
 	n.guard(CauseRaft, n.loop.run)
-	n.reads.stop()
 	close(n.done)
 	n.status.stop()
 	if fatal := n.fatal(); fatal != nil && !errors.As(fatal, new(*RolledBackError)) { // its disk works, and the process may go on

@@ -30,10 +30,9 @@ type readRound struct {
 
 // readQueue holds the next read index request, which new readers can still join because it has not been sent.
 type readQueue struct {
-	mu      sync.Mutex
-	next    *readRound
-	stopped bool
-	wake    chan struct{} // signaled when next becomes urgent
+	mu   sync.Mutex
+	next *readRound
+	wake chan struct{} // signaled when next becomes urgent
 }
 
 // ReadIndex returns a committed index that covers every write that any member has applied before the call.
@@ -44,9 +43,6 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 }
 
 func (n *Node) awaitRead(ctx context.Context, r *readRound) (uint64, error) {
-	if r == nil {
-		return 0, ErrStopped
-	}
 	defer r.readers.Add(-1)
 	select {
 	case <-r.done:
@@ -61,9 +57,6 @@ func (n *Node) awaitRead(ctx context.Context, r *readRound) (uint64, error) {
 func (q *readQueue) join(urgent bool) *readRound {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.stopped {
-		return nil
-	}
 	if q.next == nil {
 		q.next = &readRound{done: make(chan struct{})}
 	}
@@ -92,12 +85,6 @@ func (q *readQueue) take(heartbeat bool) *readRound {
 	}
 	q.next = nil
 	return r
-}
-
-func (q *readQueue) stop() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.stopped = true
 }
 
 const (

@@ -337,7 +337,6 @@ func (w *Sending) Done(err error) error {
 func (s *Stepper) Close() {
 	s.n.cancel(context.Canceled)
 	s.n.loop.refuseBatch(ErrStopped)
-	s.n.reads.stop()
 	close(s.n.done)
 	s.n.status.stop()
 }
