@@ -334,11 +334,13 @@ func (l *loop) noteReady(rd *raft.Ready) {
 	if !raft.IsEmptySnap(rd.Snapshot) {
 		l.lastIndex = rd.Snapshot.GetMetadata().GetIndex()
 		l.setMembers(rd.Snapshot.GetMetadata().GetConfState())
+		if l.incoming != nil {
+			l.incoming.accepted = true
+		}
 	}
 	if k := len(rd.Entries); k > 0 {
 		l.lastIndex = rd.Entries[k-1].GetIndex()
 	}
-	l.acceptSnapshot(rd.Snapshot)
 	formerLeader := l.leader
 	if rd.SoftState != nil {
 		l.noteLead()

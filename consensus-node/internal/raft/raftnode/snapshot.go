@@ -104,13 +104,6 @@ func (l *loop) offerSnapshot() bool {
 	return true
 }
 
-// acceptSnapshot records that Raft accepted the offered snapshot.
-func (l *loop) acceptSnapshot(snap *raftpb.Snapshot) {
-	if s := l.incoming; s != nil && !raft.IsEmptySnap(snap) {
-		s.accepted = true
-	}
-}
-
 // settleSnapshot rejects an offered snapshot that Raft did not accept.
 func (l *loop) settleSnapshot() {
 	if s := l.incoming; s != nil && s.offered && !s.accepted && !l.raw.HasReady() {

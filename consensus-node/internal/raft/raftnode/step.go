@@ -42,10 +42,10 @@ func NewStepper(n *Node, transport Transport, applier Applier, queue int) (*Step
 
 // input runs one loop iteration with f as its input.
 func (s *Stepper) input(f func()) error {
-	if s.fatal == nil {
-		s.fatal = fatal(CauseRaft, s.round(f))
+	if s.fatal != nil {
+		return s.fatal
 	}
-	return s.fatal
+	return s.ended(CauseRaft, s.round(f))
 }
 
 func (s *Stepper) round(f func()) (err error) {
@@ -69,17 +69,10 @@ func (s *Stepper) do(f func()) error {
 // ended records err and returns the node's fatal error. A loop failure takes precedence, because it
 // causes the others.
 func (s *Stepper) ended(cause Cause, err error) error {
-	if s.fatal == nil {
-		s.fatal = fatal(cause, err)
+	if s.fatal == nil && err != nil {
+		s.fatal = &FatalError{Cause: cause, Err: err}
 	}
 	return s.fatal
-}
-
-func fatal(cause Cause, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &FatalError{Cause: cause, Err: err}
 }
 
 // Busy reports whether a work queue is full. The loop then accepts no messages or proposals.
