@@ -16,15 +16,16 @@ type FounderCheck struct {
 	client Client
 	check  func(context.Context, *consensusv1.Topology) error
 	ended  atomic.Bool
-	// refusal is the first error of check, and refused is closed once that is set.
-	refusal atomic.Pointer[error]
-	refused chan struct{}
+	// refused ends with the first error of check as its cause.
+	refused context.Context
+	refuse  context.CancelCauseFunc
 }
 
 // NewFounderCheck returns a FounderCheck that passes each peer's topology to check, which returns an
 // error if this member must not run. With a nil check, it admits all peers.
 func NewFounderCheck(client Client, check func(context.Context, *consensusv1.Topology) error) *FounderCheck {
-	f := &FounderCheck{client: client, check: check, refused: make(chan struct{})}
+	f := &FounderCheck{client: client, check: check}
+	f.refused, f.refuse = context.WithCancelCause(context.Background())
 	f.ended.Store(check == nil)
 	return f
 }
@@ -42,8 +43,8 @@ func (f *FounderCheck) Admit(ctx context.Context, id uint64, peerURLs []string) 
 		if topology.GetMemberId() != id || topology.GetClusterId() != f.client.Hello.GetClusterId() {
 			continue
 		}
-		if err := f.check(ctx, topology); err != nil && !f.ended.Load() && f.refusal.CompareAndSwap(nil, &err) {
-			close(f.refused)
+		if err := f.check(ctx, topology); err != nil && !f.ended.Load() {
+			f.refuse(err)
 		}
 		return f.err()
 	}
@@ -53,15 +54,10 @@ func (f *FounderCheck) Admit(ctx context.Context, id uint64, peerURLs []string) 
 // Run returns an error once a peer has shown that this member must not run, or nil when ctx ends.
 func (f *FounderCheck) Run(ctx context.Context) error {
 	select {
-	case <-f.refused:
+	case <-f.refused.Done():
 	case <-ctx.Done():
 	}
 	return f.err()
 }
 
-func (f *FounderCheck) err() error {
-	if err := f.refusal.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (f *FounderCheck) err() error { return context.Cause(f.refused) }

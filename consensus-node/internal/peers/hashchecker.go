@@ -54,6 +54,7 @@ var _ transport.Witness = (*HashChecker)(nil)
 func NewHashChecker(c *HashChecker) *HashChecker {
 	c.wake, c.results, c.common = make(chan struct{}, 1), map[uint64]runninghash.Comparison{}, map[uint64]uint64{}
 	c.compared, c.tried = make(chan struct{}), map[uint64]bool{}
+	c.dispute.Store(new(error))
 	return c
 }
 
@@ -145,12 +146,7 @@ var ErrNoMajority = errors.New("neither side has a majority")
 
 // Dispute returns an error while a voter differs from this member and neither side has a majority, and
 // once the member is outvoted.
-func (c *HashChecker) Dispute() error {
-	if err := c.dispute.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (c *HashChecker) Dispute() error { return *c.dispute.Load() }
 
 // Differing returns how many members were last found to differ from this one.
 func (c *HashChecker) Differing() (members int) {

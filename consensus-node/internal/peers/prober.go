@@ -66,6 +66,7 @@ type occupant struct {
 
 // NewProber completes p, and returns it. configured are the URLs to watch besides those of the member list.
 func NewProber(p *Prober, configured []string) *Prober {
+	p.findings.Store(&Findings{})
 	p.table = map[string]*occupant{}
 	p.called, p.claims = make(chan struct{}, 1), make(chan *peerv1.Claim, 1)
 	for _, url := range configured {
@@ -75,12 +76,7 @@ func NewProber(p *Prober, configured []string) *Prober {
 }
 
 // Findings returns what the last queries have shown.
-func (p *Prober) Findings() Findings {
-	if f := p.findings.Load(); f != nil {
-		return *f
-	}
-	return Findings{}
-}
+func (p *Prober) Findings() Findings { return *p.findings.Load() }
 
 // Called records the URLs of a caller of another cluster or generation.
 func (p *Prober) Called(urls []string) {
