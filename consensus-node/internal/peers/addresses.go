@@ -103,6 +103,14 @@ func PeerURLs(members []member.Member, except uint64) (urls []string) {
 	return urls
 }
 
+// FindByID returns the member with the ID, or the zero Member.
+func FindByID(members []member.Member, id uint64) member.Member {
+	if i := slices.IndexFunc(members, func(m member.Member) bool { return m.ID == id }); i >= 0 {
+		return members[i]
+	}
+	return member.Member{}
+}
+
 // appendMissing returns urls followed by those of more that it lacks. It does not modify urls.
 func appendMissing(urls, more []string) []string {
 	urls = slices.Clip(urls)

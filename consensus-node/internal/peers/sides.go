@@ -23,14 +23,6 @@ func sideOf(described *peerv1.InspectResponse, topology *consensusv1.Topology) s
 	return side{InspectResponse: described, members: MembersOf(topology), changes: topology.GetMembersVersion()}
 }
 
-// entry returns the listed member with an ID, and whether there is one.
-func (s side) entry(id uint64) (member.Member, bool) {
-	if i := slices.IndexFunc(s.members, func(m member.Member) bool { return m.ID == id }); i >= 0 {
-		return s.members[i], true
-	}
-	return member.Member{}, false
-}
-
 // hasRemovals reports whether a member was ever removed. A listed member counts as one change.
 func (s side) hasRemovals() bool { return s.changes > uint64(len(s.members)) }
 
@@ -46,9 +38,9 @@ const firstRevision = 1
 // claimed returns the ID that the process stray has in the list of cluster, if it is a member of that
 // cluster which has lost its data and begun a generation of its own. Otherwise it returns 0.
 func claimed(cluster, stray side) uint64 {
-	self, listed := stray.entry(stray.GetMemberId())
+	self := FindByID(stray.members, stray.GetMemberId())
 	// The comparison of sizes ensures that two clusters never stop each other.
-	if !listed || !mayGiveWay(stray, cluster.InspectResponse) || len(stray.members) >= len(cluster.members) {
+	if self.ID == 0 || !mayGiveWay(stray, cluster.InspectResponse) || len(stray.members) >= len(cluster.members) {
 		return 0
 	}
 	sameCluster := cluster.GetClusterId() == stray.GetClusterId()
@@ -95,7 +87,7 @@ func beganAgain(empty, survivor side) bool {
 		return false
 	}
 	return !slices.ContainsFunc(empty.members, func(m member.Member) bool {
-		_, kept := survivor.entry(m.ID)
+		kept := FindByID(survivor.members, m.ID).ID != 0
 		return kept && (m.HasRun() || m.ID == empty.GetMemberId())
 	})
 }

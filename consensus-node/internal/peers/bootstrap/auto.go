@@ -218,7 +218,7 @@ func (e *entrant) ask(ctx context.Context, leader *automember.Report) (wait stri
 func (e *entrant) takeAdded(joined *datadir.Joined) error {
 	e.log.Info("joining the cluster as the member that an operator added",
 		"cluster_id", fmt.Sprintf("%x", joined.ClusterID), "member_id", fmt.Sprintf("%x", joined.Self))
-	self := findByID(joined.Members, joined.Self)
+	self := peers.FindByID(joined.Members, joined.Self)
 	e.result = Result{Joined: joined, PeerURLs: self.PeerURLs, Others: peers.PeerURLs(joined.Members, self.ID)}
 	return e.createJoined(joined, self.Learner)
 }

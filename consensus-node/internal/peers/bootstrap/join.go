@@ -50,8 +50,8 @@ func (d discovery) checkFirstStart(ctx context.Context) error {
 // acknowledgements, so it must not vote under the same ID. A member has run once its client URLs are
 // recorded. A removed member, which a supervisor may restart before it is added again, is refused too.
 func (f *Flags) CheckFounder(ctx context.Context, id uint64, initial []member.Member, topology *consensusv1.Topology) error {
-	members, own := peers.MembersOf(topology), findByID(initial, id).PeerURLs
-	listed, known := findByURLs(ctx, members, own), findByID(members, id)
+	members, own := peers.MembersOf(topology), peers.FindByID(initial, id).PeerURLs
+	listed, known := findByURLs(ctx, members, own), peers.FindByID(members, id)
 	changed := topology.GetMembersVersion() > uint64(len(initial)) // each initial member counts as one change
 	switch {
 	case known.HasRun():
@@ -255,14 +255,6 @@ func findByURLs(ctx context.Context, members []member.Member, urls []string) *me
 		return nil
 	}
 	return &members[i]
-}
-
-// findByID returns the member with the ID, or the zero Member.
-func findByID(members []member.Member, id uint64) member.Member {
-	if i := slices.IndexFunc(members, func(m member.Member) bool { return m.ID == id }); i >= 0 {
-		return members[i]
-	}
-	return member.Member{}
 }
 
 func sameURLs(a, b []string) bool {

@@ -76,7 +76,7 @@ func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.To
 	for _, url := range slices.Sorted(maps.Keys(replies)) {
 		t := replies[url]
 		outside := len(s.members) == 1 && s.members[0].ID != t.GetMemberId()
-		ranThere := !d.Dir.HasRun() && findByID(peers.MembersOf(t), s.self.ID).HasRun() &&
+		ranThere := !d.Dir.HasRun() && peers.FindByID(peers.MembersOf(t), s.self.ID).HasRun() &&
 			restore.Replaces(d.Dir.DatabasePath(), t.GetView().GetLineage()) // a database that lags behind its log has not run either
 		if t.GetLeader() != 0 && (outside || ranThere) {
 			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
@@ -118,7 +118,7 @@ func (d discovery) listedURLs(ctx context.Context, self member.Member, others []
 func (d discovery) newestURLs(ctx context.Context, id uint64, listed, others []string) []string {
 	if replies := slices.Collect(maps.Values(d.client.Topologies(ctx, others))); len(replies) > 0 {
 		newest := slices.MaxFunc(replies, func(a, b *consensusv1.Topology) int { return cmp.Compare(a.GetMembersVersion(), b.GetMembersVersion()) })
-		if m := findByID(peers.MembersOf(newest), id); m.ID != 0 {
+		if m := peers.FindByID(peers.MembersOf(newest), id); m.ID != 0 {
 			return m.PeerURLs
 		}
 	}

@@ -26,7 +26,7 @@ func (d discovery) readStored() (s stored) {
 		s.members = append(s.members, m)
 		return err
 	})
-	s.self = findByID(s.members, d.Dir.MemberID())
+	s.self = peers.FindByID(s.members, d.Dir.MemberID())
 	if err != nil {
 		return s
 	}
