@@ -1,7 +1,7 @@
 package restore
 
 import (
-	"fmt"
+	"context"
 	"math"
 	"slices"
 
@@ -27,8 +27,8 @@ type conversion struct {
 	lost      []store.LostValue
 }
 
-// importOf returns the store.Import that converts the snapshot's rows.
-func (c *conversion) importOf(mapBytes int) store.Import {
+// importOf returns the store.Import that converts the snapshot's rows until ctx ends.
+func (c *conversion) importOf(ctx context.Context) store.Import {
 	var rows []store.Row
 	for _, m := range c.plan.Members {
 		key, value := member.Row(m)
@@ -39,10 +39,16 @@ func (c *conversion) importOf(mapBytes int) store.Import {
 		rows = append(rows, store.Row{Bucket: member.RemovedBucket, Key: key, Value: []byte(member.RemovedValue)})
 	}
 	return store.Import{
-		Row: c.row, End: func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.inherited) },
+		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
+			if err := ctx.Err(); err != nil {
+				return nil, false, err
+			}
+			return c.row(bucket, key, value)
+		},
+		End:   func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.inherited) },
 		Lost:  func(lost []store.LostValue) { c.lost = lost },
 		Index: c.start.Index, Term: c.start.Term, ConfState: c.confState(),
-		MapBytes: mapBytes, Verbatim: c.plan.verbatim,
+		MapBytes: c.plan.MapBytes, Verbatim: c.plan.verbatim,
 	}
 }
 
@@ -113,14 +119,4 @@ func (c *conversion) raised() []store.Row {
 		{Bucket: store.BucketKey, Key: mvcc.AppendBucketKey(nil, rev, false), Value: []byte{}},
 		store.ScheduledCompact(rev.Main),
 	}
-}
-
-// checkPlan returns an error if Self is not among the plan's members, which is a caller bug.
-func checkPlan(p Plan) error {
-	for _, m := range p.Members {
-		if m.ID == p.Self {
-			return nil
-		}
-	}
-	return fmt.Errorf("restore: member %x is not in the plan", p.Self)
 }

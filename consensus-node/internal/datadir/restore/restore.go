@@ -76,9 +76,6 @@ func CheckNotInterrupted(dir string) error {
 // Run executes the plan. Errors are a single line, of kind Config if the snapshot or directory is
 // unusable and of kind Storage if a write failed.
 func Run(ctx context.Context, p Plan) (Result, error) {
-	if err := checkPlan(p); err != nil {
-		return Result{}, err
-	}
 	if err := cmp.Or(checkDir(p.Dir), checkLogDir(p.LogDir)); err != nil {
 		return Result{}, err
 	}
@@ -220,15 +217,7 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 		return nil, damaged(p, err)
 	}
 	c := &conversion{plan: p, start: p.start(), inherited: slices.Concat(predecessor, ancestors, learners)}
-	im := c.importOf(p.MapBytes)
-	row := im.Row
-	im.Row = func(bucket string, key, value []byte) ([]byte, bool, error) {
-		if err := ctx.Err(); err != nil {
-			return nil, false, err
-		}
-		return row(bucket, key, value)
-	}
-	if err := source.Import(database, im); ctx.Err() != nil {
+	if err := source.Import(database, c.importOf(ctx)); ctx.Err() != nil {
 		return nil, ctx.Err()
 	} else if err != nil {
 		return nil, importError(p, err)
