@@ -337,7 +337,8 @@ func TestWrongMemberOrClusterIsNotTalkedTo(t *testing.T) {
 		url, _ := serve(t, cfg, n, "127.0.0.1:0")
 		log := &lines{}
 		from := &fakeNode{}
-		out := newTransport(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: slog.New(slog.NewTextHandler(log, nil))})
+		logger := slog.New(slog.NewTextHandler(log, nil))
+		out := newTransport(Config{ID: 1, ClusterID: cluster, Reporter: from, Logger: logger})
 		require.NoError(t, out.AddPeer(2, []string{url}))
 		eventually(t, says, func() bool { return strings.Contains(log.String(), says) })
 		time.Sleep(200 * time.Millisecond) // several attempts, one line
