@@ -1,17 +1,18 @@
 package match
 
 import (
+	"math/rand/v2"
 	"strings"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
 
 // tree is an interval tree that finds the ranges containing a key. It is a treap ordered by (key,
-// end), and each node records the highest end in its subtree. Priorities come from a hashed
-// counter, so clients cannot unbalance the tree by their choice of keys.
+// end), and each node records the highest end in its subtree. Priorities come from a
+// pseudo-random sequence, so clients cannot unbalance the tree by their choice of keys.
 type tree struct {
-	root    *node
-	counter uint64
+	root       *node
+	priorities rand.PCG
 }
 
 // node is one range, shared by all groups with that range.
@@ -79,8 +80,7 @@ func (n *node) stab(key string, e *feedv1.Event, s *scratch) {
 }
 
 func (t *tree) insert(g *Group) {
-	t.counter++
-	t.root = t.root.insert(g, mix(t.counter))
+	t.root = t.root.insert(g, t.priorities.Uint64())
 }
 
 func (n *node) insert(g *Group, priority uint64) *node {
@@ -169,12 +169,4 @@ func (n *node) update() {
 	if n.right != nil {
 		n.top = n.top.max(n.right.top)
 	}
-}
-
-// mix hashes a counter value with the SplitMix64 finalizer.
-func mix(x uint64) uint64 {
-	x *= 0x9e3779b97f4a7c15
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
 }
