@@ -166,6 +166,14 @@ func (t *cluster) write(keys ...string) {
 // between gives the revisions of (from, to].
 func (t *cluster) between(from, to int64) []*feedv1.Revision { return t.revisions[from:to] }
 
+// contains reports whether key is in r.
+func contains(r match.Range, key string) bool {
+	if r.Single() {
+		return key == r.Key
+	}
+	return key >= r.Key && (r.End == "\x00" || key < r.End)
+}
+
 // expect is what a watch from a revision on must have got once it has covered upTo.
 func (t *cluster) expect(reg *watchv1.Registration, start, upTo int64) []string {
 	spec := match.SpecOf(reg)
@@ -173,7 +181,8 @@ func (t *cluster) expect(reg *watchv1.Registration, start, upTo int64) []string 
 	for _, r := range t.between(min(start-1, t.head()), min(upTo, t.head())) {
 		one := &feedv1.Revision{Revision: r.GetRevision()}
 		for _, e := range r.GetEvents() {
-			if !spec.Contains(string(e.GetKey())) || !spec.Wants(e) {
+			filtered := e.GetDeleted() && spec.NoDelete || !e.GetDeleted() && spec.NoPut
+			if filtered || !contains(spec.Range, string(e.GetKey())) {
 				continue
 			}
 			filled := &feedv1.Event{Key: e.GetKey(), Kv: e.GetKv(), Deleted: e.GetDeleted(), PreviousModRevision: e.GetPreviousModRevision()}

@@ -282,7 +282,7 @@ func (s *sim) history(after, upTo int64, ranges []*consensusv1.KeyRange) *feedv1
 		var events []*feedv1.Event
 		for _, e := range r.GetEvents() {
 			if slices.ContainsFunc(ranges, func(k *consensusv1.KeyRange) bool {
-				return match.Range{Key: string(k.GetKey()), End: string(k.GetRangeEnd())}.Contains(string(e.GetKey()))
+				return contains(match.Range{Key: string(k.GetKey()), End: string(k.GetRangeEnd())}, string(e.GetKey()))
 			}) {
 				events = append(events, e)
 			}

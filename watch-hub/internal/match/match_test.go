@@ -18,6 +18,18 @@ type member struct {
 	stream, id uint64
 }
 
+// matches is the model of the index: it reports whether e is in the range of spec and passes its filters.
+func matches(spec match.Spec, e *feedv1.Event) bool {
+	key := string(e.GetKey())
+	switch {
+	case e.GetDeleted() && spec.NoDelete, !e.GetDeleted() && spec.NoPut:
+		return false
+	case spec.Single():
+		return key == spec.Key
+	}
+	return key >= spec.Key && (spec.End == "\x00" || key < spec.End)
+}
+
 // run gives what each registration gets, as "revision:key" words.
 func run(x *match.Index, revisions []*feedv1.Revision) map[[2]uint64][]string {
 	got := map[[2]uint64][]string{}
@@ -85,7 +97,7 @@ func TestIndexAgreesWithAList(t *testing.T) {
 			for _, m := range list {
 				for _, r := range revisions {
 					for _, e := range r.GetEvents() {
-						if m.spec.Contains(string(e.GetKey())) && m.spec.Wants(e) {
+						if matches(m.spec, e) {
 							at := [2]uint64{m.stream, m.id}
 							want[at] = append(want[at], word(r, e))
 						}

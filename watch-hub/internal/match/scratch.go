@@ -24,7 +24,7 @@ type matched struct {
 // take adds e to the results of g and of each group linked to it, subject to their filters.
 func (s *scratch) take(g *Group, e *feedv1.Event) {
 	for ; g != nil; g = g.next() {
-		if !wants(e, g.noPut, g.noDelete) {
+		if e.GetDeleted() && g.noDelete || !e.GetDeleted() && g.noPut {
 			continue
 		}
 		if g.match == 0 {

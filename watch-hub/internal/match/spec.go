@@ -1,7 +1,6 @@
 package match
 
 import (
-	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
@@ -15,17 +14,6 @@ func (r Range) Single() bool { return r.End == "" }
 
 // endless reports whether r has no upper bound.
 func (r Range) endless() bool { return r.End == "\x00" }
-
-// Contains reports whether key is in r.
-func (r Range) Contains(key string) bool {
-	switch {
-	case r.Single():
-		return key == r.Key
-	case r.endless():
-		return key >= r.Key
-	}
-	return key >= r.Key && key < r.End
-}
 
 // Spec describes what a registration watches. Registrations with equal Specs share a Group.
 type Spec struct {
@@ -43,14 +31,4 @@ func SpecOf(r *watchv1.Registration) Spec {
 		Range: Range{Key: buffers.String(r.GetKey()), End: buffers.String(r.GetRangeEnd())},
 		NoPut: r.GetNoPut(), NoDelete: r.GetNoDelete(), PreviousKV: r.GetPreviousKv(),
 	}
-}
-
-// Wants reports whether e passes the filters. It does not check the key range.
-func (s *Spec) Wants(e *feedv1.Event) bool { return wants(e, s.NoPut, s.NoDelete) }
-
-func wants(e *feedv1.Event, noPut, noDelete bool) bool {
-	if e.GetDeleted() {
-		return !noDelete
-	}
-	return !noPut
 }
