@@ -64,10 +64,8 @@ type Feeder struct {
 	// busHeard is the time of the last bus message, and busSteady the start of the current
 	// uninterrupted run of messages. Both are zero initially and after a disconnect.
 	busHeard, busSteady time.Time
-	// busHead and directHead are the highest head revisions seen on the bus and on the direct stream.
+	// busHead and directHead are the highest head revisions seen on the bus and on any direct stream.
 	busHead, directHead int64
-	// directHeadMax is the highest directHead of any stream so far.
-	directHeadMax int64
 	// probed is the highest head revision that the periodic probe got from a node.
 	probed int64
 	// reached is the result of Reached.
@@ -227,10 +225,8 @@ func (f *Feeder) follows(node string) bool {
 // follow forwards one node's feed. It returns the time between the first and last message, and the
 // error that ended the stream.
 func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, err error) {
-	f.mu.Lock()
-	f.directHead = 0
-	first, behindSince := time.Time{}, time.Time{}
-	f.mu.Unlock()
+	var first, behindSince time.Time
+	var head int64
 	err = f.config.Nodes.Feed(ctx, node, &consensusv1.FeedRequest{Name: f.config.Name}, f.config.ClusterID, func(m *feedv1.Message) error {
 		f.config.Receive(m, nil)
 		f.mu.Lock()
@@ -240,10 +236,10 @@ func (f *Feeder) follow(ctx context.Context, node string) (spoke time.Duration, 
 			first = now
 		}
 		spoke = now.Sub(first)
-		f.directHead = max(f.directHead, m.GetHeadRevision())
-		f.directHeadMax = max(f.directHeadMax, f.directHead)
+		head = max(head, m.GetHeadRevision())
+		f.directHead = max(f.directHead, head)
 		switch {
-		case f.directHead >= f.probed:
+		case head >= f.probed:
 			behindSince = time.Time{}
 		case behindSince.IsZero():
 			behindSince = now

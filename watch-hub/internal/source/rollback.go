@@ -11,7 +11,7 @@ func (f *Feeder) CheckRollbacks(ctx context.Context) error {
 	seen := func() rollback.Position {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return rollback.Position{Revision: max(f.busHead, f.directHeadMax, f.probed)}
+		return rollback.Position{Revision: max(f.busHead, f.directHead, f.probed)}
 	}
 	return rollback.Detector{Cluster: f.config.Topology, Own: f.config.Own, Seen: seen}.Run(ctx)
 }
