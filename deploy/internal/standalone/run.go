@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -222,14 +223,8 @@ func (s shared) Cancel(id uint64) { s.node.Cancel(id) }
 // Close does nothing. The process closes the in-process connection at shutdown.
 func (shared) Close() error { return nil }
 
-// connection is the result of dial. Each service declares its own equivalent type.
-type connection interface {
-	grpc.ClientConnInterface
-	Close() error
-}
-
 // dial connects to this process's services through the in-process connection, and to all others over the network.
-func (a *assembly) dial(address string) (connection, error) {
+func (a *assembly) dial(address string) (cluster.Conn, error) {
 	if slices.Contains(a.node.PeerAddresses(), address) {
 		return shared{a.inProcess, a.node}, nil
 	}
