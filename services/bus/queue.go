@@ -16,11 +16,13 @@ type queue struct {
 	gaps   []Cause // not yet reported; bounded because each cause appears at most once
 	closed bool
 
-	wake chan struct{} // holds a token when the queue may be non-empty
+	changed sync.Cond // wakes take
 }
 
 func newQueue(messagesMax, bytesMax int) *queue {
-	return &queue{messagesMax: messagesMax, bytesMax: bytesMax, wake: make(chan struct{}, 1)}
+	q := &queue{messagesMax: messagesMax, bytesMax: bytesMax}
+	q.changed.L = &q.mu
+	return q
 }
 
 // put appends a message, or returns ErrFull or ErrClosed.
@@ -36,7 +38,7 @@ func (q *queue) put(m Message) error {
 	}
 	q.items = append(q.items, m)
 	q.bytes += bytes
-	q.wakeLocked()
+	q.changed.Signal()
 	return nil
 }
 
@@ -46,35 +48,24 @@ func (q *queue) gap(cause Cause) {
 	defer q.mu.Unlock()
 	if !q.closed && !slices.Contains(q.gaps, cause) {
 		q.gaps = append(q.gaps, cause)
-		q.wakeLocked()
-	}
-}
-
-func (q *queue) wakeLocked() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
+		q.changed.Signal()
 	}
 }
 
 // take blocks until the queue is non-empty and returns all of its content. The caller reports the
 // gaps before it delivers the messages. ok is false once the queue is closed and empty.
 func (q *queue) take() (gaps []Cause, items []Message, ok bool) {
-	for {
-		q.mu.Lock()
-		if len(q.gaps) > 0 || len(q.items) > 0 {
-			gaps, items = q.gaps, q.items
-			q.gaps, q.items, q.bytes = nil, nil, 0
-			q.mu.Unlock()
-			return gaps, items, true
-		}
-		closed := q.closed
-		q.mu.Unlock()
-		if closed {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for len(q.gaps) == 0 && len(q.items) == 0 {
+		if q.closed {
 			return nil, nil, false
 		}
-		<-q.wake
+		q.changed.Wait()
 	}
+	gaps, items = q.gaps, q.items
+	q.gaps, q.items, q.bytes = nil, nil, 0
+	return gaps, items, true
 }
 
 // close closes the queue. If discard is set, its content is dropped; otherwise take can still
@@ -86,5 +77,5 @@ func (q *queue) close(discard bool) {
 	if discard {
 		q.items, q.gaps, q.bytes = nil, nil, 0
 	}
-	q.wakeLocked()
+	q.changed.Signal()
 }
