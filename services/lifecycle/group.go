@@ -24,7 +24,7 @@ type Group struct {
 	stopWithin time.Duration
 	runners    []*runner
 	ready      chan struct{}
-	failed     chan struct{} // closed at the first failure
+	cancel     context.CancelFunc // set by Run, and called at the first failure
 
 	mu    sync.Mutex
 	first error // the first failure
@@ -35,10 +35,7 @@ type Group struct {
 // half a second to stop.
 func NewGroup(logger *slog.Logger, stopWithin time.Duration, parts ...Part) *Group {
 	stopWithin = cmp.Or(stopWithin, StopWithinDefault)
-	g := &Group{
-		logger: logger, stopWithin: stopWithin,
-		ready: make(chan struct{}), failed: make(chan struct{}),
-	}
+	g := &Group{logger: logger, stopWithin: stopWithin, ready: make(chan struct{})}
 	for _, p := range parts {
 		g.runners = append(g.runners, newRunner(p))
 	}
@@ -65,13 +62,7 @@ func (g *Group) State(name string) (state State, ok bool) {
 func (g *Group) Run(ctx context.Context) error {
 	starting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // a failure also cancels the start of later parts
-		select {
-		case <-g.failed:
-			cancel()
-		case <-starting.Done():
-		}
-	}()
+	g.cancel = cancel // a failure also cancels the start of later parts
 	started := g.start(starting)
 	if started == len(g.runners) && starting.Err() == nil {
 		close(g.ready)
@@ -122,7 +113,7 @@ func (g *Group) fail(err error) {
 	switch {
 	case g.first == nil:
 		g.first = err
-		close(g.failed)
+		g.cancel()
 	case !errors.Is(err, g.first):
 		g.logger.Error("failed while stopping", "error", err)
 		g.first = errors.Join(g.first, err)

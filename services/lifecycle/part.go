@@ -37,14 +37,8 @@ func newRunner(p Part) *runner { return &runner{Part: p, ended: make(chan struct
 
 // become moves to the next state. It panics on a transition that is not in the package diagram.
 func (r *runner) become(next State) {
-	for {
-		now := State(r.state.Load())
-		if !now.follows(next) {
-			panic(fmt.Sprintf("lifecycle: %s went from %v to %v", r.Name, now, next))
-		}
-		if r.state.CompareAndSwap(int32(now), int32(next)) {
-			return
-		}
+	if now := State(r.state.Swap(int32(next))); !now.follows(next) {
+		panic(fmt.Sprintf("lifecycle: %s went from %v to %v", r.Name, now, next))
 	}
 }
 
