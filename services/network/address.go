@@ -12,17 +12,12 @@ import (
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/host"
 )
-
-// resolver is the part of net.Resolver that addressCheck uses.
-type resolver interface {
-	LookupAddr(ctx context.Context, address string) ([]string, error)
-	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
-}
 
 // addressCheck is etcd's rule that a caller's certificate must name the address it calls from.
 type addressCheck struct {
-	resolver resolver
+	resolver host.Resolver
 	// skipFlag names the flag that disables the check.
 	skipFlag string
 	// exempt, if set, reports whether a certificate passes from any address.

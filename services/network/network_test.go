@@ -24,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/leaks"
 )
 
@@ -213,7 +214,7 @@ func TestUnixSockets(t *testing.T) {
 
 // fakeDNS resolves 10.0.0.1 to pod.ns.example, and service.example to it. Lookups of hang.example
 // never return by themselves.
-type fakeDNS struct{}
+type fakeDNS struct{ host.Resolver }
 
 func (fakeDNS) LookupAddr(_ context.Context, address string) ([]string, error) {
 	if address != "10.0.0.1" {
