@@ -1,6 +1,7 @@
 package failure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -33,8 +34,10 @@ func toGRPC(err error) (internal bool, out error) {
 	if st, ok := statusOf(err); ok {
 		return false, st.Err()
 	}
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
-		return false, contextStatus(err)
+	for _, ended := range []error{context.DeadlineExceeded, context.Canceled} {
+		if errors.Is(err, ended) {
+			return false, status.FromContextError(ended).Err() // without any text wrapped around it
+		}
 	}
 	return true, status.Error(codes.Unknown, internalText)
 }
@@ -47,25 +50,13 @@ func (e *Error) toGRPC() (internal bool, out error) {
 	case r.etcd != nil:
 		return false, r.etcd
 	case e.Kind == Canceled:
-		return false, contextStatus(context.Canceled)
+		return false, status.FromContextError(context.Canceled).Err()
 	case e.Kind == DeadlineExceeded:
-		return false, contextStatus(context.DeadlineExceeded)
+		return false, status.FromContextError(context.DeadlineExceeded).Err()
 	case r.code != codes.OK:
-		text := e.Text
-		if text == "" {
-			text = r.name
-		}
-		return false, status.Error(r.code, text)
+		return false, status.Error(r.code, cmp.Or(e.Text, r.name))
 	}
 	return true, status.Error(codes.Unknown, internalText)
-}
-
-// contextStatus returns the status for a context error, without any text wrapped around it.
-func contextStatus(err error) error {
-	if errors.Is(err, context.DeadlineExceeded) {
-		return status.Error(codes.DeadlineExceeded, context.DeadlineExceeded.Error())
-	}
-	return status.Error(codes.Canceled, context.Canceled.Error())
 }
 
 // statusOf returns the gRPC status in err's chain, without the internal text wrapped around it.
