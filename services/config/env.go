@@ -1,18 +1,20 @@
 package config
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
 )
 
-// environment converts "NAME=value" strings to a map. As in etcd, an empty variable counts as
-// unset.
+// environment converts the "NAME=value" strings with etcd's or Holdfast's prefix to a map. As in etcd, an
+// empty variable counts as unset.
 func environment(env []string) map[string]string {
 	vars := map[string]string{}
 	for _, entry := range env {
-		if name, value, ok := strings.Cut(entry, "="); ok && value != "" {
+		name, value, _ := strings.Cut(entry, "=")
+		if value != "" && (strings.HasPrefix(name, etcdPrefix) || strings.HasPrefix(name, oursPrefix)) {
 			vars[name] = value
 		}
 	}
@@ -22,15 +24,8 @@ func environment(env []string) map[string]string {
 // fromEnv returns the settings from environment variables. It warns about variables that are
 // unknown or overridden by args.
 func (p *parser) fromEnv(vars map[string]string, args []setting) []setting {
-	names := make([]string, 0, len(vars))
-	for name := range vars {
-		if strings.HasPrefix(name, etcdPrefix) || strings.HasPrefix(name, oursPrefix) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
 	var settings []setting
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(vars)) {
 		flag := p.all.Lookup(flagName(name))
 		switch {
 		case flag != nil && EnvName(flag.Name) == name && !askedFor(flag.Name):
