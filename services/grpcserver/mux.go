@@ -30,7 +30,6 @@ type mux struct {
 
 	open   context.Context // ends when the mux is closed
 	cancel context.CancelFunc
-	quit   <-chan struct{}
 	once   sync.Once
 
 	mu       sync.Mutex
@@ -45,7 +44,6 @@ func newMux(logger *slog.Logger, under net.Listener) *mux {
 	m := &mux{logger: logger, under: under, sniffing: list.New(), sniffsMax: sniffsMax}
 	m.rejections, m.evictions = logging.Limiter{Interval: warnEvery, Keys: rejectionsMax}, rate.Sometimes{Interval: warnEvery}
 	m.open, m.cancel = context.WithCancel(context.Background())
-	m.quit = m.open.Done()
 	for {
 		if _, ok := under.(interface{ ForBalancers() }); ok {
 			m.balanced = true
@@ -59,7 +57,7 @@ func newMux(logger *slog.Logger, under net.Listener) *mux {
 	if l, ok := under.(*listener); ok { // silent connections may hold at most half of the slots
 		m.sniffsMax = min(sniffsMax, max((cap(l.own)+cap(l.shared))/2, 1))
 	}
-	m.http2, m.http1 = newBranch(under.Addr(), m.quit), newBranch(under.Addr(), m.quit)
+	m.http2, m.http1 = newBranch(under.Addr()), newBranch(under.Addr())
 	return m
 }
 
@@ -76,7 +74,7 @@ func (m *mux) serve() error {
 		case err == nil:
 		case errors.Is(err, net.ErrClosed):
 			select {
-			case <-m.quit:
+			case <-m.open.Done():
 				return nil
 			default:
 				return err
@@ -84,7 +82,7 @@ func (m *mux) serve() error {
 		default:
 			m.logger.Warn("accept failed", "address", m.under.Addr().String(), "error", err)
 			select {
-			case <-m.quit:
+			case <-m.open.Done():
 				return nil
 			case <-time.After(acceptPause):
 			}
@@ -149,6 +147,8 @@ func (m *mux) route(c net.Conn) (net.Conn, *branch, error) {
 func (m *mux) close() {
 	m.once.Do(func() {
 		m.cancel()
+		_ = m.http2.Close()
+		_ = m.http1.Close()
 		_ = m.under.Close()
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -161,14 +161,13 @@ func (m *mux) close() {
 // branch is the listener for one protocol's server.
 type branch struct {
 	address net.Addr
-	quit    <-chan struct{} // closes the branch too
 	conns   chan net.Conn
 	closed  chan struct{}
 	once    sync.Once
 }
 
-func newBranch(address net.Addr, quit <-chan struct{}) *branch {
-	return &branch{address: address, quit: quit, conns: make(chan net.Conn), closed: make(chan struct{})}
+func newBranch(address net.Addr) *branch {
+	return &branch{address: address, conns: make(chan net.Conn), closed: make(chan struct{})}
 }
 
 // give passes c to the server. If the server has stopped, it closes c and returns false.
@@ -177,10 +176,9 @@ func (b *branch) give(c net.Conn) bool {
 	case b.conns <- c:
 		return true
 	case <-b.closed:
-	case <-b.quit:
+		_ = c.Close()
+		return false
 	}
-	_ = c.Close()
-	return false
 }
 
 // Accept waits for the next connection of this branch's protocol.
@@ -189,8 +187,6 @@ func (b *branch) Accept() (net.Conn, error) {
 	case c := <-b.conns:
 		return c, nil
 	case <-b.closed:
-		return nil, net.ErrClosed
-	case <-b.quit:
 		return nil, net.ErrClosed
 	}
 }

@@ -20,7 +20,7 @@ type sharedHTTP struct {
 
 func newSharedHTTP(config Config) *sharedHTTP {
 	const streamsMax = 1 << 30
-	h := &sharedHTTP{config: config, server: newHTTPServer(config), conns: newBranch(&net.UnixAddr{Net: "h2split"}, nil)}
+	h := &sharedHTTP{config: config, server: newHTTPServer(config), conns: newBranch(&net.UnixAddr{Net: "h2split"})}
 	h.server.Protocols.SetUnencryptedHTTP2(true) // net/http cannot see the TLS below
 	h.server.Handler = h2split.Handler(h.server.Handler)
 	// Clients get only gRPC's settings, so these must be the same, except that Config.Options may give gRPC a smaller
