@@ -306,10 +306,7 @@ func (n *Node) buildWritePath(machine *apply.Machine) (err error) {
 	if _, off := n.deps.Tracers.(noop.TracerProvider); !off {
 		n.ring.Applied = &stage.Timeline{}
 	}
-	n.origin = outbox.Origin{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: func() outbox.Leadership {
-		status := n.raft.Status()
-		return outbox.Leadership{Term: status.Term, Leader: status.Leader}
-	}}
+	n.origin = outbox.Origin{ClusterID: n.clusterID, MemberID: n.memberID, Run: run, Leadership: n.raft.Leadership}
 	n.machine, err = node.New(node.Config{
 		Machine: machine, Store: node.Database(database), Raft: n.raft, Ring: n.ring, Waiting: n.packer, Views: n.views, Observer: n.metrics,
 		Slow: n.slow, Name: n.cfg.Name, TraceOf: request.TraceOf(n.packer), Log: n.log,

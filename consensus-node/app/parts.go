@@ -26,7 +26,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
 	}
 	feed := outbox.BusPublisher{
-		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Raft: n.raft, Always: n.deps.SpeakAlways,
+		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Always: n.deps.SpeakAlways,
 		Generation: n.views.Generation, Tracer: n.deps.Tracers.Tracer(Program),
 	}
 	verifySkipped := func(ctx context.Context) error { return storagehealth.VerifySkipped(ctx, n.disk.Store, n.log) }

@@ -85,7 +85,7 @@ func TestSnapshotInstall(t *testing.T) {
 	b.raft.index = 5
 	old, err := b.node.Current()
 	require.NoError(t, err)
-	cursor := b.ring.Cursor(outbox.Origin{Leadership: func() outbox.Leadership { return outbox.Leadership{} }}, 1<<20)
+	cursor := b.ring.Cursor(outbox.Origin{Leadership: new(raftnode.Node).Leadership}, 1<<20)
 	revision := make(chan int64, 1)
 	go func() {
 		view, err := b.node.Linearize(t.Context())

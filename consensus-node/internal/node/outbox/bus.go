@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/telemetry"
@@ -26,7 +24,6 @@ type BusPublisher struct {
 	Origin   Origin
 	// Generation returns the node's generation.
 	Generation func() uint64
-	Raft       *raftnode.Node
 	// Always makes this node publish even as a follower. By default only the leader publishes.
 	Always bool
 	Tracer trace.Tracer
@@ -40,10 +37,6 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	subject, leaseSubject := bus.ChangesSubject(p.Origin.ClusterID), bus.LeasesSubject(p.Origin.ClusterID)
 	var leases Leases
 	var keys Keys
-	leaderChanged := make(chan struct{}, 1)
-	var signalling sync.WaitGroup
-	signalling.Go(func() { p.signalLeadership(ctx, leaderChanged) })
-	defer signalling.Wait()
 	// Hubs announce on this subject that they have watches. Treat a lost message as such an announcement.
 	hubs, err := p.Bus.Subscribe(
 		bus.WatchedSubject(p.Origin.ClusterID), func(bus.Message) { p.Interest.Heard() }, func(bus.Cause) { p.Interest.Heard() })
@@ -51,8 +44,8 @@ func (p BusPublisher) Run(ctx context.Context) error {
 		return fmt.Errorf("bus: %w", err)
 	}
 	defer func() { _ = hubs.Unsubscribe() }() // publishing has ended, so a failure here loses nothing
-	publishes := func() bool { return p.Always || p.Raft.Status().Leader == p.Origin.MemberID }
-	Publish(ctx, p.Ring.BusCursor(p.Origin, p.Bus.PayloadBytesMax), p.Interest, publishes, leaderChanged, func(message *feedv1.Message) {
+	cursor := p.Ring.BusCursor(p.Origin, p.Bus.PayloadBytesMax)
+	Publish(ctx, cursor, p.Interest, p.publishes, func(message *feedv1.Message) {
 		message.Lineage = new(p.Generation())
 		span := publishSpan(ctx, p.Tracer, subject, message)
 		var header bus.Header
@@ -78,22 +71,13 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	return nil
 }
 
-// signalLeadership wakes the publisher when the leader changes, so that a new one publishes at once.
-func (p BusPublisher) signalLeadership(ctx context.Context, leaderChanged chan<- struct{}) {
-	for {
-		_, changed := p.Raft.Leadership()
-		select {
-		case <-changed:
-		case <-p.Raft.Stopped():
-			return
-		case <-ctx.Done():
-			return
-		}
-		select {
-		case leaderChanged <- struct{}{}:
-		default:
-		}
+// publishes reports whether this node publishes now, and returns a channel that is closed when that may change.
+func (p BusPublisher) publishes() (bool, <-chan struct{}) {
+	if p.Always {
+		return true, nil
 	}
+	leadership, changed := p.Origin.Leadership()
+	return leadership.Leader == p.Origin.MemberID, changed
 }
 
 // publishSpan starts the span of a message that carries a sampled write. Otherwise it returns nil.

@@ -3,6 +3,7 @@ package outbox
 import (
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -14,20 +15,15 @@ const HeartbeatInterval = 100 * time.Millisecond
 // Version is the format version of the messages.
 const Version = 1
 
-// Leadership is the publisher's Raft state, included in every message.
-type Leadership struct {
-	Term   uint64
-	Leader uint64 // 0 if no leader is known
-}
-
 // Origin identifies the publisher.
 type Origin struct {
 	ClusterID uint64
 	MemberID  uint64
 	// Run identifies one start of the publisher's process.
 	Run uint64
-	// Leadership returns the current term and leader. It is called for every message.
-	Leadership func() Leadership
+	// Leadership returns the current term and leader, and a channel that is closed when they change. It is
+	// called for every message.
+	Leadership func() (raftnode.Leadership, <-chan struct{})
 }
 
 // Cursor reads a Ring for one subscriber. It is not safe for concurrent use.
@@ -190,6 +186,6 @@ func (c *Cursor) head(m *feedv1.Message) {
 func (c *Cursor) sign(m *feedv1.Message) {
 	m.Version = Version
 	m.ClusterId, m.Publisher, m.PublisherRun = c.origin.ClusterID, c.origin.MemberID, c.origin.Run
-	leadership := c.origin.Leadership()
+	leadership, _ := c.origin.Leadership()
 	m.Term, m.Leader, m.HasLeader = leadership.Term, leadership.Leader, leadership.Leader != 0
 }

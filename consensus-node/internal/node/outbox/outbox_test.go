@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/simtime"
@@ -19,7 +20,7 @@ import (
 func origin() outbox.Origin {
 	return outbox.Origin{
 		ClusterID: 7, MemberID: 1, Run: 9,
-		Leadership: func() outbox.Leadership { return outbox.Leadership{Term: 2, Leader: 1} },
+		Leadership: func() (raftnode.Leadership, <-chan struct{}) { return raftnode.Leadership{Term: 2, Leader: 1}, nil },
 	}
 }
 
@@ -196,7 +197,9 @@ func TestPublishHeartbeatsAndTurns(t *testing.T) {
 		turned := make(chan struct{}, 1)
 		got := make(chan *feedv1.Message, 100)
 		ctx, cancel := context.WithCancel(t.Context())
-		go outbox.Publish(ctx, ring.Cursor(origin(), 1000), outbox.NewInterest(), publishes.Load, turned, func(m *feedv1.Message) { got <- m })
+		turn := func() (bool, <-chan struct{}) { return publishes.Load(), turned }
+		send := func(m *feedv1.Message) { got <- m }
+		go outbox.Publish(ctx, ring.Cursor(origin(), 1000), outbox.NewInterest(), turn, send)
 		ring.Append(outbox.State{Head: 1}, revisions(1, 1, 1), nil)
 		synctest.Wait()
 		require.Empty(t, got)
@@ -246,7 +249,8 @@ func withLinger(t *testing.T, test func(g *linger)) {
 	simtime.Test(t, func(t *testing.T) {
 		g := &linger{ring: outbox.NewRing(outbox.State{}, 1<<20), interest: outbox.NewInterest(), got: make(chan *feedv1.Message, 1000)}
 		ctx, cancel := context.WithCancel(t.Context())
-		go outbox.Publish(ctx, g.ring.Cursor(origin(), 1000), g.interest, func() bool { return true }, nil, func(m *feedv1.Message) { g.got <- m })
+		always := func() (bool, <-chan struct{}) { return true, nil }
+		go outbox.Publish(ctx, g.ring.Cursor(origin(), 1000), g.interest, always, func(m *feedv1.Message) { g.got <- m })
 		synctest.Wait()
 		<-g.got // the first word
 		test(g)

@@ -10,19 +10,21 @@ import (
 
 // Publish passes the cursor's messages to send until ctx ends. It sends changes as they arrive, batched while
 // there are no watches, and a heartbeat after each idle HeartbeatInterval. While publishes returns false, as
-// on a follower when only the leader publishes, it sends nothing and skips ahead. turned signals that the
-// result of publishes may have changed; once it returns true, a heartbeat is sent immediately.
+// on a follower when only the leader publishes, it sends nothing and skips ahead. The channel from publishes
+// signals that its result may have changed; once it returns true, a heartbeat is sent immediately.
 //
 // A failed send drops the message. Subscribers detect the gap and fetch the missing changes.
 func Publish(
-	ctx context.Context, cursor *Cursor, interest *Interest, publishes func() bool, turned <-chan struct{}, send func(*feedv1.Message),
+	ctx context.Context, cursor *Cursor, interest *Interest,
+	publishes func() (bool, <-chan struct{}), send func(*feedv1.Message),
 ) {
 	timer := time.NewTimer(clock.Next(HeartbeatInterval))
 	defer timer.Stop()
 	spoke := false
 	lingered := cursor.revision // changes up to this revision are sent without further delay
 	for {
-		if !publishes() {
+		publishing, turned := publishes()
+		if !publishing {
 			cursor.Skip()
 			spoke = false
 		} else if !spoke {
