@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -13,7 +12,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // loader reads a store for apply.Restore.
@@ -91,17 +89,7 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if err != nil {
 		return err
 	}
-	if err := n.RunningHash.load(n.cfg.Store, machine.View()); err != nil {
-		return err
-	}
-	if err := errors.Join(n.Times.load(n.cfg.Store), n.Undos.load(n.cfg.Store)); err != nil {
-		return err
-	}
-	n.attach(machine) //nolint:contextcheck // its hooks outlive this call
-	n.machine, n.compacting = machine, compaction{}
-	n.logAlarms()
-	n.Changelog.Reset(machine.View(), host.Now())
-	if err := n.publish(); err != nil {
+	if err := n.adopt(machine); err != nil { //nolint:contextcheck // the machine's hooks outlive this call
 		return err
 	}
 	view := machine.View()

@@ -133,24 +133,33 @@ type Node struct {
 
 // New returns a node with the state of cfg.Machine and cfg.Store, and publishes its first view.
 func New(cfg Config) (*Node, error) {
-	n := &Node{Views: cmp.Or(cfg.Views, &Views{}), cfg: cfg, machine: cfg.Machine, refresh: make(chan struct{}, 1), compact: make(chan struct{}, 1)}
+	n := &Node{
+		Views: cmp.Or(cfg.Views, &Views{}), cfg: cfg, refresh: make(chan struct{}, 1), compact: make(chan struct{}, 1),
+	}
 	n.cfg.Machine = nil // so that it is freed when a snapshot replaces it
 	n.cfg.setDefaults()
-	n.attach(n.machine)
-	n.logAlarms()
-	n.Changelog.Reset(n.machine.View(), host.Now())
-	if err := n.RunningHash.load(cfg.Store, n.machine.View()); err != nil {
-		return nil, err
-	}
-	if err := errors.Join(n.Times.load(cfg.Store), n.Undos.load(cfg.Store)); err != nil {
-		return nil, err
-	}
-	if err := n.publish(); err != nil {
+	if err := n.adopt(cfg.Machine); err != nil {
 		return nil, err
 	}
 	n.advance(n.machine.View())
 	notify(n.compact)
 	return n, nil
+}
+
+// adopt takes a machine that was restored from the store, loads the store's other records and publishes
+// the state. The caller holds mu, or is New.
+func (n *Node) adopt(machine *apply.Machine) error {
+	if err := n.RunningHash.load(n.cfg.Store, machine.View()); err != nil {
+		return err
+	}
+	if err := errors.Join(n.Times.load(n.cfg.Store), n.Undos.load(n.cfg.Store)); err != nil {
+		return err
+	}
+	n.attach(machine)
+	n.machine, n.compacting = machine, compaction{}
+	n.logAlarms()
+	n.Changelog.Reset(machine.View(), host.Now())
+	return n.publish()
 }
 
 // Run performs compaction steps and refreshes the published view until ctx ends.
