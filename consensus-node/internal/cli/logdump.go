@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/internal/cmdline"
@@ -114,19 +115,10 @@ func dumpConfChange(entry *raftpb.Entry) (json.RawMessage, error) {
 		Type   string `json:"type"`
 		NodeID string `json:"nodeId"`
 	}
-	var cc raftpb.ConfChangeI
-	var v1 raftpb.ConfChange
-	var v2 raftpb.ConfChangeV2
-	var err error
-	if entry.GetType() == raftpb.EntryConfChange {
-		cc, err = &v1, proto.Unmarshal(entry.GetData(), &v1)
-	} else {
-		cc, err = &v2, proto.Unmarshal(entry.GetData(), &v2)
-	}
+	all, err := node.DecodeConfChange(entry)
 	if err != nil {
 		return nil, fmt.Errorf("membership change %d is not readable: %w", entry.GetIndex(), err)
 	}
-	all := cc.AsV2()
 	changes := []change{}
 	for _, c := range all.GetChanges() {
 		changes = append(changes, change{c.GetType().String(), fmt.Sprintf("%x", c.GetNodeId())})

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
@@ -42,20 +41,15 @@ func RestoreMachine(s Store) (*apply.Machine, error) {
 	return apply.Restore(loader{store: s, reader: reader})
 }
 
-// confChange decodes a membership change of either version.
-func confChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
+// DecodeConfChange decodes a membership change of either version.
+func DecodeConfChange(entry *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	if entry.GetType() == raftpb.EntryConfChange {
 		cc := &raftpb.ConfChange{}
-		if err := proto.Unmarshal(entry.GetData(), cc); err != nil {
-			return nil, fmt.Errorf("membership change is not readable: %w", err)
-		}
-		return cc.AsV2(), nil
+		err := proto.Unmarshal(entry.GetData(), cc)
+		return cc.AsV2(), err
 	}
 	cc := &raftpb.ConfChangeV2{}
-	if err := proto.Unmarshal(entry.GetData(), cc); err != nil {
-		return nil, fmt.Errorf("membership change is not readable: %w", err)
-	}
-	return cc, nil
+	return cc, proto.Unmarshal(entry.GetData(), cc)
 }
 
 // RingState returns the state of view that the change feed announces.

@@ -333,9 +333,9 @@ func (r *round) dispatch(entry *raftpb.Entry) (apply.Result, error) {
 }
 
 func (r *round) applyConf(entry *raftpb.Entry) (apply.Result, error) {
-	cc, err := confChange(entry)
+	cc, err := DecodeConfChange(entry)
 	if err != nil {
-		return apply.Result{}, err
+		return apply.Result{}, fmt.Errorf("membership change is not readable: %w", err)
 	}
 	conf, err := r.node.machine.ApplyConf(entry.GetIndex(), entry.GetTerm(), cc)
 	if err != nil {
