@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -23,12 +24,13 @@ const (
 // Registry tracks the services that are or recently were joined to this node. It is soft state: a
 // service is joined while its Join stream is open. It is safe for concurrent use.
 type Registry struct {
+	busy    atomic.Bool // see SetBusy
+	current atomic.Bool // see TrackReplica
+
 	mu       sync.Mutex
 	next     uint64
 	services map[uint64]registration
 	ended    []registration // oldest first
-	busy     bool
-	current  bool // see TrackReplica
 	changed  chan struct{}
 }
 
@@ -61,16 +63,8 @@ func (r *Registry) Changed() {
 
 // SetBusy sets whether the topology reports that this node has no spare CPU time.
 func (r *Registry) SetBusy(busy bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.busy = busy
-	r.wake()
-}
-
-func (r *Registry) isBusy() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.busy
+	r.busy.Store(busy)
+	r.Changed()
 }
 
 func (r *Registry) wake() {

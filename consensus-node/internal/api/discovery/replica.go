@@ -25,18 +25,10 @@ func (r *Registry) TrackReplica(ctx context.Context, model func() timing.Model, 
 			passed = 0
 		}
 		cancel()
-		if current := passed >= barriersNeeded; current != r.isCurrent() && ctx.Err() == nil {
+		if current := passed >= barriersNeeded; current != r.current.Load() && ctx.Err() == nil {
 			log.Info("the replica's state changed", "keeps_up_with_leader", current)
-			r.mu.Lock()
-			r.current = current
-			r.wake()
-			r.mu.Unlock()
+			r.current.Store(current)
+			r.Changed()
 		}
 	}
-}
-
-func (r *Registry) isCurrent() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.current
 }

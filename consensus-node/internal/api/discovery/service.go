@@ -130,7 +130,8 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	raft, model := s.backend.Raft.Status(), s.backend.Limits.Timing
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
-		Services: s.registry.list(), View: view.Leases.Cluster(), Busy: s.registry.isBusy(), Unhealthy: s.backend.Raft.Fault() != nil,
+		Services: s.registry.list(), View: view.Leases.Cluster(),
+		Busy: s.registry.busy.Load(), Unhealthy: s.backend.Raft.Fault() != nil,
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
 		Fenced:          view.Alarms.Fenced(),
@@ -140,7 +141,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		topology.Applied = view.Index
 	}
 	if s.backend.Replica && raft.Learner {
-		topology.ReplicaCurrent = new(s.registry.isCurrent() && !topology.GetUnhealthy())
+		topology.ReplicaCurrent = new(s.registry.current.Load() && !topology.GetUnhealthy())
 	}
 	topology.Conflict, topology.Outnumbered = s.backend.Conflict()
 	s.backend.Network.SawServices(topology.GetServices())
