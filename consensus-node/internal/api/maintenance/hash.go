@@ -22,11 +22,10 @@ func (s *Service) Hash(ctx context.Context, call *consensusv1.Call, _ *pb.HashRe
 	}
 	revision := view.KV.Revision()
 	view.Release()
-	unlock, err := s.lockHash(ctx)
-	if err != nil {
+	if err := s.hashing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer s.hashing.Release(1)
 	began := time.Now()
 	sum, err := s.backend.Store.Hash(ctx)
 	if err != nil {
@@ -48,11 +47,10 @@ func (s *Service) HashKV(ctx context.Context, call *consensusv1.Call, request *p
 			return s.hashResponse(head, hash), nil
 		}
 	}
-	unlock, err := s.lockHash(ctx)
-	if err != nil {
+	if err := s.hashing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer unlock()
+	defer s.hashing.Release(1)
 	view, err := s.backend.Node.Current()
 	if err != nil {
 		return nil, err
@@ -69,18 +67,6 @@ func (s *Service) HashKV(ctx context.Context, call *consensusv1.Call, request *p
 
 func (s *Service) hashResponse(head int64, hash mvcc.KVHash) *pb.HashKVResponse {
 	return &pb.HashKVResponse{Header: s.backend.Header(head), Hash: hash.Hash, CompactRevision: hash.CompactRevision, HashRevision: hash.Revision}
-}
-
-// lockHash waits until no other hash is running, since each uses a CPU for a full scan of the database.
-// The caller must hold no read snapshot while it waits, because that would keep freed pages from being
-// reused.
-func (s *Service) lockHash(ctx context.Context) (unlock func(), err error) {
-	select {
-	case s.hashing <- struct{}{}:
-		return func() { <-s.hashing }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
 }
 
 // catchUp waits until this member has applied the revision that the client has seen, and then briefly until

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -30,13 +31,15 @@ type Service struct {
 	claimCopy     func(bytes int64) (release func(), err error)
 	defragmenting sharedWork
 	defragmented  atomic.Pointer[defragmented] // the last success, or nil
-	hashing       chan struct{}                // holds a token while a hash is computed
+	// hashing admits one hash at a time, since each uses a CPU for a full scan of the database. A caller must
+	// hold no read snapshot while it waits, because that would keep freed pages from being reused.
+	hashing *semaphore.Weighted
 }
 
 // New returns a Service. claimCopy reserves disk space for a copy of the database until release is
 // called, or fails if the copy would fill the disk.
 func New(b *backend.Backend, quotaBytes int64, claimCopy func(bytes int64) (release func(), err error)) *Service {
-	return &Service{backend: b, quotaBytes: quotaBytes, claimCopy: claimCopy, hashing: make(chan struct{}, 1)}
+	return &Service{backend: b, quotaBytes: quotaBytes, claimCopy: claimCopy, hashing: semaphore.NewWeighted(1)}
 }
 
 // Status describes this member. It also works without a leader. minIndex is as in Backend.RecentView.

@@ -117,12 +117,10 @@ func (a *Auto) execute(ctx context.Context, o *observation, d automember.Decisio
 	case d.Member == nil:
 		return nil
 	}
-	select {
-	case m.changing <- struct{}{}:
-		defer func() { <-m.changing }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := m.changing.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer m.changing.Release(1)
 	if b.Node.Members() != o.List || b.LedTerm() != o.term {
 		return errOutdated
 	}

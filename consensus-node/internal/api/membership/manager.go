@@ -18,6 +18,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/raft/v3/raftpb"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
@@ -40,14 +41,14 @@ type Manager struct {
 	backend     *backend.Backend
 	activeSince func(id uint64) time.Time
 	level       func() feature.Level
-	changing    chan struct{} // holds a token while a change is in progress
+	changing    *semaphore.Weighted // held while a change is in progress
 }
 
 // New returns a Manager. activeSince returns the time since which a member has been connected to this
 // one without interruption, or zero if it is not connected. level returns the feature level that all
 // started members support.
 func New(b *backend.Backend, activeSince func(id uint64) time.Time, level func() feature.Level) *Manager {
-	return &Manager{backend: b, activeSince: activeSince, level: level, changing: make(chan struct{}, 1)}
+	return &Manager{backend: b, activeSince: activeSince, level: level, changing: semaphore.NewWeighted(1)}
 }
 
 // ChangeMembers makes a change and returns the answer to the call. A follower redirects the call: only
@@ -66,12 +67,10 @@ func (m *Manager) apply(ctx context.Context, call *consensusv1.Call, change *Cha
 	if change.kind == member.Promote {
 		m.awaitLearner(bounded, change.context.GetMemberId())
 	}
-	select { // Raft accepts one change at a time
-	case m.changing <- struct{}{}:
-		defer func() { <-m.changing }()
-	case <-bounded.Done():
+	if m.changing.Acquire(bounded, 1) != nil { // Raft accepts one change at a time
 		return m.backend.Failed(ctx, call, rpctypes.ErrGRPCTimeout)
 	}
+	defer m.changing.Release(1)
 	if !m.backend.Leads() {
 		return m.backend.Redirect(ctx, call, m.backend.Raft.Status().Leader)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -31,7 +32,7 @@ type Service struct {
 	statusv1.UnimplementedNodeUsageServer
 	backend *backend.Backend
 	// measuring admits one scan at a time.
-	measuring chan struct{}
+	measuring *semaphore.Weighted
 
 	mu      sync.Mutex
 	reports map[proxy]report
@@ -53,7 +54,7 @@ type report struct {
 
 // New returns a Service.
 func New(b *backend.Backend) *Service {
-	return &Service{backend: b, measuring: make(chan struct{}, 1), reports: map[proxy]report{}}
+	return &Service{backend: b, measuring: semaphore.NewWeighted(1), reports: map[proxy]report{}}
 }
 
 // Exchange stores the caller's report, if it has one, and returns the others if it asks for them.
@@ -99,12 +100,10 @@ func (s *Service) Measure(ctx context.Context, request *statusv1.StorageRequest)
 	if request.GetDepth() > depthMax {
 		return nil, status.Errorf(codes.InvalidArgument, "holdfast: the depth is %d: it must be at most %d", request.GetDepth(), depthMax)
 	}
-	select {
-	case s.measuring <- struct{}{}:
-		defer func() { <-s.measuring }()
-	case <-ctx.Done():
-		return nil, status.FromContextError(ctx.Err()).Err()
+	if err := s.measuring.Acquire(ctx, 1); err != nil {
+		return nil, status.FromContextError(err).Err()
 	}
+	defer s.measuring.Release(1)
 	view, err := s.backend.Node.Current()
 	if err != nil {
 		return nil, s.backend.MapError(ctx, "Measure", err)
