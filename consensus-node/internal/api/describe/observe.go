@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -21,10 +22,11 @@ func (s *Service) Observe(ctx context.Context, name string) error {
 	for first := s.Backend.Raft.Status().Term; ctx.Err() == nil; {
 		_, changed := s.Backend.Raft.Leadership()
 		if before.members != nil || s.Backend.Node.Readable(ctx) == nil {
-			after, err := s.observe()
-			if err != nil {
+			state := s.Backend.Node.State()
+			if state == nil {
 				return nil // the node is stopping
 			}
+			after := s.observe(state)
 			if before.members == nil {
 				before = baseline(after, first)
 			}
@@ -73,21 +75,16 @@ func baseline(first observation, startTerm uint64) observation {
 	return first
 }
 
-func (s *Service) observe() (observation, error) {
-	view, err := s.Backend.Node.Current()
-	if err != nil {
-		return observation{}, err
-	}
-	defer view.Release()
+func (s *Service) observe(state *apply.View) observation {
 	raft := s.Backend.Raft.Status()
 	o := observation{
 		self: s.Backend.MemberID, leader: raft.Leader, term: raft.Term, members: map[uint64]member.Member{}, degraded: s.Backend.Raft.Degraded(),
-		alarms: view.Alarms, compacted: view.KV.CompactRevision(),
+		alarms: state.Alarms, compacted: state.KV.CompactRevision(),
 	}
-	for _, m := range view.Members.Members() {
+	for _, m := range state.Members.Members() {
 		if m.Started() {
 			o.members[m.ID] = m
 		}
 	}
-	return o, nil
+	return o
 }

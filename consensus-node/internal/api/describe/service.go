@@ -57,9 +57,8 @@ type Service struct {
 // Run samples the size of the database until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if view, err := s.Backend.Node.Current(); err == nil {
-			s.growth.add(s.sample(view.KV))
-			view.Release()
+		if keys := s.Backend.Node.Keys(); keys != nil {
+			s.growth.add(s.sample(keys))
 		}
 		_ = clock.Pause(ctx, sampleInterval) // the loop ends with ctx
 	}

@@ -14,10 +14,9 @@ func (c *Coordinator) auditedKeys(ids []int64) map[int64][][]byte {
 		return nil
 	}
 	keys := map[int64][][]byte{}
-	if view, err := c.backend.Node.Current(); err == nil {
-		defer view.Release()
+	if state := c.backend.Node.State(); state != nil {
 		for _, id := range ids {
-			keys[id] = view.Leases.Keys(id)
+			keys[id] = state.Leases.Keys(id)
 		}
 	}
 	return keys

@@ -72,9 +72,8 @@ func (t *tracker) observe(table *lease.View, hasLeader bool) {
 
 // observeCurrent calls observe with the node's current lease table.
 func (t *tracker) observeCurrent(n *node.Node, hasLeader bool) {
-	if view, err := n.Current(); err == nil {
-		t.observe(view.Leases, hasLeader)
-		view.Release()
+	if state := n.State(); state != nil {
+		t.observe(state.Leases, hasLeader)
 	}
 }
 

@@ -90,11 +90,9 @@ func (s *Service) finishCompaction(ctx context.Context) error {
 		if briefly(func(ctx context.Context) error { return s.backend.Node.AwaitCompacted(ctx, revision) }) == nil {
 			break
 		}
-		view, err := s.backend.Node.Current() // fails once the node has stopped
-		if err != nil {
-			return err
+		if s.backend.Node.State() == nil {
+			return rpctypes.ErrGRPCStopped
 		}
-		view.Release()
 	}
 	return nil
 }
@@ -104,12 +102,11 @@ func (s *Service) finishCompaction(ctx context.Context) error {
 // compacted, it waits for the latest compaction and then returns that error, as etcd does.
 func (s *Service) AwaitCompaction(ctx context.Context, revision int64, outcome error) error {
 	if errors.Is(outcome, rpctypes.ErrGRPCCompacted) {
-		view, err := s.backend.Node.Current()
-		if err != nil {
-			return err
+		state := s.backend.Node.State()
+		if state == nil {
+			return rpctypes.ErrGRPCStopped
 		}
-		revision = view.KV.CompactRevision()
-		view.Release()
+		revision = state.KV.CompactRevision()
 	} else if outcome != nil {
 		return outcome
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
@@ -16,12 +17,11 @@ func (s *Service) Hash(ctx context.Context, call *consensusv1.Call, _ *pb.HashRe
 	if err := s.catchUp(ctx, call, 0); err != nil {
 		return nil, err
 	}
-	view, err := s.backend.Node.Current()
-	if err != nil {
-		return nil, err
+	state := s.backend.Node.State()
+	if state == nil {
+		return nil, rpctypes.ErrGRPCStopped
 	}
-	revision := view.KV.Revision()
-	view.Release()
+	revision := state.KV.Revision()
 	if err := s.hashing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
@@ -86,8 +86,6 @@ func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision 
 		bounded, cancel = context.WithTimeout(bounded, s.backend.Limits.CatchUpTimeout)
 		defer cancel()
 	}
-	if view, err = s.backend.Node.Linearize(bounded); err == nil {
-		view.Release()
-	}
-	return nil // on failure, use the local state
+	_ = s.backend.Node.Readable(bounded) // on failure, use the local state
+	return nil
 }

@@ -139,18 +139,16 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	}
 	bounded, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	view, err = s.backend.Node.Linearize(bounded)
+	err = s.backend.Node.Readable(bounded)
 	switch fault := s.backend.Raft.Fault(); {
 	case err == nil:
-		view.Release()
+		return nil
 	case errors.Is(fault, space.ErrLow) && s.backend.Raft.Status().Leader != 0:
 		return status.Errorf(codes.ResourceExhausted, "holdfast: this member's data is out of date, save the snapshot from another member: %v", fault)
 	case call.GetLinearizable():
 		return rpctypes.ErrGRPCTimeout
-	default:
-		return s.allowUnconfirmed(ctx)
 	}
-	return nil
+	return s.allowUnconfirmed(ctx)
 }
 
 // Clients do not retry these errors, so their users see them.

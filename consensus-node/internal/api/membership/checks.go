@@ -19,12 +19,11 @@ import (
 // checkChange runs etcd's checks before a change is proposed. Apply checks the remaining conditions:
 // whether the member exists and whether a URL is in use.
 func (m *Manager) checkChange(ctx context.Context, change *Change) error {
-	view, err := m.backend.Node.Current()
-	if err != nil {
-		return err
+	state := m.backend.Node.State()
+	if state == nil {
+		return rpctypes.ErrGRPCStopped
 	}
-	list := view.Members
-	view.Release()
+	list := state.Members
 	if change.kind == member.Promote {
 		if err := m.checkLearner(ctx, change.context.GetMemberId()); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
@@ -39,13 +40,12 @@ func (p *parser) revoke(call *consensusv1.Call, request *pb.LeaseRevokeRequest) 
 	if err != nil {
 		return work{}, err
 	}
-	view, err := p.backend.Node.Current()
-	if err != nil {
-		return work{}, err
+	state := p.backend.Node.State()
+	if state == nil {
+		return work{}, rpctypes.ErrGRPCStopped
 	}
-	defer view.Release()
 	const keysPackedMax = 32 // a lease with more keys gets its own entry, like a large transaction
-	w.exclusive = view.Leases.KeysUpTo(request.GetID(), keysPackedMax+1) > keysPackedMax
+	w.exclusive = state.Leases.KeysUpTo(request.GetID(), keysPackedMax+1) > keysPackedMax
 	return w, nil
 }
 

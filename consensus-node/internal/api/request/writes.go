@@ -84,9 +84,8 @@ func (d *Dispatcher) applied(call *consensusv1.Call, outcome propose.Outcome) *c
 	}
 	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_REVOKE {
 		// The node publishes a new state before it reports outcomes, so this state includes the revocation.
-		if view, err := d.backend.Node.Current(); err == nil {
-			answer.LeaseEpoch = view.Leases.Cluster().GetEpoch()
-			view.Release()
+		if state := d.backend.Node.State(); state != nil {
+			answer.LeaseEpoch = state.Leases.Cluster().GetEpoch()
 		}
 	}
 	return answer
