@@ -44,12 +44,11 @@ type Service struct {
 // Login serves Authenticate.
 func (s *Service) Login(ctx context.Context, call *consensusv1.Call, request *pb.AuthenticateRequest) *consensusv1.Answer {
 	b := s.Backend
-	view, err := b.LinearView(ctx)
+	view, err := b.LinearState(ctx)
 	if err != nil {
 		return b.Redirect(ctx, call, 0)
 	}
 	state := view.Auth
-	view.Release()
 	switch {
 	case !state.Enabled():
 		return b.Failed(ctx, call, rpctypes.ErrGRPCAuthNotEnabled)

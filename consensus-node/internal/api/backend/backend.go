@@ -207,12 +207,17 @@ func (b *Backend) RecentView(ctx context.Context, minIndex uint64) (*node.View, 
 	return b.Node.Current()
 }
 
-// LinearView returns a view (read snapshot) that includes every acknowledged write, waiting at most
-// Limits.RequestTimeout. The caller must release it.
-func (b *Backend) LinearView(ctx context.Context) (*node.View, error) {
+// LinearState returns a state that includes every acknowledged write, waiting at most
+// Limits.RequestTimeout. The state has no access to values, and needs no release.
+func (b *Backend) LinearState(ctx context.Context) (*apply.View, error) {
 	bounded, cancel := context.WithTimeout(ctx, b.Limits.RequestTimeout)
 	defer cancel()
-	return b.Node.Linearize(bounded)
+	view, err := b.Node.Linearize(bounded)
+	if err != nil {
+		return nil, err
+	}
+	defer view.Release()
+	return view.View, nil
 }
 
 // Linearize returns a view (read snapshot) that includes every acknowledged write. If periodic is set, it waits

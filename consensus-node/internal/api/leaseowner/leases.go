@@ -119,11 +119,10 @@ func (c *Coordinator) CheckpointLeases(
 
 // ReadLeases returns the TTLs of the given leases, 0 for a missing one. The read is linearizable.
 func (c *Coordinator) ReadLeases(ctx context.Context, request *consensusv1.ReadLeasesRequest) (*consensusv1.ReadLeasesResponse, error) {
-	view, err := c.backend.LinearView(ctx)
+	view, err := c.backend.LinearState(ctx)
 	if err != nil {
 		return nil, c.backend.MapError(ctx, "ReadLeases", err)
 	}
-	defer view.Release()
 	response := &consensusv1.ReadLeasesResponse{Sequence: view.Leases.Sequence(), TtlS: make([]int64, len(request.GetIds()))}
 	for i, id := range request.GetIds() {
 		if lease, ok := view.Leases.Get(id); ok {

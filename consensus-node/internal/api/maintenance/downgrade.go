@@ -34,11 +34,10 @@ func (s *Service) Downgrade(ctx context.Context, _ *consensusv1.Call, request *p
 	default:
 		return nil, status.Error(codes.Unknown, "etcdserver: unknown method")
 	}
-	view, err := s.backend.LinearView(ctx)
+	view, err := s.backend.LinearState(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer view.Release()
 	return &pb.DowngradeResponse{Header: s.backend.Header(view.KV.Revision()), Version: shortVersion(version.ClusterAPI)}, nil
 }
 

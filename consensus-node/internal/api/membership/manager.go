@@ -137,12 +137,11 @@ func (m *Manager) beginGeneration(ctx context.Context) error {
 		if !b.Leads() {
 			return b.NotLeader()
 		}
-		view, err := b.LinearView(ctx) // a new leader may not have applied all that earlier ones committed
+		view, err := b.LinearState(ctx) // a new leader may not have applied all that earlier ones committed
 		if err != nil {
 			return b.MapError(ctx, "SetMember", err)
 		}
 		pending, command := view.GenerationPending(), view.BeginGeneration(uint64(host.Now().UnixNano()))
-		view.Release()
 		if !pending {
 			break
 		}

@@ -28,11 +28,10 @@ func (a *Auto) observe(ctx context.Context) (*observation, error) {
 	if term == 0 {
 		return nil, b.NotLeader()
 	}
-	view, err := b.LinearView(ctx)
+	view, err := b.LinearState(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer view.Release()
 	if view.GenerationPending() {
 		return nil, errors.New("the cluster is still starting")
 	}

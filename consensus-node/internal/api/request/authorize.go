@@ -117,9 +117,8 @@ func (a *arrival) askLeader(call *consensusv1.Call, w *work, refusal error) {
 func (d *Dispatcher) authorizeStream(ctx context.Context, call *consensusv1.Call) error {
 	v, id, err := d.decide(d.backend.Node.State(), call, false)
 	if v == catchUp {
-		if view, failed := d.backend.LinearView(ctx); failed == nil {
-			v, id, err = d.decide(view.View, call, true)
-			view.Release()
+		if view, failed := d.backend.LinearState(ctx); failed == nil {
+			v, id, err = d.decide(view, call, true)
 		}
 	}
 	if v == allow {

@@ -61,8 +61,7 @@ func (l *lag) waitFor(read readTraits) readWait {
 	if wait == redirectToLeader && l.backend.Raft.Fault() == nil && l.probing.CompareAndSwap(false, true) {
 		go func() {
 			defer l.probing.Store(false)
-			if view, err := l.backend.LinearView(context.Background()); err == nil {
-				view.Release()
+			if _, err := l.backend.LinearState(context.Background()); err == nil {
 				l.caughtUp.Store(true)
 			}
 		}()

@@ -44,12 +44,11 @@ func (p *parser) authDisable() parseFunc {
 		w, err := change(call)
 		propose := w.serve
 		w.serve = func(ctx context.Context, id authorize.Identity) *consensusv1.Answer {
-			view, err := p.backend.LinearView(ctx)
+			view, err := p.backend.LinearState(ctx)
 			if err != nil {
 				return p.backend.Redirect(ctx, call, 0)
 			}
 			enabled, revision := view.Auth.Enabled(), view.KV.Revision()
-			view.Release()
 			if enabled {
 				return propose(ctx, id)
 			}

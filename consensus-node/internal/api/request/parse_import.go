@@ -56,11 +56,10 @@ func (p *parser) checkFirstImportStep(ctx context.Context, request *migrationv1.
 	if p.backend.Node.State().Import != nil {
 		return nil
 	}
-	view, err := p.backend.LinearView(ctx) // a new leader may not have applied the first claim yet
+	view, err := p.backend.LinearState(ctx) // a new leader may not have applied the first claim yet
 	if err != nil {
 		return err
 	}
-	defer view.Release()
 	return view.CheckFirstImportStep(request)
 }
 
