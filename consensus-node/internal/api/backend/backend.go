@@ -79,16 +79,16 @@ type Backend struct {
 	Tracer   trace.Tracer
 	// Joining returns why the member has not finished joining its cluster, or nil.
 	Joining func() error
-	Absence Absence // may be nil
+	Absence Absence
 	// Compared is closed once services may use this member; see peers.HashChecker.Compared.
 	Compared <-chan struct{}
-	// Unverified, if set, returns an error while another program's changes to the database are not confirmed by other members.
+	// Unverified returns an error while another program's changes to the database are not confirmed by other members.
 	Unverified func() error
 	// UnlistedURLs returns the URLs that a member announces and the list lacks.
 	UnlistedURLs func(member.Member) []string
 	// InitialPeerURLs is the value of Topology.InitialPeerUrls.
 	InitialPeerURLs []string
-	// Disputed, if set, reports whether this member's data differs from a voter's while neither has a majority.
+	// Disputed reports whether this member's data differs from a voter's while neither has a majority.
 	Disputed func() bool
 	// Conflict returns the Topology fields of these names.
 	Conflict func() (conflict string, outnumbered bool)
@@ -97,7 +97,7 @@ type Backend struct {
 	Zone    string
 	// Compress is --compress-values.
 	Compress bool
-	// RoundTrip returns the round trip to a member, or 0 if it is not known. Timing also works without it.
+	// RoundTrip returns the round trip to a member, or 0 if it is not known.
 	RoundTrip func(id uint64) time.Duration
 	// Name is the member's name, for the slow log.
 	Name string
@@ -114,23 +114,17 @@ func (b *Backend) Header(revision int64) *pb.ResponseHeader {
 
 // Verified returns an error if the member must serve no stored values; see Unverified.
 func (b *Backend) Verified() error {
-	if b.Unverified == nil {
-		return nil
-	}
 	if err := b.Unverified(); err != nil {
 		return status.Errorf(codes.Unavailable, "holdfast: %v", err)
 	}
 	return nil
 }
 
-// IsDisputed is Disputed, or false if that is not set.
-func (b *Backend) IsDisputed() bool { return b.Disputed != nil && b.Disputed() }
-
 // Alarms returns the alarms of a type in view, or all for NONE. A disputed member adds its own CORRUPT alarm, which
 // is not replicated because there is no quorum to do so.
 func (b *Backend) Alarms(view *node.View, of pb.AlarmType) []*pb.AlarmMember {
 	alarms, own := view.Alarms.Get(of), apply.Alarm{Member: b.MemberID, Type: pb.AlarmType_CORRUPT}
-	if b.IsDisputed() && !view.Alarms.Holds(own) {
+	if b.Disputed() && !view.Alarms.Holds(own) {
 		alarms = append(alarms, apply.Alarms{own}.Get(of)...)
 	}
 	return alarms
@@ -149,9 +143,6 @@ func (b *Backend) LedTerm() uint64 {
 
 // Timing returns Limits.Timing with the round trip to the leader.
 func (b *Backend) Timing() timing.Model {
-	if b.RoundTrip == nil {
-		return b.Limits.Timing
-	}
 	return b.Limits.Timing.Max(timing.Model{RoundTrip: b.RoundTrip(b.Raft.Status().Leader)})
 }
 

@@ -71,7 +71,7 @@ func (s *Service) Status(ctx context.Context, minIndex uint64) (proto.Message, e
 	if fault := cmp.Or(s.backend.Raft.Fault(), s.backend.Joining()); fault != nil {
 		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
 	}
-	if s.backend.LeftOut() {
+	if s.backend.Absence.LeftOut() {
 		response.Errors = append(response.Errors, backend.LeftOutProblem)
 	}
 	if lost := len(s.backend.Store.Lost()); lost > 0 { // without the keys, because any user may ask

@@ -168,10 +168,8 @@ func (s *Service) allowUnconfirmed(ctx context.Context) error {
 		!b.Node.Lists(b.MemberID) {
 		return errNoData
 	}
-	if b.Absence != nil {
-		b.Absence.Refresh(ctx) // the others may have just been started or stopped
-	}
-	if b.LeftOut() {
+	b.Absence.Refresh(ctx) // the others may have just been started or stopped
+	if b.Absence.LeftOut() {
 		return errLeftOut
 	}
 	b.Logger.WarnContext(ctx, "no leader has confirmed this member's state: the snapshot may lack the latest writes")

@@ -52,7 +52,7 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
 		return errRedirect
-	case d.backend.IsDisputed() && usesKeys(call):
+	case d.backend.Disputed() && usesKeys(call):
 		return rpctypes.ErrGRPCCorrupt
 	case d.backend.Verified() != nil && readsStoredData(call):
 		if from == fromProxy {

@@ -299,6 +299,7 @@ func TestOwnCallsThatWaitAreGivenUp(t *testing.T) {
 	busy := make(chan struct{})
 	defer close(busy)
 	b := &backend.Backend{Raft: &raftnode.Node{}, Node: n, Store: database}
+	setHealthy(b)
 	d := New(Config{Auth: &authorize.Service{}, Backend: b, Maintenance: maintenance.New(b, -1, func(int64) (func(), error) {
 		<-busy
 		return nil, errors.New("the disk is full")

@@ -29,11 +29,29 @@ import (
 
 func TestMain(m *testing.M) { leaks.Main(m) }
 
+// present is the backend.Absence of a member that is never left out.
+type present struct{}
+
+func (present) LeftOut() bool           { return false }
+func (present) Refresh(context.Context) {}
+
+// setHealthy sets the hooks of b to those of a member without problems.
+func setHealthy(b *backend.Backend) {
+	b.Absence = present{}
+	b.Unverified = func() error { return nil }
+	b.Disputed = func() bool { return false }
+	b.RoundTrip = func(uint64) time.Duration { return 0 }
+}
+
 // newDispatcher returns a Dispatcher without a quota.
 func newDispatcher(b backend.Backend) *Dispatcher {
 	if b.Node == nil {
 		b.Node = &node.Node{} // a stopped one
 	}
+	if b.Raft == nil {
+		b.Raft = &raftnode.Node{} // it knows no leader
+	}
+	setHealthy(&b)
 	return New(Config{
 		Backend: &b, Maintenance: maintenance.New(&b, -1, nil), Auth: &authorize.Service{Backend: &b},
 		Guard: &writeguard.Guard{Node: b.Node, Raft: b.Raft, Store: b.Store, QuotaBytes: -1},
@@ -156,6 +174,7 @@ func TestAnUnreadSnapshotEndsWhenSpaceIsShort(t *testing.T) {
 		b := &backend.Backend{
 			Raft: &raftnode.Node{}, Node: n, Store: database, Limits: backend.Limits{RequestTimeout: time.Second}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		}
+		setHealthy(b)
 		ended, began := make(chan struct{}), time.Now()
 		d := New(Config{Backend: b, Auth: &authorize.Service{Backend: b}, Maintenance: maintenance.New(b, 1, func(int64) (func(), error) {
 			if time.Since(began) < time.Hour { // nor does the quota end it, because the file has not grown

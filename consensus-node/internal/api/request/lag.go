@@ -102,5 +102,5 @@ var errLeftOut = status.Error(codes.Unavailable, backend.LeftOutProblem+": use a
 // withholdsKeys reports whether a read of keys must fail with errLeftOut after its wait. Liveness probes read with
 // internal credentials.
 func (l *lag) withholdsKeys(call *consensusv1.Call) bool {
-	return l.backend.LeftOut() && l.backend.Raft.Status().Leader == 0 && !call.GetCredentials().GetInternal()
+	return l.backend.Absence.LeftOut() && l.backend.Raft.Status().Leader == 0 && !call.GetCredentials().GetInternal()
 }

@@ -56,7 +56,7 @@ func (p *parser) alarm(call *consensusv1.Call, request *pb.AlarmRequest) (work, 
 		return work{}, rpctypes.ErrGRPCRequestTooLarge
 	}
 	if request.GetAction() == pb.AlarmRequest_GET { // etcd proposes this too, but it needs no log entry
-		return work{linear: !p.backend.IsDisputed(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
+		return work{linear: !p.backend.Disputed(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
 			return &pb.AlarmResponse{Header: p.backend.Header(view.KV.Revision()), Alarms: p.backend.Alarms(view, request.GetAlarm())}, nil
 		}}, nil
 	}
