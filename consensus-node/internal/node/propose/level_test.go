@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
-// A deletion stands for a command that a later release adds at level 2.
+// An auth change is a command of level 2.
 func TestNewCommandWaitsForEveryMember(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		r := &raft{}
@@ -23,12 +23,6 @@ func TestNewCommandWaitsForEveryMember(t *testing.T) {
 		slowest.Store(1)
 		packer := propose.New(propose.Config{
 			Raft: r, Timeout: timeout, Now: func() time.Duration { return 0 },
-			LevelOf: func(c *journalv1.Command) feature.Level {
-				if c.GetDeleteRange() != nil {
-					return 2
-				}
-				return feature.Of(c)
-			},
 			UsableLevel: func() feature.Level {
 				return feature.Usable(feature.Base, []feature.Level{2, feature.Level(slowest.Load())})
 			},
@@ -41,7 +35,7 @@ func TestNewCommandWaitsForEveryMember(t *testing.T) {
 			packer.Submit(propose.Write{Command: c, Done: func(o propose.Outcome) { outcomes <- o }})
 			synctest.Wait()
 		}
-		newer := &journalv1.Command{Command: &journalv1.Command_DeleteRange{DeleteRange: []byte{0}}}
+		newer := &journalv1.Command{Command: &journalv1.Command_Auth{Auth: []byte{0}}}
 
 		submit(newer)
 		refused := <-outcomes

@@ -147,9 +147,7 @@ type Config struct {
 	Follows, Full func() bool
 	// Saturated reports that the CPUs are saturated; see the package comment. Nil means never.
 	Saturated func() bool
-	// LevelOf returns the feature level of a command; nil means feature.Of. UsableLevel returns the
-	// highest level that may be proposed; nil means feature.Base.
-	LevelOf     func(*journalv1.Command) feature.Level
+	// UsableLevel returns the highest feature level that may be proposed; nil means feature.Base.
 	UsableLevel func() feature.Level
 	// Stamp, if set, adds the time to an entry just before it is proposed.
 	Stamp func(*journalv1.Entry)
@@ -169,9 +167,6 @@ func New(cfg Config) *Packer {
 	if cfg.RoundTrip == nil {
 		cfg.RoundTrip = func(uint64) time.Duration { return 0 }
 	}
-	if cfg.LevelOf == nil {
-		cfg.LevelOf = feature.Of
-	}
 	if cfg.UsableLevel == nil {
 		cfg.UsableLevel = func() feature.Level { return feature.Base }
 	}
@@ -184,7 +179,7 @@ func New(cfg Config) *Packer {
 // Submit queues a write. If the queue is full or Run has ended, it calls w.Done at once with
 // NotProposed.
 func (p *Packer) Submit(w Write) {
-	if level := p.cfg.LevelOf(w.Command); level > feature.Base && level > p.cfg.UsableLevel() {
+	if level := feature.Of(w.Command); level > feature.Base && level > p.cfg.UsableLevel() {
 		w.Done(Outcome{Outcome: apply.Outcome{Err: ErrFeatureLevel}, NotProposed: true})
 		return
 	}
@@ -251,7 +246,7 @@ func (p *Packer) Step(ctx context.Context) bool {
 	}
 	entry := journalv1.Entry{Commands: commands}
 	for _, c := range commands {
-		entry.Version = max(entry.Version, uint32(p.cfg.LevelOf(c)))
+		entry.Version = max(entry.Version, uint32(feature.Of(c)))
 	}
 	if p.cfg.Stamp != nil {
 		p.cfg.Stamp(&entry)
