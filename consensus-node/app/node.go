@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/admin"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/describe"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
@@ -151,7 +152,7 @@ func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 // RegisterAdmin registers etcd's services for this one member. Their responses are not charged to the memory
 // budget, because the caller's server does not report when it has written them.
 func (n *Node) RegisterAdmin(registrar grpc.ServiceRegistrar) {
-	n.server.RegisterAdmin(registrar, n.deps.Network.ClientCertAuth(), nil)
+	admin.Register(registrar, n.server.Dispatcher, n.deps.Network.ClientCertAuth(), nil)
 }
 
 // Take starts a call from a proxy in this process, like the Calls stream but without batching. It

@@ -127,7 +127,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	observed.Options = responses.ServerOptions()
 	observed.IgnoreHalfClose = true
 	admin := p.Network.Serve(observed, adminListeners...)
-	n.server.RegisterAdmin(admin, p.Network.ClientCertAuth(), responses)
+	adminapi.Register(admin, n.server.Dispatcher, p.Network.ClientCertAuth(), responses)
 	ready := lifecycle.Part{Name: "ready line", Run: func(ctx context.Context) error { n.announceReady(ctx, admin, p); return nil }}
 	parts := append(n.Parts(), peerServer.Part("peer server"), admin.Part("admin server"), metrics.Part("metrics server"), n.LastPart(), ready)
 	return p.Run(ctx, 0, parts...)

@@ -32,7 +32,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/admin"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/changefeed"
@@ -114,10 +113,4 @@ func (s *Server) Register(registrar grpc.ServiceRegistrar) {
 	consensusv1.RegisterConsensusServer(registrar, s)
 	leasev1.RegisterForwarderServer(registrar, s.forwarder)
 	statusv1.RegisterNodeUsageServer(registrar, s.usage)
-}
-
-// RegisterAdmin adds etcd's services for this member to a server. With certAuth, a client's verified
-// certificate names its user. memory may be nil.
-func (s *Server) RegisterAdmin(registrar grpc.ServiceRegistrar, certAuth bool, memory *admin.Memory) {
-	admin.Register(registrar, s.Dispatcher, certAuth, memory)
 }
