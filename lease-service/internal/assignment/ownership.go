@@ -70,7 +70,7 @@ func (r *OwnershipLease) Margin(removal time.Duration) time.Duration { return r.
 // passive), one that is older than the last confirmed heartbeat, and one for a heartbeat sent
 // before the last Void.
 func (r *OwnershipLease) Confirm(self Identity, c Confirmation, model timing.Model) {
-	if r.ended || c.Sent < r.voided || !c.Standby && !contains(c.View, self) {
+	if r.ended || c.Sent < r.voided || !c.Standby && !Contains(c.View, self) {
 		return
 	}
 	if r.held && (c.Sent < r.sent || c.View.GetEpoch() < r.epoch) {

@@ -1,6 +1,7 @@
 package assignment
 
 import (
+	"slices"
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -17,7 +18,8 @@ type Identity struct {
 	Incarnation uint64
 }
 
-func identityOf(i *feedv1.Instance) Identity { return Identity{i.GetName(), i.GetIncarnation()} }
+// IdentityOf returns the identity of an instance.
+func IdentityOf(i *feedv1.Instance) Identity { return Identity{i.GetName(), i.GetIncarnation()} }
 
 // step is a view (one version of the lease-service membership) and the time when this instance learned it.
 type step struct {
@@ -29,7 +31,7 @@ type step struct {
 // owner returns the owner of a lease in this view; ok is false if the view is empty.
 func (s *step) owner(id int64) (owner Identity, ok bool) {
 	if i := s.owners.Owner(id); i >= 0 {
-		return identityOf(s.view.GetInstances()[i]), true
+		return IdentityOf(s.view.GetInstances()[i]), true
 	}
 	return Identity{}, false
 }
@@ -172,15 +174,11 @@ func (v *Views) Mine(id int64) bool {
 }
 
 // Present reports whether this process, identified by name and incarnation, is in the newest membership view.
-func (v *Views) Present() bool { return contains(v.View(), v.self) }
+func (v *Views) Present() bool { return Contains(v.View(), v.self) }
 
-func contains(view *feedv1.View, who Identity) bool {
-	for _, instance := range view.GetInstances() {
-		if identityOf(instance) == who {
-			return true
-		}
-	}
-	return false
+// Contains reports whether a view lists the process.
+func Contains(view *feedv1.View, who Identity) bool {
+	return slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool { return IdentityOf(i) == who })
 }
 
 // Settled returns the time, possibly in the future, from which no other instance can acknowledge a

@@ -40,7 +40,7 @@ type Core struct {
 // New returns the Core for a newly started instance. checkpoint is the longest interval between two
 // checkpoints of a lease; 0 disables them. drift shortens the ownership lease to allow for clock drift.
 func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift) *Core {
-	identity := assignment.Identity{Name: self.GetName(), Incarnation: self.GetIncarnation()}
+	identity := assignment.IdentityOf(self)
 	clocks := expiry.New(checkpoint)
 	return &Core{
 		self: identity, views: assignment.NewViews(identity, rendezvous.RemovalTimeout), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,

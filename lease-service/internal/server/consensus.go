@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -95,12 +94,6 @@ func (c *consensusClient) ping(ctx context.Context, node nodeclient.Node) error 
 		return nil
 	}
 	return err
-}
-
-func (c *consensusClient) present(response *consensusv1.LeaseHeartbeatResponse) bool {
-	return slices.ContainsFunc(response.GetView().GetInstances(), func(i *feedv1.Instance) bool {
-		return i.GetName() == c.instance.GetName() && i.GetIncarnation() == c.instance.GetIncarnation()
-	})
 }
 
 // read returns which leases exist, at a read index taken after this call started.

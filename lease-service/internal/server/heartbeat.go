@@ -161,7 +161,7 @@ func (s *Service) leave(ctx context.Context) error {
 	s.mu.Unlock()
 	for ctx.Err() == nil {
 		response, err := s.consensus.heartbeat(ctx, beatKind{leave: true})
-		if err == nil && !s.consensus.present(response) {
+		if err == nil && !assignment.Contains(response.GetView(), assignment.IdentityOf(s.cfg.Instance)) {
 			return nil
 		}
 		s.pause(ctx, beatRetry)
