@@ -25,7 +25,8 @@ func afterChartUpgrade(run func(*testing.T, *release)) func(*testing.T, *release
 }
 
 // upgradeAndRollBack moves a release of the latest released chart to the current one, and back. A changed variable
-// restarts the members, as a new image would. The balancers must restart to read their new configuration.
+// restarts the members, as a new image would. A higher limit for the proxies changes the balancers' configuration, even
+// if both charts have the same file, so the balancers must restart too.
 func upgradeAndRollBack(t *testing.T, r *release) {
 	replaceAll := func(helmArgs ...string) {
 		before := slices.Concat(r.pods(t, r.members), r.pods(t, "balancer"))
@@ -36,7 +37,7 @@ func upgradeAndRollBack(t *testing.T, r *release) {
 		}
 		r.load.verify(t, r.cluster)
 	}
-	replaceAll(upgrade("env.ETCD_LOG_LEVEL=info", "--wait")...)
+	replaceAll(upgrade("env.ETCD_LOG_LEVEL=info,proxy.autoscaling.maxReplicas=30", "--wait")...)
 	replaceAll("rollback", "db", "--wait")
 }
 
