@@ -73,7 +73,7 @@ func (h *delayedCommits) delays(m *raftpb.Message) bool {
 		delete(h.byMember, m.GetTo())
 		return false
 	}
-	if len(h.byMember) == 0 {
+	if len(h.byMember) == 0 && h.n.stepper == nil {
 		h.timer.Reset(h.n.cfg.CommitDelay)
 	}
 	h.byMember[m.GetTo()] = m
@@ -124,5 +124,9 @@ func (h *delayedCommits) release() {
 }
 
 // AnnounceCommit ends the delay of the commit notifications that this leader holds, unless more entries are
-// expected. It does not block.
-func (n *Node) AnnounceCommit() { n.loop.delayedCommits.timer.Reset(0) }
+// expected. It does not block, and may only be called once the node has applied an entry.
+func (n *Node) AnnounceCommit() {
+	if n.stepper == nil {
+		n.loop.delayedCommits.timer.Reset(0)
+	}
+}

@@ -83,7 +83,12 @@ func (n *Node) SetCondition(c Condition) {
 }
 
 // Fault returns the Fault of the member's current Condition.
-func (n *Node) Fault() error { return n.condition.own.Load().Fault }
+func (n *Node) Fault() error {
+	if c := n.condition.own.Load(); c != nil {
+		return c.Fault
+	}
+	return nil
+}
 
 // WritesRestricted reports whether this node leads and no quorum has disk space. The caller must then
 // propose only what frees space or keeps the cluster running.
@@ -91,7 +96,10 @@ func (n *Node) WritesRestricted() bool {
 	return n.condition.restricted.Load() || n.condition.restrictedIfLow.Load() && n.lowSpace()
 }
 
-func (n *Node) lowSpace() bool { return n.condition.own.Load().LowSpace }
+func (n *Node) lowSpace() bool {
+	c := n.condition.own.Load()
+	return c != nil && c.LowSpace
+}
 
 // paused reports whether this member has stopped accepting entries for lack of space.
 func (c *conditions) paused() bool { return c.lowTicks >= pauseAfterTicks }
@@ -120,7 +128,7 @@ func (c *conditions) admits(m *raftpb.Message) bool {
 // remains of Condition.HeadroomBytes.
 func (c *conditions) admitsEntries(entries []*raftpb.Entry) bool {
 	own := c.n.condition.own.Load()
-	if !own.LowSpace && own.HeadroomBytes == 0 {
+	if own == nil || !own.LowSpace && own.HeadroomBytes == 0 {
 		return true
 	}
 	if own.LowSpace && c.paused() && !c.leaderRestricted {

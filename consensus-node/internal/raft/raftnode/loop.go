@@ -56,7 +56,6 @@ func (l *loop) init(n *Node) {
 	l.transfers = transfers{n: n, l: l}
 	l.delayedCommits = delayedCommits{
 		n: n, l: l, byMember: map[uint64]*raftpb.Message{}, beaten: map[uint64]uint64{}, eager: map[uint64]bool{},
-		timer: time.NewTimer(time.Hour),
 	}
 	l.conditions = conditions{n: n, l: l, reports: map[uint64]report{}}
 	l.successors = successors{n: n, l: l}
@@ -127,7 +126,9 @@ func (l *loop) run() (err error) {
 	ticker := clock.Boottime{}.NewTicker(l.n.cfg.Tick)
 	defer ticker.Stop()
 	defer l.refuseBatch(ErrStopped)
-	defer l.delayedCommits.timer.Stop()
+	delay := time.NewTimer(time.Hour)
+	defer delay.Stop()
+	l.delayedCommits.timer = delay
 	l.outliers.timer = time.NewTimer(0)
 	defer l.outliers.timer.Stop()
 	l.begin()
@@ -157,7 +158,7 @@ func (l *loop) run() (err error) {
 			l.succession.noteGone(l, id)
 		case <-l.n.reads.wake:
 			l.reads.woken()
-		case <-l.delayedCommits.timer.C:
+		case <-delay.C:
 			l.delayedCommits.delayEnded()
 		case <-l.outliers.timer.C:
 			l.outliers.round()

@@ -77,7 +77,6 @@ func New(cfg Config) (*Node, error) {
 		done:      make(chan struct{}),
 	}
 	n.reads.wake = make(chan struct{}, 1)
-	n.SetCondition(Condition{})
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.applyLoop = applyLoop{n: n, confState: cfg.ConfState}
 	n.loop.init(n)
