@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"os"
@@ -39,6 +40,16 @@ func TestASlowProxySurvivesBehindTheBalancer(t *testing.T) {
 		if probe.TimeoutSeconds != want {
 			t.Errorf("with %q, the liveness probe waits %d s, want %d", values, probe.TimeoutSeconds, want)
 		}
+	}
+}
+
+// HAProxy reads its file only at its start, so the pods' template must change with that file.
+func TestANewConfigurationRestartsTheBalancers(t *testing.T) {
+	list := install(t, balanced)
+	config := byName[*corev1.ConfigMap](list)["db-balancer"].Data["haproxy.cfg"]
+	got := byName[*appsv1.Deployment](list)["db-balancer"].Spec.Template.Annotations["checksum/config"]
+	if want := fmt.Sprintf("%x", sha256.Sum256([]byte(config))); got != want {
+		t.Errorf("the pods have the checksum %q, want %q", got, want)
 	}
 }
 
