@@ -58,6 +58,5 @@ func (p *Packer) admit(done Done) (*pack, bool) {
 	w := &waiter{id: p.nextID, done: done, pack: b, at: now, term: term}
 	p.packs[b] = struct{}{}
 	p.waiting[w.id] = w
-	p.order = append(p.order, w)
 	return b, true
 }

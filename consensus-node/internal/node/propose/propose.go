@@ -101,10 +101,8 @@ type Packer struct {
 	packedAt      time.Duration // when the latest pack was made
 	nextID        uint64
 	waiting       map[uint64]*waiter
-	// order holds the waiters, oldest first, for Sweep to time them out.
-	order  []*waiter
-	packs  map[*pack]struct{} // the packs in flight: some of their writes await the outcome
-	closed bool
+	packs         map[*pack]struct{} // the packs in flight: some of their writes await the outcome
+	closed        bool
 	// term is the highest applied term, and jumped the index of the last installed snapshot.
 	term, jumped uint64
 	wake         chan struct{}
@@ -325,7 +323,6 @@ func (p *Packer) pack() ([]*journalv1.Command, *pack, uint64) {
 			q.Progress.entry.Store(&batch.times)
 		}
 		p.waiting[w.id] = w
-		p.order = append(p.order, w)
 	}
 	p.linger.packed(p.outstanding())
 	return commands, batch, term

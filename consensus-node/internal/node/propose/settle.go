@@ -1,7 +1,9 @@
 package propose
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -85,23 +87,16 @@ func (p *Packer) Sweep() {
 	now, term := p.cfg.Now(), p.cfg.Raft.Term()
 	var late []*waiter
 	p.mu.Lock()
-	keep := p.order[:0]
-	for _, w := range p.order {
-		if _, open := p.waiting[w.id]; !open {
-			continue
-		}
+	for _, w := range p.waiting {
 		if now-w.at > p.cfg.Timeout {
 			p.forget(w)
 			late = append(late, w)
-			continue
 		}
-		keep = append(keep, w)
 	}
-	clear(p.order[len(keep):])
-	p.order = keep
 	queuedLate := p.backlog.takeOlder(now - p.cfg.Timeout)
 	p.mu.Unlock()
 	p.failed.Add(uint64(len(late) + len(queuedLate)))
+	slices.SortFunc(late, func(a, b *waiter) int { return cmp.Compare(a.id, b.id) }) // a simulation must be repeatable
 	for _, w := range late {
 		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: timeoutError(term != w.term)}})
 	}
@@ -126,7 +121,7 @@ func (p *Packer) End() {
 	p.mu.Lock()
 	p.closed = true
 	waiting, queue := p.waiting, p.backlog.takeAll()
-	p.waiting, p.order, p.packs = map[uint64]*waiter{}, nil, map[*pack]struct{}{}
+	p.waiting, p.packs = map[uint64]*waiter{}, map[*pack]struct{}{}
 	p.mu.Unlock()
 	for _, w := range waiting {
 		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: errors.Join(rpctypes.ErrGRPCStopped, errEnded)}})

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -187,4 +189,24 @@ func TestFailuresAreCounted(t *testing.T) {
 		answered(5)
 		require.EqualValues(t, 3, packer.Failed())
 	})
+}
+
+// A write's callback refers to its request, which no longer counts towards the memory budget once it is answered.
+func TestAnAnsweredWriteIsNotKept(t *testing.T) {
+	r := &raft{}
+	packer := propose.New(propose.Config{Raft: r, Timeout: timeout, Now: func() time.Duration { return 0 }})
+	request := new([1 << 10]byte)
+	kept := weak.Make(request)
+	packer.Submit(propose.Write{
+		Command: &journalv1.Command{Command: &journalv1.Command_Put{}},
+		Done:    func(propose.Outcome) { runtime.KeepAlive(request) },
+	})
+	require.True(t, packer.Step(t.Context()))
+	runtime.GC()
+	require.NotNil(t, kept.Value(), "the write is in flight")
+
+	packer.Resolve(apply.Outcome{ID: r.ids(0)[0]})
+	runtime.GC()
+	require.Nil(t, kept.Value())
+	runtime.KeepAlive(packer)
 }
