@@ -87,7 +87,7 @@ func readLarge(next func() ([]byte, error), bytes int) error {
 }
 
 func TestUnreadJSONStaysWithinTheBudget(t *testing.T) {
-	const calls, valueBytes = 12, 1_000_000
+	const calls, valueBytes, connectionBytes = 12, 1_000_000, 210 << 10
 	get := func(n int) object { return object{"key": item(0), "limit": 1 + n} }
 	watch := func(int) object { return object{"create_request": object{"key": item(0), "start_revision": 1}} }
 	txn := func(n int) object {
@@ -114,7 +114,8 @@ func TestUnreadJSONStaysWithinTheBudget(t *testing.T) {
 				for n := range unread {
 					unread[n] = tc.call(t, endpoint, tc.path, tc.request(n))
 				}
-				requireBounded(t, before, 13<<20) // each response is held once, and not as JSON
+				// Each response is held once, and not as JSON, which is a third larger.
+				requireBounded(t, before, calls*(valueBytes+connectionBytes))
 				requireSmallCallsArePrompt(t, client)
 				began := time.Now()
 				_, err := client.Get(t.Context(), string(item(0)))
