@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -20,8 +18,8 @@ func (r *Replayer) Changes(ctx context.Context, timeline uint32, prefix []byte, 
 	if err != nil {
 		return err
 	}
-	if all = slices.DeleteFunc(all, func(t archive.Timeline) bool { return timeline != 0 && t.ID != timeline }); len(all) == 0 {
-		return fmt.Errorf("the backup has no timeline %d%s", timeline, seeList)
+	if all, err = selectTimeline(all, timeline); err != nil {
+		return err
 	}
 	var problems []error
 	for _, t := range all {

@@ -12,11 +12,22 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 )
 
+// selectTimeline returns a new slice with the timeline that has the ID, or with all of them if the ID is 0.
+func selectTimeline(all []archive.Timeline, id uint32) ([]archive.Timeline, error) {
+	selected := slices.DeleteFunc(slices.Clone(all), func(t archive.Timeline) bool { return id != 0 && t.ID != id })
+	if len(selected) == 0 {
+		return nil, fmt.Errorf("the backup has no timeline %d%s", id, seeList)
+	}
+	return selected, nil
+}
+
 // choose returns the timeline from which to restore the target. It refuses to choose between histories.
 func (r *Replayer) choose(ctx context.Context, all []archive.Timeline, t Target) (archive.Timeline, error) {
-	candidates := slices.DeleteFunc(slices.Clone(all), func(c archive.Timeline) bool {
-		return t.Timeline != 0 && c.ID != t.Timeline || !t.follows(c.Snapshots[0])
-	})
+	candidates, err := selectTimeline(all, t.Timeline)
+	if err != nil {
+		return archive.Timeline{}, err
+	}
+	candidates = slices.DeleteFunc(candidates, func(c archive.Timeline) bool { return !t.follows(c.Snapshots[0]) })
 	if len(candidates) == 0 && t.Timeline != 0 {
 		return archive.Timeline{}, fmt.Errorf("timeline %d has no snapshot from before %s%s", t.Timeline, t, seeList)
 	} else if len(candidates) == 0 {
