@@ -24,8 +24,8 @@ func comparison() []panel {
 // etcdWins returns the README's table of what etcd does better.
 func etcdWins() table {
 	return table{head: "Lower is better | etcd | Standalone | Split | Why", noRatios: true, lines: []line{
-		versus("Watch from now, or progress request", "lone-2-follower", "call_ms.watch", " ms").
-			because("A round trip, here 2 ms, covers every acknowledged write"),
+		versus("New watch, or progress request", "lone-2-follower", "call_ms.watch", " ms").
+			because("It asks a quorum, here 2 ms away, so it is never stale"),
 		versus("A lease's time to live, at the leader", "lone-2-leader", "call_ms.ttl", " ms").
 			because("The same"),
 		versus("CPU time to create a watch", "watch-create", cpu, " µs").
