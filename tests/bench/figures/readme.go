@@ -4,7 +4,7 @@ package main
 func comparison() []panel {
 	const far = "lone-50-follower-shared"
 	return []panel{
-		{"One client at a follower", "50 ms from the leader, while others write", []line{
+		{"One client at a follower", "Members 50 ms apart; others write", []line{
 			versus("Put", far, "call_ms.put", " ms"),
 			versus("Get", far, "call_ms.get", " ms"),
 			versus("Handing over a lock", far, "call_ms.lock", " ms"),
