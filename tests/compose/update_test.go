@@ -29,6 +29,7 @@ func TestUpdate(t *testing.T) {
 		e.env = append(e.env, "HOLDFAST_OTLP_ENDPOINT=")
 	}
 	e.up(t, scales{"watch-hub": 2})
+	e.healthy(t, e.containers(t, "haproxy")[0]) // until then, the backup would rightly warn that it cannot connect
 	e.upAlone(t, "--no-recreate", "backup")
 	for _, service := range append(updatedServices(), "backup") {
 		e.healthy(t, e.containers(t, service)[0])
