@@ -3,6 +3,7 @@ package hub_test
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -225,11 +226,7 @@ func (s *sim) proxy() uint64 {
 		s.proxies[s.nextID] = p
 		s.core.Open(s.nextID, p.queue)
 	}
-	ids := make([]uint64, 0, len(s.proxies))
-	for id := range s.proxies {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
+	ids := slices.Sorted(maps.Keys(s.proxies))
 	return ids[s.rng.IntN(len(ids))]
 }
 
@@ -296,7 +293,7 @@ func (s *sim) history(after, upTo int64, ranges []*consensusv1.KeyRange) *feedv1
 
 // answerHistory moves one pass on.
 func (s *sim) answerHistory() {
-	for _, id := range sortedKeys(s.scans) {
+	for _, id := range slices.Sorted(maps.Keys(s.scans)) {
 		p := s.scans[id]
 		if p == nil || !p.may || s.rng.IntN(3) == 0 { // the answer to another may have ended it
 			continue
@@ -361,7 +358,7 @@ func (s *sim) answerLookUp() {
 }
 
 func (s *sim) drain() {
-	for _, id := range sortedKeys(s.proxies) {
+	for _, id := range slices.Sorted(maps.Keys(s.proxies)) {
 		p := s.proxies[id]
 		for range s.rng.IntN(4) {
 			took, relieved := p.take()
@@ -503,20 +500,11 @@ func (s *sim) finish() {
 	for _, w := range s.watches {
 		s.events += len(w.got)
 	}
-	for _, id := range sortedKeys(s.proxies) {
+	for _, id := range slices.Sorted(maps.Keys(s.proxies)) {
 		s.core.Close(id)
 	}
 	for s.core.Work() {
 	}
 	require.Zero(s.t, s.core.Stats().Registrations)
 	require.Zero(s.t, s.core.Stats().Live)
-}
-
-func sortedKeys[V any](m map[uint64]V) []uint64 {
-	keys := make([]uint64, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }
