@@ -92,15 +92,17 @@ func New(cfg Config) *Server {
 	b := cfg.Backend
 	members := membership.New(b, cfg.ActiveSince, cfg.StartedLevel)
 	forwarder := &leaseowner.Forwarder{Timing: b.Limits.Timing}
+	coordinator := leaseowner.New(b, cfg.Silence)
 	return &Server{
 		Dispatcher: request.New(request.Config{
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward, AskOwner: forwarder.Ask,
-			Maintenance: maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
-			Auth:        &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, UnsafeProxies: cfg.Registry.UnsafeProxies},
+			SubmitRevoke: coordinator.SubmitRevoke,
+			Maintenance:  maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
+			Auth:         &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, UnsafeProxies: cfg.Registry.UnsafeProxies},
 		}),
 		Manager:     members,
 		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),
-		Coordinator: leaseowner.New(b, cfg.Silence),
+		Coordinator: coordinator,
 		Service:     discovery.New(b, cfg.Registry),
 		backend:     b,
 		usage:       usage.New(b),

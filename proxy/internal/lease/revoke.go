@@ -62,7 +62,8 @@ type revoking struct {
 //
 // Only the lease that the owner blocked is revoked, never a later lease with the same ID, whose
 // keepalives the owner still acknowledges. If such a lease exists and the owner did not know of it
-// yet, Revoke starts over.
+// yet, Revoke starts over. It also does so if the lease-service membership changes between the block
+// and the proposal, because a new owner would have no block.
 func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	var request pb.LeaseRevokeRequest
 	if err := proto.Unmarshal(call.Request, &request); err != nil {
@@ -85,7 +86,7 @@ func (s *Service) Revoke(ctx context.Context, call *calls.Call) (*consensusv1.An
 }
 
 // revoke makes one attempt. It returns code Aborted if the blocked lease is gone and another lease
-// has its ID.
+// has its ID, or if the lease may have moved since it was blocked.
 func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer, error) {
 	if answer, err := r.atLeader(ctx); answer != nil || err != nil {
 		return r.conclude(ctx, answer, err)
@@ -105,7 +106,7 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 		if err != nil {
 			return nil, status.Error(codes.Internal, "proxy: cannot encode the lease revocation: "+err.Error())
 		}
-		call.Request = request
+		call.Request, call.BlockedEpoch = request, r.epoch
 	}
 	answer, err := s.caller.Do(ctx, &call)
 	return r.conclude(ctx, answer, err)
@@ -136,9 +137,10 @@ func (r *revoking) conclude(ctx context.Context, answer *consensusv1.Answer, err
 
 // follow runs after a revoke that was applied in the given epoch of the lease-service membership or an
 // earlier one. If renewals were blocked in an older epoch, the lease may have moved, and its new owner may
-// not know yet that it is gone. follow blocks renewals there too before the client gets its response. The
-// resume that it then sends lifts the block as soon as that owner's table has caught up. follow gives up
-// after the removal time, by which the owner has caught up anyway.
+// not know yet that it is gone. That happens only if no owner existed, or if the leader is of a release that
+// ignores Call.BlockedEpoch. follow blocks renewals there too before the client gets its response. The resume
+// that it then sends lifts the block as soon as that owner's table has caught up. follow gives up after the
+// removal time, by which the owner has caught up anyway.
 func (r *revoking) follow(ctx context.Context, epoch uint64) {
 	ctx, cancel := context.WithTimeout(ctx, r.service.removal)
 	defer cancel()

@@ -30,6 +30,8 @@ type tracker struct {
 	// the term in which it was proposed.
 	pending     *journalv1.ViewChange
 	pendingTerm uint64
+	// proposing is set from the decision on a change until its proposal ends.
+	proposing bool
 	// changing holds a token from the decision on a membership change until its proposal ends, even if the
 	// caller has stopped waiting.
 	changing chan struct{}
@@ -117,6 +119,7 @@ func (t *tracker) due(term uint64, view *feedv1.View) (change *journalv1.ViewCha
 		if change = t.pending; change == nil {
 			change = detector.Decide(now, view)
 		}
+		t.proposing = change != nil
 	})
 	return change
 }
@@ -129,6 +132,7 @@ var errOutcomeUnknown = status.Error(codes.Unavailable, "holdfast: the outcome o
 func (t *tracker) ended(term uint64, change *journalv1.ViewChange, outcome propose.Outcome) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.proposing = false
 	switch {
 	case outcome.Err == nil, errors.Is(outcome.Err, lease.ErrEpoch), errors.Is(outcome.Err, lease.ErrInstances):
 		t.pending = nil // apply has decided
@@ -139,4 +143,15 @@ func (t *tracker) ended(term uint64, change *journalv1.ViewChange, outcome propo
 		return errOutcomeUnknown
 	}
 	return nil
+}
+
+// whileSteady calls f unless a change that was decided in term may still be applied. No change is decided while
+// f runs. It returns what f returns, or false.
+func (t *tracker) whileSteady(term uint64, f func() bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.proposing || t.pending != nil && t.pendingTerm == term {
+		return false
+	}
+	return f()
 }

@@ -108,3 +108,22 @@ func TestExpiriesAreCutByTheirKeys(t *testing.T) {
 	}
 	require.Equal(t, []int{1024, 1024, 452}, sizes)
 }
+
+// A revoke must not follow a change of the membership in the log, whether that is in flight or its outcome is unknown.
+func TestTheMembershipIsNotSteadyWhileAChangeMayBeApplied(t *testing.T) {
+	var now time.Duration
+	l := newTracker(func() time.Duration { return now }, timing.Model{})
+	steady := func(term uint64) bool { return l.whileSteady(term, func() bool { return true }) }
+	view := &feedv1.View{Epoch: 4, Instances: []*feedv1.Instance{{Name: "a", Incarnation: 1}}}
+	require.Nil(t, l.due(1, view))
+	require.True(t, steady(1))
+
+	now = liveness.Removal + 2*liveness.Margin
+	removal := l.due(1, view)
+	require.False(t, steady(1), "the change is in flight")
+	require.Error(t, l.ended(1, removal, propose.Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCTimeout}}))
+	require.False(t, steady(1), "its outcome is unknown")
+	require.True(t, steady(2), "a later term settles it")
+	require.NoError(t, l.ended(1, l.due(1, view), propose.Outcome{}))
+	require.True(t, steady(1))
+}

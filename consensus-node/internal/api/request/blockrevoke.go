@@ -37,6 +37,7 @@ func (a *arrival) revokeOnceBlocked(call *consensusv1.Call, batch *leasev1.KeepA
 	case err == nil && outcome == leasev1.Outcome_OUTCOME_DONE && blocked.GetEpoch() != 0:
 		request := &consensusv1.LeaseRevoke{Id: lease, GrantedSequence: blocked.GetGrantedSequence()}
 		revoke.Request, _ = request.MarshalVT() // encoding integer fields cannot fail
+		revoke.BlockedEpoch = blocked.GetEpoch()
 	case err == nil && outcome == leasev1.Outcome_OUTCOME_NOT_FOUND:
 		// A lease that is granted meanwhile has no block. Revoking lease 0, which never exists, gives etcd's error.
 		revoke.Request = nil

@@ -27,6 +27,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/internal/fit"
 	"github.com/holdfastdb/holdfast/internal/stage"
@@ -45,6 +46,8 @@ type Config struct {
 	Forward func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
 	// AskOwner sends a batch of one request to the lease-service instance that it names.
 	AskOwner func(context.Context, *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error)
+	// SubmitRevoke queues a revoke whose renewals are blocked in an epoch of the lease-service membership.
+	SubmitRevoke func(epoch uint64, revoke propose.Write)
 }
 
 // Dispatcher runs calls. It implements the Single and Stream calls of the Consensus service.
@@ -52,14 +55,15 @@ type Dispatcher struct {
 	// LongReads schedules the reads of many keys.
 	LongReads *longread.Scheduler
 
-	backend     *backend.Backend
-	guard       *writeguard.Guard
-	maintenance *maintenance.Service
-	membership  *membership.Manager
-	checker     authorize.Checker
-	forward     func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
-	askOwner    func(context.Context, *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error)
-	handlers    []handler // indexed by consensusv1.Method
+	backend      *backend.Backend
+	guard        *writeguard.Guard
+	maintenance  *maintenance.Service
+	membership   *membership.Manager
+	checker      authorize.Checker
+	forward      func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	askOwner     func(context.Context, *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error)
+	submitRevoke func(epoch uint64, revoke propose.Write)
+	handlers     []handler // indexed by consensusv1.Method
 
 	encoders sync.Pool // of *mvcc.Encoder
 	round    readRound
@@ -82,7 +86,7 @@ func New(cfg Config) *Dispatcher {
 	fits := func(bytes int64) error { return fit.Now(cfg.Backend.Memory, bytes) }
 	d := &Dispatcher{
 		backend: cfg.Backend, guard: cfg.Guard, maintenance: cfg.Maintenance, membership: cfg.Membership, forward: cfg.Forward,
-		askOwner: cfg.AskOwner,
+		askOwner: cfg.AskOwner, submitRevoke: cfg.SubmitRevoke,
 		checker:  authorize.Checker{Tokens: cfg.Auth.Tokens},
 		encoders: sync.Pool{New: func() any { return &mvcc.Encoder{Fits: fits} }},
 		lag:      lag{backend: cfg.Backend},

@@ -70,6 +70,10 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 			a.answerWrite(call, d.applied(call, outcome))
 		}
 	}
+	if w.write.GetLeaseRevoke() != nil && call.GetBlockedEpoch() != 0 { // it needs no space, so the guard would admit it
+		d.submitRevoke(call.GetBlockedEpoch(), write)
+		return
+	}
 	if err := d.guard.Admit(w.cost, func() { d.backend.Packer.Submit(write) }); err != nil {
 		write.Done(propose.Outcome{Outcome: apply.Outcome{Err: err}}) // NotProposed would make the caller retry
 	}

@@ -566,7 +566,10 @@ type Call struct {
 	Ticket []byte `protobuf:"bytes,30,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// If set, this call has no method, and waits until the node applies the write with this ticket. The answer is
 	// that of the write if it has succeeded. An error says nothing about the write. Older nodes answer Unimplemented.
-	OutcomeOf     []byte `protobuf:"bytes,31,opt,name=outcome_of,json=outcomeOf,proto3" json:"outcome_of,omitempty"`
+	OutcomeOf []byte `protobuf:"bytes,31,opt,name=outcome_of,json=outcomeOf,proto3" json:"outcome_of,omitempty"`
+	// With METHOD_LEASE_REVOKE: if not 0, the epoch of the lease-service membership in which the renewals are blocked.
+	// If that epoch has ended or is ending, nothing is proposed and the call fails with Aborted. Older nodes ignore it.
+	BlockedEpoch  uint64 `protobuf:"varint,32,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -767,6 +770,13 @@ func (x *Call) GetOutcomeOf() []byte {
 		return x.OutcomeOf
 	}
 	return nil
+}
+
+func (x *Call) GetBlockedEpoch() uint64 {
+	if x != nil {
+		return x.BlockedEpoch
+	}
+	return 0
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -3768,7 +3778,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xd4\x06\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xf9\x06\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3798,7 +3808,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmin_index\x18\x1d \x01(\x04R\bminIndex\x12\x16\n" +
 	"\x06ticket\x18\x1e \x01(\fR\x06ticket\x12\x1d\n" +
 	"\n" +
-	"outcome_of\x18\x1f \x01(\fR\toutcomeOf\"\xaf\x01\n" +
+	"outcome_of\x18\x1f \x01(\fR\toutcomeOf\x12#\n" +
+	"\rblocked_epoch\x18  \x01(\x04R\fblockedEpoch\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +

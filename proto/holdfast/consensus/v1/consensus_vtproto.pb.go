@@ -204,6 +204,13 @@ func (m *Call) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.BlockedEpoch != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.BlockedEpoch))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0x80
+	}
 	if len(m.OutcomeOf) > 0 {
 		i -= len(m.OutcomeOf)
 		copy(dAtA[i:], m.OutcomeOf)
@@ -3359,6 +3366,9 @@ func (m *Call) SizeVT() (n int) {
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.BlockedEpoch != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.BlockedEpoch))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -5417,6 +5427,25 @@ func (m *Call) UnmarshalVT(dAtA []byte) error {
 				m.OutcomeOf = []byte{}
 			}
 			iNdEx = postIndex
+		case 32:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BlockedEpoch", wireType)
+			}
+			m.BlockedEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BlockedEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -13435,6 +13464,25 @@ func (m *Call) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.OutcomeOf = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
+		case 32:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field BlockedEpoch", wireType)
+			}
+			m.BlockedEpoch = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.BlockedEpoch |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

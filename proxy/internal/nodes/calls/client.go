@@ -62,10 +62,11 @@ type Call struct {
 	IfNeeded bool
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about. PrimaryCheck also sets it.
 	Checked consensusv1.Method
-	// Client, ResponseBytesMax and PageKeys are the fields of consensusv1.Call.
+	// Client, ResponseBytesMax, PageKeys and BlockedEpoch are the fields of consensusv1.Call.
 	Client           fair.Client
 	ResponseBytesMax int64
 	PageKeys         int64
+	BlockedEpoch     uint64
 	// Began, if set, is when the call began to wait in the proxy. The request timeout counts from then.
 	Began time.Time
 	// local asks the member to answer from its own state; see DoOrLocal.

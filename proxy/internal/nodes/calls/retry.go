@@ -146,7 +146,7 @@ func (a *attempts) message() *consensusv1.Call {
 		Linearizable: a.call.Work == routing.Snapshot && a.call.Class == routing.Linearizable,
 		Credentials:  a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,
-		PageKeys: a.call.PageKeys, MinIndex: a.client.written.minIndex(a.call.Method),
+		PageKeys: a.call.PageKeys, MinIndex: a.client.written.minIndex(a.call.Method), BlockedEpoch: a.call.BlockedEpoch,
 		Ticket: a.ticket, Periodic: a.call.Periodic, StagesAfterUs: a.stagesAfterUs(stage.At(a.began).Add(passed)),
 	}
 }
