@@ -45,6 +45,8 @@ type revoking struct {
 	// lease-service membership in which renewals are known to be blocked.
 	stopped *instance
 	epoch   uint64
+	// confirmed is set once an owner has confirmed a block.
+	confirmed bool
 	// granted distinguishes the blocked lease from a later lease with the same ID. It is 0 if
 	// unknown.
 	granted uint64
@@ -101,12 +103,15 @@ func (s *Service) revoke(ctx context.Context, r *revoking) (*consensusv1.Answer,
 		return nil, err
 	}
 	call := *r.call
+	if r.confirmed {
+		call.BlockedEpoch = r.epoch
+	}
 	if r.granted != 0 {
 		request, err := proto.Marshal(&consensusv1.LeaseRevoke{Id: r.lease, GrantedSequence: r.granted})
 		if err != nil {
 			return nil, status.Error(codes.Internal, "proxy: cannot encode the lease revocation: "+err.Error())
 		}
-		call.Request, call.BlockedEpoch = request, r.epoch
+		call.Request = request
 	}
 	answer, err := s.caller.Do(ctx, &call)
 	return r.conclude(ctx, answer, err)
@@ -137,10 +142,10 @@ func (r *revoking) conclude(ctx context.Context, answer *consensusv1.Answer, err
 
 // follow runs after a revoke that was applied in the given epoch of the lease-service membership or an
 // earlier one. If renewals were blocked in an older epoch, the lease may have moved, and its new owner may
-// not know yet that it is gone. That happens only if no owner existed, or if the leader is of a release that
-// ignores Call.BlockedEpoch. follow blocks renewals there too before the client gets its response. The resume
-// that it then sends lifts the block as soon as that owner's table has caught up. follow gives up after the
-// removal time, by which the owner has caught up anyway.
+// not know yet that it is gone. The leader usually prevents that, but one of an earlier release does not.
+// follow blocks renewals there too before the client gets its response. The resume that it then sends lifts
+// the block as soon as that owner's table has caught up. follow gives up after the removal time, by which
+// the owner has caught up anyway.
 func (r *revoking) follow(ctx context.Context, epoch uint64) {
 	ctx, cancel := context.WithTimeout(ctx, r.service.removal)
 	defer cancel()
@@ -233,7 +238,7 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	case answer := <-answered:
 		if answer.GetOutcome() == leasev1.Outcome_OUTCOME_DONE {
 			r.epoch = cmp.Or(max(r.epoch, answer.GetEpoch()), math.MaxUint64) // older versions report no epoch
-			r.granted = answer.GetGrantedSequence()
+			r.confirmed, r.granted = true, answer.GetGrantedSequence()
 		}
 		if answer.GetOutcome() == leasev1.Outcome_OUTCOME_NOT_OWNER {
 			r.service.topology.Viewed(answer.GetView())

@@ -143,6 +143,8 @@ func (l *lagging) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
 type granted struct {
 	sequence uint64
 	asked    []uint64
+	// blockedEpoch is that of the last call.
+	blockedEpoch uint64
 }
 
 func (*granted) LeaderIsOlder() bool { return false }
@@ -152,6 +154,7 @@ func (g *granted) Do(_ context.Context, call *calls.Call) (*consensusv1.Answer, 
 	if err := proto.Unmarshal(call.Request, &request); err != nil || request.GetId() != 1 {
 		return nil, rpctypes.ErrGRPCLeaseNotFound
 	}
+	g.blockedEpoch = call.BlockedEpoch
 	if g.asked = append(g.asked, request.GetGrantedSequence()); request.GetGrantedSequence() != g.sequence {
 		return nil, status.Error(codes.Aborted, "another")
 	}
@@ -169,5 +172,21 @@ func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
 		_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
 		require.NoError(t, err)
 		require.Equal(t, []uint64{3, 5}, nodes.asked)
+	})
+}
+
+// The leader is told the epoch of the block also for a restored lease, which has no grant sequence.
+func TestARevokeNamesTheEpochOfItsBlock(t *testing.T) {
+	simtime.Test(t, func(t *testing.T) {
+		for _, sequence := range []uint64{3, 0} {
+			i, _ := only(t, &lagging{&owning{}, []uint64{sequence}})
+			nodes, logger := &granted{sequence: sequence}, slog.New(slog.DiscardHandler)
+			service := NewService(i, i.topology, nodes, rights.New(nil, i.topology), RemovalTimeDefault, logger)
+			request, err := proto.Marshal(&pb.LeaseRevokeRequest{ID: 1})
+			require.NoError(t, err)
+			_, err = service.Revoke(t.Context(), &calls.Call{Request: request})
+			require.NoError(t, err)
+			require.EqualValues(t, 1, nodes.blockedEpoch, "grant sequence %d", sequence)
+		}
 	})
 }

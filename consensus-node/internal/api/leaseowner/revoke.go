@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 )
 
@@ -15,9 +16,10 @@ var errMoved = status.Error(codes.Aborted, "holdfast: the lease may have moved s
 // A new owner has no block, so it would renew the lease until it learns of the revoke, and a client can see the
 // keys go before that. Revokes and views share one queue, so a view that is decided later follows the revoke.
 func (c *Coordinator) SubmitRevoke(epoch uint64, revoke propose.Write) {
+	refuse := func(err error) { revoke.Done(propose.Outcome{Outcome: apply.Outcome{Err: err}, NotProposed: true}) }
 	term := c.backend.LedTerm()
 	if term == 0 {
-		c.backend.Packer.Submit(revoke) // Raft refuses it, and names the leader
+		refuse(&raftnode.NotLeaderError{Leader: c.backend.Raft.Status().Leader})
 		return
 	}
 	submitted := c.tracker.whileSteady(term, func() bool {
@@ -30,6 +32,6 @@ func (c *Coordinator) SubmitRevoke(epoch uint64, revoke propose.Write) {
 		return true
 	})
 	if !submitted {
-		revoke.Done(propose.Outcome{Outcome: apply.Outcome{Err: errMoved}, NotProposed: true})
+		refuse(errMoved)
 	}
 }
