@@ -12,7 +12,9 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/rendezvous"
 	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 	"github.com/holdfastdb/holdfast/tests/relay"
 )
 
@@ -60,6 +62,34 @@ func TestTheOwnerLeavesDuringARevoke(t *testing.T) {
 		r.network.Heal()
 		require.NoError(t, <-revoked)
 		_, err = holder.KeepAliveOnce(ctx, id)
+		require.ErrorIs(t, err, rpctypes.ErrLeaseNotFound)
+	})
+}
+
+// A revoke that has timed out in the log of hung disks takes effect when they recover, and a follower may show that
+// first. So its block must last until then, although reads succeed and still find the lease.
+func TestABlockOutlastsHungDisks(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, framework.StandaloneCluster)
+		client := r.ClientAt(t, r.ClientURL(r.leader))
+		time.Sleep(3 * time.Second) // simulated; an owner blocks nothing while an earlier one may still renew
+		lease, err := client.Grant(bounded(t), 600)
+		require.NoError(t, err)
+		hang := func(hangs bool) {
+			for _, name := range harness.Members(r.Cluster) {
+				world.Current().Machine(name).SetDiskHangs(hangs)
+			}
+		}
+		hang(true)
+		defer hang(false)
+		_, err = client.Revoke(bounded(t), lease.ID)
+		require.Error(t, err)
+		time.Sleep(10 * time.Second) // simulated; the block's time has passed
+		_, err = client.KeepAliveOnce(bounded(t), lease.ID)
+		require.Error(t, err, "the lease was renewed while its revoke was in the log")
+
+		hang(false)
+		_, err = client.KeepAliveOnce(bounded(t), lease.ID)
 		require.ErrorIs(t, err, rpctypes.ErrLeaseNotFound)
 	})
 }

@@ -87,6 +87,15 @@ func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	return ids
 }
 
+// MayBeInLog reports whether one of the leases has a block that timed out without an outcome. Its revoke may be in the
+// log and not yet committed, which a read does not show. While the leases are paused, nothing is renewed anyway.
+func (c *Core) MayBeInLog(now time.Duration, ids []int64) bool {
+	timedOut := func(s stop) bool { return s.over == 0 && s.until <= now }
+	return !c.paused() && slices.ContainsFunc(ids, func(id int64) bool {
+		return slices.ContainsFunc(c.blocks.byLease[id], timedOut)
+	})
+}
+
 // Resume ends the renewal blocks of a lease that had timed out, or whose revoke was over, by began. began and
 // sequence are the start time and the lease sequence of a linearizable read. It does nothing if the read is
 // ahead of the local lease table, because the table determines whether the lease still exists.

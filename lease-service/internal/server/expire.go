@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -124,7 +125,8 @@ func (s *Service) tidyLocked(ctx context.Context, now time.Duration) {
 	if !s.settling {
 		if stopped := s.core.Stopped(now, readsMax); len(stopped) > 0 {
 			s.settling = true
-			s.work.Go(func() { s.settle(ctx, now, stopped) })
+			mayBeInLog := s.core.MayBeInLog(now, stopped)
+			s.work.Go(func() { s.settle(ctx, now, stopped, mayBeInLog) })
 		}
 	}
 	s.checkpointsLocked(ctx, now)
@@ -172,9 +174,16 @@ func (s *Service) expire(ctx context.Context, traced expiryTrace, decision decid
 
 // settle lets the renewals of the given leases resume if the client revokes that blocked them were over by
 // began. It first makes a linearizable read and waits for the feed to reach it, so that a revoke that did
-// succeed is applied first.
-func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64) {
-	response, err := s.consensus.read(ctx, ids)
+// succeed is applied first. If one may still be in the log, a write takes the place of the read.
+func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64, mayBeInLog bool) {
+	var response interface{ GetSequence() uint64 }
+	var err error
+	if mayBeInLog {
+		// An empty checkpoint changes nothing, and is applied only after all that the leader has accepted.
+		response, err = s.consensus.checkpoint(ctx, &consensusv1.CheckpointLeasesRequest{})
+	} else {
+		response, err = s.consensus.read(ctx, ids)
+	}
 	if err == nil {
 		s.awaitChanges(ctx, response.GetSequence())
 	}
