@@ -110,13 +110,9 @@ func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup
 		owner = "may be of another cluster with that ID"
 	}
 	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup %s", extra, cluster, owner)
-	switch confirmed, err := progress.Confirm(ctx, c.Stderr, warning+". Continue?"); {
-	case err != nil:
-		return cmdline.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning)
-	case !confirmed:
-		return errors.New("the restore was not confirmed; nothing was changed")
-	}
-	return nil
+	return progress.Confirm(ctx, c.Stderr, warning+". Continue?",
+		errors.New("the restore was not confirmed; nothing was changed"),
+		cmdline.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning))
 }
 
 // listWrites writes a line for each put, and then for each deletion.

@@ -32,10 +32,7 @@ func checkDisarm(ctx context.Context, src config.Source, stderr io.Writer) error
 		return err
 	}
 	fmt.Fprintln(stderr, fenceWarning)
-	if confirmed, err := progress.Confirm(ctx, stderr, "Lift the fence?"); err == nil && !confirmed {
-		return errors.New("no alarm was disarmed")
-	}
-	return nil
+	return progress.Confirm(ctx, stderr, "Lift the fence?", errors.New("no alarm was disarmed"), nil)
 }
 
 // fenced reports whether the cluster lists a fence. It ignores errors, which etcdctl meets too and explains.

@@ -166,13 +166,9 @@ func (p *proposal) confirm(ctx context.Context, yes bool) error {
 	if yes {
 		return nil
 	}
-	switch confirmed, err := progress.Confirm(ctx, p.Stderr, "Continue?"); {
-	case err != nil:
-		return cmdline.BadInput("nothing was changed: %v, so confirm the undo with --yes", err)
-	case !confirmed:
-		return errors.New("the undo was not confirmed; nothing was changed")
-	}
-	return nil
+	return progress.Confirm(ctx, p.Stderr, "Continue?",
+		errors.New("the undo was not confirmed; nothing was changed"),
+		cmdline.BadInput("nothing was changed: standard input is not a terminal, so confirm the undo with --yes"))
 }
 
 func (p *proposal) report(ctx context.Context, o history.Outcome) {

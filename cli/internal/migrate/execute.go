@@ -252,11 +252,7 @@ func (m *migrator) confirm(ctx context.Context, question, consequence string) er
 	if m.yes {
 		return nil
 	}
-	switch confirmed, err := progress.Confirm(ctx, m.stderr, question); {
-	case err != nil:
-		return cmdline.BadInput("%s: confirm it with --yes", consequence)
-	case !confirmed:
-		return errors.New("the cutover was not confirmed; nothing was changed")
-	}
-	return nil
+	return progress.Confirm(ctx, m.stderr, question,
+		errors.New("the cutover was not confirmed; nothing was changed"),
+		cmdline.BadInput("%s: confirm it with --yes", consequence))
 }

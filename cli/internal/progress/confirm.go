@@ -3,7 +3,6 @@ package progress
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,13 +11,11 @@ import (
 	"golang.org/x/term"
 )
 
-// ErrNoTerminal is returned by Confirm if standard input is not a terminal.
-var ErrNoTerminal = errors.New("standard input is not a terminal")
-
-// Confirm writes a question to out, and reports whether the operator answered yes before ctx ended.
-func Confirm(ctx context.Context, out io.Writer, question string) (bool, error) {
+// Confirm writes a question to out, and returns nil if the operator answers yes before ctx ends. Otherwise it
+// returns declined. If standard input is not a terminal, it asks nothing and returns noTerminal.
+func Confirm(ctx context.Context, out io.Writer, question string, declined, noTerminal error) error {
 	if !term.IsTerminal(int(os.Stdin.Fd())) {
-		return false, ErrNoTerminal
+		return noTerminal
 	}
 	fmt.Fprint(out, question, " [y/N] ")
 	answers := make(chan string, 1)
@@ -28,8 +25,10 @@ func Confirm(ctx context.Context, out io.Writer, question string) (bool, error) 
 	}()
 	select {
 	case answer := <-answers:
-		return answer == "y" || answer == "yes", nil
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
 	case <-ctx.Done():
-		return false, nil
 	}
+	return declined
 }
