@@ -1,4 +1,5 @@
-// Package await has the loops that wait for a change or for the next tick, until a context ends.
+// Package await has the loops that wait for a change or for the next tick, until a context ends, and
+// the call that wakes a loop.
 package await
 
 import (
@@ -38,5 +39,14 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 				return
 			}
 		}
+	}
+}
+
+// Notify wakes the loop that receives from a channel with a buffer of one. It never blocks, and the loop sees several
+// calls as one.
+func Notify(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/internal/cmdline"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -147,7 +148,7 @@ func (x *executor) perform(ctx context.Context, s *state) (err error) {
 		x.start(ctx, func(ctx context.Context) error { return x.relayAfter(ctx, x.returned) })
 	case reportFence:
 		x.log.Info(`the old primary is fenced; "holdfast standby lost" lists any writes that only it has`)
-		notify(x.returned)
+		await.Notify(x.returned)
 	case pauseGuard:
 		_ = clock.Pause(x.work, heartbeatInterval) //nolint:contextcheck // derived from ctx
 		return context.Cause(x.work)               //nolint:contextcheck // derived from ctx

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/await"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -127,14 +128,7 @@ func (w *writer) edit(change func()) {
 	defer w.mu.Unlock()
 	change()
 	if !w.holding { // a message has a limited number of parts, so held batches are sent when they are full
-		notify(w.wake)
-	}
-}
-
-func notify(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
+		await.Notify(w.wake)
 	}
 }
 
@@ -147,7 +141,7 @@ func (w *writer) setCurrent(current time.Time) {
 	}
 	w.current = current
 	if w.claim.own.GetStandby() && time.Since(w.taken) >= progressInterval {
-		notify(w.wake)
+		await.Notify(w.wake)
 	}
 }
 

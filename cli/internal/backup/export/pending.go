@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 const (
@@ -40,13 +41,6 @@ func newPending() *pending {
 	return &pending{full: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // add appends a record, and then waits while too many are pending.
 func (p *pending) add(ctx context.Context, r follow.Record) error {
 	p.mu.Lock()
@@ -57,7 +51,7 @@ func (p *pending) add(ctx context.Context, r follow.Record) error {
 	}
 	p.records, p.bytes = append(p.records, r), p.bytes+sizeOf(r)
 	if p.bytes >= segmentBytes {
-		signal(p.full)
+		await.Notify(p.full)
 	}
 	for p.bytes >= pendingBytesMax && !r.Revokes && ctx.Err() == nil {
 		p.mu.Unlock()
@@ -80,7 +74,7 @@ func (p *pending) take() changes {
 	if last := len(taken.records) - 1; last >= 0 && taken.records[last].Revokes {
 		p.records, taken.records = []follow.Record{taken.records[last]}, taken.records[:last]
 	}
-	signal(p.taken)
+	await.Notify(p.taken)
 	return taken
 }
 
