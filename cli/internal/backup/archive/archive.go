@@ -108,6 +108,20 @@ func (a *Archive) Snapshots(ctx context.Context) (all []Snapshot, _ error) {
 	return all, nil
 }
 
+// Tail returns the newest snapshot, which is zero if there is none, and the number of the last segment. That number
+// is at least the snapshot's own, even if the segment is lost. The search ignores the segments before first.
+func (a *Archive) Tail(ctx context.Context, first uint64) (newest Snapshot, last uint64, _ error) {
+	snapshots, err := a.Snapshots(ctx)
+	if err != nil {
+		return newest, 0, err
+	}
+	if len(snapshots) > 0 {
+		newest = snapshots[len(snapshots)-1]
+	}
+	last, err = a.Last(ctx, max(first, newest.Sequence))
+	return newest, max(last, newest.Sequence), err
+}
+
 func compareSnapshots(a, b Snapshot) int {
 	return cmp.Or(cmp.Compare(a.Sequence, b.Sequence), cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
 }

@@ -100,6 +100,6 @@ func (e *Exporter) holdsSource(ctx context.Context) bool {
 	if err != nil || len(snapshots) == 0 {
 		return false
 	}
-	end, err := e.Archive.End(ctx, newestOf(snapshots).Sequence)
+	end, err := e.Archive.End(ctx, snapshots[len(snapshots)-1].Sequence)
 	return err == nil && e.hasHistory(ctx, end)
 }

@@ -137,13 +137,6 @@ func reasonOf(err error) segment.Reason {
 	return 0
 }
 
-func newestOf(snapshots []archive.Snapshot) archive.Snapshot {
-	if len(snapshots) == 0 {
-		return archive.Snapshot{}
-	}
-	return snapshots[len(snapshots)-1]
-}
-
 // retry repeats an operation on the bucket until it succeeds or ctx ends. If starting is set, it also gives
 // up on bucket.ErrRefused; after startup a refusal may be temporary, as when credentials are rotated.
 func (e *Exporter) retry(ctx context.Context, action string, starting bool, attempt func(context.Context) error) error {

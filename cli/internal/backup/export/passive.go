@@ -72,13 +72,8 @@ func (s *passive) sourceUnfit(ctx context.Context) bool {
 // observe returns the number of the last segment, searching from segment number known on. If another instance
 // is backing up this source, its progress counts in the metrics.
 func (s *passive) observe(ctx context.Context, known uint64) (uint64, error) {
-	snapshots, err := s.Archive.Snapshots(ctx)
-	if err != nil {
-		return 0, err
-	}
-	newest := newestOf(snapshots)
-	last, err := s.Archive.Last(ctx, max(known, newest.Sequence))
-	if last = max(last, newest.Sequence); err != nil || last <= known {
+	newest, last, err := s.Archive.Tail(ctx, known)
+	if err != nil || last <= known {
 		return last, err
 	}
 	header, _, err := s.Archive.Header(ctx, last)

@@ -28,13 +28,9 @@ type position struct {
 // locate reads the end of the log from the bucket.
 func (e *Exporter) locate(ctx context.Context) (at position, err error) {
 	err = e.retry(ctx, "read the bucket", false, func(ctx context.Context) error {
-		snapshots, err := e.Archive.Snapshots(ctx)
-		if err != nil {
-			return err
-		}
-		at = position{snapshot: newestOf(snapshots), broken: segment.First}
-		last, err := e.Archive.Last(ctx, at.snapshot.Sequence)
-		if last = max(last, at.snapshot.Sequence); err != nil || last == 0 {
+		newest, last, err := e.Archive.Tail(ctx, 0)
+		at = position{snapshot: newest, broken: segment.First}
+		if err != nil || last == 0 {
 			return err
 		}
 		at.broken = 0
