@@ -25,11 +25,7 @@ func (r *Runner) Add(ctx context.Context, tier int, p Process) error {
 // ExitCode returns the exit code from the process's latest start. It returns false if the process is unknown,
 // is running, has never run or was ended by a signal.
 func (r *Runner) ExitCode(name string) (int, bool) {
-	p := r.find(name)
-	if p == nil {
-		return 0, false
-	}
-	life := r.latest(p)
+	life, _ := r.latest(name)
 	if life == nil || life.running() {
 		return 0, false
 	}
@@ -48,11 +44,7 @@ func (r *Runner) find(name string) *proc {
 func (r *Runner) all() [][]Process {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	tiers := make([][]Process, len(r.tiers))
-	for i, tier := range r.tiers {
-		tiers[i] = slices.Clone(tier)
-	}
-	return tiers
+	return slices.Clone(r.tiers) // Add only appends to a tier
 }
 
 // Replace applies change to the definition of the named process. It takes effect at the next start.

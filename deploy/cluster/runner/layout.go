@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -63,9 +64,7 @@ func proxyNames() []string { return []string{"proxy1", "proxy2"} }
 // Split returns the layout of `make cluster`: NATS, then the nodes, then the watch-hubs and
 // lease-services, then the proxies.
 func Split(cfg Config) Layout {
-	if cfg.Host == "" {
-		cfg.Host = "127.0.0.1"
-	}
+	cfg.Host = cmp.Or(cfg.Host, "127.0.0.1")
 	tiers := make([][]Process, 4)
 	tiers[0] = []Process{cfg.nats()}
 	for _, name := range nodeNames() {

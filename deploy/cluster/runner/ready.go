@@ -17,8 +17,9 @@ const pollEvery = 50 * time.Millisecond
 
 // waitReady polls the process's readiness URL until it returns 200. It returns an error if the
 // process exits or ctx is done first.
-func (r *Runner) waitReady(ctx context.Context, p *proc) error {
-	life := r.latest(p)
+func (r *Runner) waitReady(ctx context.Context, name string) error {
+	p := r.find(name)
+	life, _ := r.latest(name)
 	if p.Ready == "" {
 		return nil
 	}

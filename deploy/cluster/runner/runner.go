@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,15 +66,9 @@ type Status struct {
 
 // New returns a Runner for layout. It starts nothing until Start is called.
 func New(layout Layout, options Options) *Runner {
-	if options.Output == nil {
-		options.Output = io.Discard
-	}
-	if options.Launcher == nil {
-		options.Launcher = System{}
-	}
-	if options.Grace == 0 {
-		options.Grace = 5 * time.Second
-	}
+	options.Output = cmp.Or(options.Output, io.Discard)
+	options.Launcher = cmp.Or[Launcher](options.Launcher, System{})
+	options.Grace = cmp.Or(options.Grace, 5*time.Second)
 	life, cancel := context.WithCancel(context.Background())
 	r := &Runner{
 		layout: layout, options: options, out: &output{w: options.Output},
@@ -108,7 +103,7 @@ func (r *Runner) startTier(ctx context.Context, tier []Process) error {
 		}
 	}
 	for _, p := range tier {
-		if err := r.waitReady(ctx, r.find(p.Name)); err != nil {
+		if err := r.waitReady(ctx, p.Name); err != nil {
 			return err
 		}
 	}
@@ -159,25 +154,24 @@ func (r *Runner) StartAgain(ctx context.Context, name string) (int, error) {
 	}
 	p.starting.Lock()
 	defer p.starting.Unlock()
-	if life := r.latest(p); life.running() {
+	if life, _ := r.latest(name); life.running() {
 		return 0, fmt.Errorf("%s is already running, pid %d", name, life.pid)
 	}
 	life, err := r.startOne(name)
 	if err != nil {
 		return 0, err
 	}
-	return life.pid, r.waitReady(ctx, p)
+	return life.pid, r.waitReady(ctx, name)
 }
 
 // Kill sends signal to the named process. For SIGKILL it waits for the process to exit, so that
 // StartAgain can follow; for other signals it returns immediately. The resulting exit is reported
 // like any unexpected exit.
 func (r *Runner) Kill(ctx context.Context, name string, signal os.Signal) error {
-	p := r.find(name)
-	if p == nil {
-		return fmt.Errorf("%w: %q", ErrUnknown, name)
+	life, err := r.latest(name)
+	if err != nil {
+		return err
 	}
-	life := r.latest(p)
 	if !life.running() {
 		return fmt.Errorf("%s is not running", name)
 	}
@@ -193,13 +187,9 @@ func (r *Runner) Kill(ctx context.Context, name string, signal os.Signal) error 
 // Wait blocks until the latest run of the named process has exited. It returns immediately if the
 // process has never run, and returns an error if ctx is done first.
 func (r *Runner) Wait(ctx context.Context, name string) error {
-	p := r.find(name)
-	if p == nil {
-		return fmt.Errorf("%w: %q", ErrUnknown, name)
-	}
-	life := r.latest(p)
+	life, err := r.latest(name)
 	if life == nil {
-		return nil
+		return err
 	}
 	select {
 	case <-life.done:
@@ -215,7 +205,7 @@ func (r *Runner) Processes() []Status {
 	for _, tier := range r.all() {
 		for _, p := range tier {
 			s := Status{Name: p.Name, Metrics: p.Metrics}
-			if life := r.latest(r.find(p.Name)); life != nil {
+			if life, _ := r.latest(p.Name); life != nil {
 				s.PID, s.Running = life.pid, life.running()
 			}
 			out = append(out, s)
@@ -251,7 +241,7 @@ func (r *Runner) stopTier(ctx context.Context, tier []Process) error {
 	lives := make([]*run, len(tier))
 	var wg sync.WaitGroup
 	for i, p := range tier {
-		life := r.latest(r.find(p.Name))
+		life, _ := r.latest(p.Name)
 		if life == nil {
 			continue
 		}
@@ -273,8 +263,12 @@ func (r *Runner) stopTier(ctx context.Context, tier []Process) error {
 // Say writes a line to the shared output.
 func (r *Runner) Say(line string) { r.out.printf("%s", line) }
 
-func (r *Runner) latest(p *proc) *run {
+// latest returns the latest run of the named process, which is nil before its first start, or ErrUnknown.
+func (r *Runner) latest(name string) (*run, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return p.run
+	if p := r.procs[name]; p != nil {
+		return p.run, nil
+	}
+	return nil, fmt.Errorf("%w: %q", ErrUnknown, name)
 }
