@@ -54,7 +54,7 @@ func (o *options) notesForCommand() string {
 // notesForUser returns commands that reach this cluster whatever the user's variables say.
 func (o *options) notesForUser(all members) (text string) {
 	switch {
-	case o.listenAll:
+	case o.ListenAll:
 		text += "holdfast: listening on all interfaces, without authentication\n"
 	case inContainer():
 		text += "holdfast: a container's published ports reach this cluster only with --listen-all\n"

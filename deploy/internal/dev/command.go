@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -65,10 +66,7 @@ func candidates(name string) (paths []string) {
 		dirs = "/bin:/usr/bin"
 	}
 	for dir := range strings.SplitSeq(dirs, string(filepath.ListSeparator)) {
-		if dir == "" {
-			dir = "."
-		}
-		paths = append(paths, dir+"/"+name)
+		paths = append(paths, cmp.Or(dir, ".")+"/"+name)
 	}
 	return paths
 }

@@ -50,12 +50,9 @@ func Command() process.Command {
 
 // options describe one run.
 type options struct {
-	members     int
-	port        portValue
-	listenAll   bool
-	memberFlags []string
-	command     []string // empty: run until a signal arrives
-	env         []string
+	order
+	command []string // empty: run until a signal arrives
+	env     []string
 
 	// For kill and start.
 	endpoints string
@@ -64,11 +61,12 @@ type options struct {
 
 func declare(f *pflag.FlagSet) cmdline.Action {
 	o := &options{}
-	f.IntVar(&o.members, "members", 1, fmt.Sprintf("Number of members, from 1 to %d.", membersMax))
-	f.Var(&o.port, "port", "Client port of m1; that of each further member is 100 higher. Fails if one is in use.")
-	f.StringArrayVar(&o.memberFlags, "member-flag", nil,
+	f.IntVar(&o.Members, "members", 1, fmt.Sprintf("Number of members, from 1 to %d.", membersMax))
+	f.Var((*portValue)(&o.Port), "port",
+		"Client port of m1; that of each further member is 100 higher. Fails if one is in use.")
+	f.StringArrayVar(&o.MemberFlags, "member-flag", nil,
 		"A flag for every member, as in --member-flag=--max-txn-ops=1024. May be repeated.")
-	f.BoolVar(&o.listenAll, "listen-all", false,
+	f.BoolVar(&o.ListenAll, "listen-all", false,
 		"Serve clients and the console on all interfaces, without authentication. A container needs this.")
 	f.StringVar(&o.endpoints, "endpoints", "",
 		"For kill and start: the cluster. Defaults to "+endpointsVariable+", or else 127.0.0.1:2379.")
@@ -92,6 +90,7 @@ func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr
 	verb, hasDashes := f.Arg(0), f.ArgsLenAtDash() == 0
 	if hasDashes {
 		verb, o.command = "", f.Args()
+		o.ForCommand = true
 	}
 	switch {
 	case verb == guardCommand:
@@ -101,7 +100,7 @@ func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr
 	case verb != "" && f.NArg() != 2:
 		return cmdline.BadInput("dev %s takes the name of one member, such as m2", verb)
 	case verb != "":
-		if o.listenAll || o.given(f, "members") || o.given(f, "port") || o.given(f, "member-flag") {
+		if o.ListenAll || o.given(f, "members") || o.given(f, "port") || o.given(f, "member-flag") {
 			return cmdline.BadInput(
 				"--members, --port, --member-flag and --listen-all are only for a new cluster, not for dev %s", verb)
 		}
@@ -111,15 +110,15 @@ func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr
 		return o.ask(ctx, request{Verb: verb, Name: f.Arg(1), Wipe: o.wipe}, stdout)
 	case f.Changed("endpoints"):
 		return cmdline.BadInput("--endpoints is only for dev kill and dev start; a new cluster takes --port")
-	case o.members < 1 || o.members > membersMax:
-		return cmdline.BadInput("--members is %d, but must be from 1 to %d", o.members, membersMax)
-	case int(o.port)+(o.members-1)*portStep > portMax:
+	case o.Members < 1 || o.Members > membersMax:
+		return cmdline.BadInput("--members is %d, but must be from 1 to %d", o.Members, membersMax)
+	case o.Port+(o.Members-1)*portStep > portMax:
 		return cmdline.BadInput("--port %d is too high for %d members, whose ports are %d apart",
-			o.port, o.members, portStep)
+			o.Port, o.Members, portStep)
 	case hasDashes && len(o.command) == 0:
 		return cmdline.BadInput("a command must follow --")
 	}
-	if err := checkMemberFlags(o.memberFlags); err != nil {
+	if err := checkMemberFlags(o.MemberFlags); err != nil {
 		return err
 	}
 	return o.run(ctx)

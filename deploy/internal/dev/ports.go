@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -56,9 +57,7 @@ func (p *ports) await(ctx context.Context, port int) error {
 	ctx, cancel := context.WithTimeout(ctx, timing.Model{}.Of(2*timing.T))
 	defer cancel()
 	for !p.claim(ctx, port) {
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if clock.Pause(ctx, interval) != nil {
 			return fmt.Errorf("port %d is in use, or this user may not listen on it: choose another --port", port)
 		}
 	}

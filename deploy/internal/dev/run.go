@@ -18,7 +18,7 @@ func (o *options) run(ctx context.Context) (err error) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a closed output must not end the cluster
 	signals := make(chan os.Signal, 1)
 	out := os.Stdout
-	if len(o.command) == 0 {
+	if !o.ForCommand {
 		notify(signals)
 	} else {
 		out = os.Stderr
@@ -34,10 +34,8 @@ func (o *options) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	guard, err := startGuard(order{
-		PID: os.Getpid(), Dir: dir, ForCommand: len(o.command) > 0, Program: program(),
-		Members: o.members, Port: int(o.port), ListenAll: o.listenAll, MemberFlags: o.memberFlags,
-	}, out)
+	o.PID, o.Dir, o.Program = os.Getpid(), dir, program()
+	guard, err := startGuard(o.order, out)
 	if err != nil {
 		return fmt.Errorf("start the process that runs the cluster: %w", err)
 	}
@@ -49,7 +47,7 @@ func (o *options) run(ctx context.Context) (err error) {
 		return err
 	case received != nil:
 		return o.interrupted(received)
-	case len(o.command) > 0:
+	case o.ForCommand:
 		fmt.Fprint(out, all.addresses(dir)+o.notesForCommand())
 		return become(o.command, o.commandEnv(all))
 	}
@@ -69,7 +67,7 @@ func notify(signals chan<- os.Signal) {
 // interrupted returns the result of a run that a signal has ended before the cluster was ready. A
 // command that never ran must not appear to have succeeded.
 func (o *options) interrupted(s os.Signal) error {
-	if len(o.command) == 0 {
+	if !o.ForCommand {
 		return nil
 	}
 	number, _ := s.(syscall.Signal) // the only kind on Unix
