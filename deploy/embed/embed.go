@@ -87,7 +87,7 @@ func start(ctx context.Context, cfg Config) (*Server, error) {
 	grace := cfg.cancelGrace()
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Server{stop: stop, done: make(chan struct{})}
-	log, ready := &logWriter{w: cfg.Log}, make(chan []string, 1)
+	log, ready := &logWriter{w: cmp.Or(cfg.Log, io.Discard)}, make(chan []string, 1)
 	go func() {
 		defer close(s.done)
 		defer log.detach()
@@ -172,14 +172,11 @@ type logWriter struct {
 func (l *logWriter) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.w == nil {
-		return len(line), nil
-	}
 	return l.w.Write(line)
 }
 
 func (l *logWriter) detach() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.w = nil
+	l.w = io.Discard
 }
