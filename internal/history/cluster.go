@@ -119,10 +119,7 @@ func futureRevision(asked, head int64) error {
 // Space returns the bytes that a member's database uses, and its quota. Both are 0 if the member refuses the
 // request or ctx ends, and the quota is 0 before etcd 3.6.
 func (c *Cluster) Space(ctx context.Context) (usedBytes, quotaBytes int64) {
-	response, err := pb.NewMaintenanceClient(c.Conn).Status(ctx, &pb.StatusRequest{})
-	if err != nil {
-		return 0, 0
-	}
+	response, _ := pb.NewMaintenanceClient(c.Conn).Status(ctx, &pb.StatusRequest{}) // nil after an error
 	return response.GetDbSizeInUse(), response.GetDbSizeQuota()
 }
 
