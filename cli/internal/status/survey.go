@@ -129,23 +129,19 @@ func recheckRivals(ctx context.Context, via *connect.Dialer, answers []*answer) 
 		suspects := slices.DeleteFunc(slices.Clone(answers), func(a *answer) bool {
 			return !slices.ContainsFunc(answers, func(b *answer) bool { return rivals(a.overview, b.overview) && !unrelated(a.overview, b.overview) })
 		})
-		lasts := make([]bool, len(suspects))
 		var asking sync.WaitGroup
 		for i, a := range suspects {
 			asking.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, stragglerWaitMax+2*a.took)
 				defer cancel()
 				again, err := fetch(ctx, via, a.endpoint)
-				lasts[i] = err == nil && leadershipOf(again) == leadershipOf(a.overview)
+				if err != nil || leadershipOf(again) != leadershipOf(a.overview) {
+					suspects[i] = nil
+				}
 			})
 		}
 		asking.Wait()
-		answers = nil
-		for i, a := range suspects {
-			if lasts[i] {
-				answers = append(answers, a)
-			}
-		}
+		answers = slices.DeleteFunc(suspects, func(a *answer) bool { return a == nil })
 	}
 	for _, a := range answers {
 		a.steady = true
