@@ -267,14 +267,11 @@ func (s *s3) Delete(ctx context.Context, names ...string) error {
 }
 
 func (s *s3) deleteBatch(ctx context.Context, names []string) error {
-	objects := func(yield func(minio.ObjectInfo) bool) {
-		for _, name := range names {
-			if !yield(minio.ObjectInfo{Key: s.prefix + name}) {
-				return
-			}
-		}
+	var objects []minio.ObjectInfo
+	for _, name := range names {
+		objects = append(objects, minio.ObjectInfo{Key: s.prefix + name})
 	}
-	results, err := s.client.RemoveObjectsWithIter(ctx, s.bucket, objects, minio.RemoveObjectsOptions{})
+	results, err := s.client.RemoveObjectsWithIter(ctx, s.bucket, slices.Values(objects), minio.RemoveObjectsOptions{})
 	if err != nil {
 		return err
 	}
