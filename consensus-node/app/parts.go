@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
@@ -68,16 +69,9 @@ func (n *Node) LastPart() lifecycle.Part {
 
 // handOver transfers leadership, unless too few voters are connected to elect a successor.
 func (n *Node) handOver(ctx context.Context) error {
-	voters, connected := 0, 0
-	for _, m := range n.views.Members().Members() {
-		if m.Learner {
-			continue
-		}
-		voters++
-		if m.ID == n.memberID || !n.transport.ActiveSince(m.ID).IsZero() {
-			connected++
-		}
-	}
+	voters, connected := member.CountVoters(n.views.Members().Members(), func(m member.Member) bool {
+		return m.ID == n.memberID || !n.transport.ActiveSince(m.ID).IsZero()
+	})
 	if connected <= voters/2 {
 		return nil
 	}

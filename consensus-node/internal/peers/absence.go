@@ -44,16 +44,9 @@ func othersMayServe(members []member.Member, self uint64, reports automember.Rep
 		report := reports[url]
 		return report.GetLeader() != 0 || report.InspectResponse == nil && !report.Refused
 	}
-	var voters, working int
-	for _, m := range members {
-		if m.Learner {
-			continue
-		}
-		voters++
-		if m.ID != self && slices.ContainsFunc(m.PeerURLs, mayWork) {
-			working++
-		}
-	}
+	voters, working := member.CountVoters(members, func(m member.Member) bool {
+		return m.ID != self && slices.ContainsFunc(m.PeerURLs, mayWork)
+	})
 	return working > voters/2
 }
 

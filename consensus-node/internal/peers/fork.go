@@ -159,12 +159,10 @@ func summarize(table map[string]*occupant, k *MembershipReconciler) (f Findings)
 			f.Stranger = cmp.Or(f.Stranger, o.warning())
 		}
 	}
-	own := 0
-	for _, m := range k.Tracker.Views.Members().Members() {
-		if !m.Learner && !slices.ContainsFunc(m.PeerURLs, func(url string) bool { return table[url] != nil && table[url].relation == fork }) {
-			own++
-		}
-	}
+	forked := func(url string) bool { return table[url] != nil && table[url].relation == fork }
+	_, own := member.CountVoters(k.Tracker.Views.Members().Members(), func(m member.Member) bool {
+		return !slices.ContainsFunc(m.PeerURLs, forked)
+	})
 	f.Outnumbered = removed || contested && len(led) >= own
 	return f
 }

@@ -157,12 +157,9 @@ func (m *Manager) checkHealthyToRemove(list *member.List, id uint64) error {
 
 // connected counts this member and the voters that have been connected for Limits.HealthInterval.
 func (m *Manager) connected(list *member.List) int {
-	n := 0
-	for _, peer := range list.Members() {
+	_, connected := member.CountVoters(list.Members(), func(peer member.Member) bool {
 		since := m.activeSince(peer.ID)
-		if !peer.Learner && (peer.ID == m.backend.MemberID || !since.IsZero() && time.Since(since) > m.backend.Limits.HealthInterval) {
-			n++
-		}
-	}
-	return n
+		return peer.ID == m.backend.MemberID || !since.IsZero() && time.Since(since) > m.backend.Limits.HealthInterval
+	})
+	return connected
 }

@@ -87,7 +87,7 @@ func (c *Cluster) Decide(r *peerv1.ReconcileRequest) Decision {
 	if refusal := c.Refusal(r); refusal != "" {
 		return Decision{Wait: refusal}
 	}
-	healthy, voters := c.healthyVoters()
+	voters, healthy := member.CountVoters(c.List.Members(), c.healthy)
 	if m, _ := c.List.Get(r.GetMemberId()); r.GetGoal() == Promote && m.Learner && c.healthy(m) { // it may be what the quorum lacks
 		healthy, voters = healthy+1, voters+1
 	}
@@ -226,18 +226,6 @@ func (c *Cluster) Follows(m member.Member) bool {
 }
 
 func (c *Cluster) healthy(m member.Member) bool { return c.Follows(m) && c.Links[m.ID].CaughtUp }
-
-func (c *Cluster) healthyVoters() (healthy, voters int) {
-	for _, m := range c.List.Members() {
-		if m.Learner {
-			continue
-		}
-		if voters++; c.healthy(m) {
-			healthy++
-		}
-	}
-	return healthy, voters
-}
 
 // reaches reports whether the caller's URLs lead from the leader to the caller.
 func (c *Cluster) reaches(r *peerv1.ReconcileRequest) bool {

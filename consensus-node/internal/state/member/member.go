@@ -102,17 +102,20 @@ func (l *List) Proto() []*pb.Member {
 }
 
 // Voters returns how many members vote, and how many of those have started.
-func (l *List) Voters() (voters, started int) {
-	for _, m := range l.members {
+func (l *List) Voters() (voters, started int) { return CountVoters(l.members, Member.Started) }
+
+// CountVoters returns how many of the members vote, and how many of those match.
+func CountVoters(members []Member, match func(Member) bool) (voters, matching int) {
+	for _, m := range members {
 		if m.Learner {
 			continue
 		}
 		voters++
-		if m.Started() {
-			started++
+		if match(m) {
+			matching++
 		}
 	}
-	return voters, started
+	return voters, matching
 }
 
 func (l *List) find(id uint64) (int, bool) {
