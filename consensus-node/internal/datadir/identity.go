@@ -99,22 +99,16 @@ func (d *Disk) bootstrapped() bool {
 // normal after membership changes. The stored member list must then have the directory's member,
 // under any name. A joining member may not have applied the entry that adds it yet.
 func (d *Disk) checkListed(m Member) error {
-	known := false
-	err := d.Store.ForEach(member.Bucket, func(key, value []byte) error {
-		stored, err := member.ParseRow(key, value)
-		known = known || err == nil && stored.ID == d.MemberID
-		return err
-	})
-	if err == nil {
-		err = d.Store.ForEach(member.RemovedBucket, func(key, _ []byte) error {
-			id, err := member.ParseRowKey(key)
-			known = known || err == nil && id == d.MemberID // the removal is reported later
-			return err
-		})
-	}
+	members, err := member.Read(d.Store.ForEach)
 	if err != nil {
 		return d.dir.openError("database", err)
 	}
+	removed, err := member.ReadRemoved(d.Store.ForEach)
+	if err != nil {
+		return d.dir.openError("database", err)
+	}
+	known := slices.ContainsFunc(members, func(m member.Member) bool { return m.ID == d.MemberID }) ||
+		slices.Contains(removed, d.MemberID) // the removal is reported later
 	// After an early crash the list is only in the log.
 	unlisted := m.Routed && d.Meta.Index == 0 && d.bootstrapped()
 	if !known && !m.Existing && !unlisted {

@@ -134,25 +134,17 @@ func (s *source) selectEntries() error {
 // readMembers takes the membership from where etcd would. Before 3.6 that is the v2 store, and the
 // database's copy can be stale: a restore by 3.4 leaves the old cluster's members in it.
 func (s *source) readMembers() error {
-	var members []member.Member
-	var removed []uint64
-	version, err := s.database.Get(member.ClusterBucket, member.VersionKey)
-	err = cmp.Or(err, s.database.Rows(member.Bucket, func(key, value []byte) error {
-		m, err := member.ParseRow(key, value)
-		members = append(members, m)
-		return err
-	}), s.database.Rows(member.RemovedBucket, func(key, _ []byte) error {
-		id, err := member.ParseRowKey(key)
-		removed = append(removed, id)
-		return err
-	}))
-	if err != nil {
+	version, versionErr := s.database.Get(member.ClusterBucket, member.VersionKey)
+	members, membersErr := member.Read(s.database.Rows)
+	removed, removedErr := member.ReadRemoved(s.database.Rows)
+	if err := cmp.Or(versionErr, membersErr, removedErr); err != nil {
 		return s.unreadable(err)
 	}
 	s.version, s.members = string(version), member.NewList(members, removed, member.Version{})
 	// A restore by 3.4 also keeps the old cluster's version, but its snapshot record has no members.
 	snapshot := s.log.LastSnapshot()
 	if s.version == "3.4.0" || s.version == "3.5.0" || len(snapshot.Members) == 0 && (snapshot.Index > 0 || s.version < "3.6") {
+		var err error
 		if s.v2, err = s.readV2Store(); err != nil {
 			return s.unreadable(err)
 		}

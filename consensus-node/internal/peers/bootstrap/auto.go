@@ -12,7 +12,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/audit"
@@ -113,10 +112,8 @@ func (d discovery) enter(ctx context.Context, stamp datadir.Stamp) (_ Result, er
 			return Result{}, err
 		}
 		stored := d.readStored()
-		state, _ := d.Dir.ReadJoinState() // takeDirID reports an error
-		former, _ := member.ReadFormer(func(bucket string, fn func(key, value []byte) error) error {
-			return store.ReadRows(d.Dir.DatabasePath(), bucket, fn) // the database may be damaged
-		})
+		state, _ := d.Dir.ReadJoinState()            // takeDirID reports an error
+		former, _ := member.ReadFormer(d.storedRows) // the database may be damaged
 		e.ranAsLearner = !d.Auto.Replica && automember.WasOperatorsLearner(d.Name, slices.Concat(stored.members, former), state.Learner)
 		e.urls = append(e.urls, e.unusable.Others...)
 		// Its data may be the only real data, so the others must not start empty, nor release it if they have.

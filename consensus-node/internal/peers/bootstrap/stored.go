@@ -21,11 +21,8 @@ func (s stored) otherURLs() []string { return peers.PeerURLs(s.members, s.self.I
 // readStored leaves read errors to datadir.Open.
 func (d discovery) readStored() (s stored) {
 	path := d.Dir.DatabasePath()
-	err := store.ReadRows(path, member.Bucket, func(key, value []byte) error {
-		m, err := member.ParseRow(key, value)
-		s.members = append(s.members, m)
-		return err
-	})
+	var err error
+	s.members, err = member.Read(d.storedRows)
 	s.self = peers.FindByID(s.members, d.Dir.MemberID())
 	if err != nil {
 		return s
@@ -40,4 +37,9 @@ func (d discovery) readStored() (s stored) {
 		return nil
 	})
 	return s
+}
+
+// storedRows calls fn for each row of a bucket in the database, which must not be open.
+func (d discovery) storedRows(bucket string, fn func(key, value []byte) error) error {
+	return store.ReadRows(d.Dir.DatabasePath(), bucket, fn)
 }

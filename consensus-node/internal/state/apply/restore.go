@@ -128,25 +128,15 @@ func (m *Machine) restoreLeases(l Loader) error {
 }
 
 func (m *Machine) restoreMembers(l Loader) error {
-	var members []member.Member
-	var removed []uint64
-	var version member.Version
-	err := l.Rows(member.Bucket, func(key, value []byte) error {
-		mb, err := member.ParseRow(key, value)
-		members = append(members, mb)
-		return err
-	})
+	members, err := member.Read(l.Rows)
 	if err != nil {
 		return fmt.Errorf("apply: restoring the members: %w", err)
 	}
-	err = l.Rows(member.RemovedBucket, func(key, _ []byte) error {
-		id, err := member.ParseRowKey(key)
-		removed = append(removed, id)
-		return err
-	})
+	removed, err := member.ReadRemoved(l.Rows)
 	if err != nil {
 		return fmt.Errorf("apply: restoring the removed members: %w", err)
 	}
+	var version member.Version
 	err = l.Rows(member.ClusterBucket, func(key, value []byte) (err error) {
 		if string(key) == member.VersionKey {
 			version, err = member.ParseVersion(string(value))

@@ -65,3 +65,24 @@ func ParseRow(key, value []byte) (Member, error) {
 	}
 	return Member{ID: id, PeerURLs: r.PeerURLs, Learner: r.IsLearner, Name: r.Name, ClientURLs: r.ClientURLs}, nil
 }
+
+// Read returns the members in a database. rows calls fn for each row of a bucket. Read returns the error of rows, or
+// ErrRow, wrapped, together with the members that it has read until then.
+func Read(rows func(bucket string, fn func(key, value []byte) error) error) (members []Member, err error) {
+	err = rows(Bucket, func(key, value []byte) error {
+		m, err := ParseRow(key, value)
+		members = append(members, m)
+		return err
+	})
+	return members, err
+}
+
+// ReadRemoved is like [Read] for the IDs of the removed members.
+func ReadRemoved(rows func(bucket string, fn func(key, value []byte) error) error) (removed []uint64, err error) {
+	err = rows(RemovedBucket, func(key, _ []byte) error {
+		id, err := ParseRowKey(key)
+		removed = append(removed, id)
+		return err
+	})
+	return removed, err
+}
