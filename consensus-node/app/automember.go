@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
@@ -82,11 +81,4 @@ func (n *Node) recordRole(learner bool) error {
 		return err
 	}
 	return n.dir.RecordRole(learner)
-}
-
-func (n *Node) autoMembershipParts() []lifecycle.Part {
-	if !n.cfg.auto.Enabled {
-		return nil
-	}
-	return []lifecycle.Part{{Name: "own membership", Run: n.reconciler.Run}, {Name: "admission", Run: n.admission.Run}}
 }

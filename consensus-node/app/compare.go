@@ -9,7 +9,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
 )
 
 // buildComparisons builds the parts that keep this member identical to its peers. They get the state machine and
@@ -21,18 +20,6 @@ func (n *Node) buildComparisons() {
 	n.prober = peers.NewProber(&peers.Prober{
 		Copied: n.cfg.flags().Copied, Changed: n.registry.Changed, Token: n.cfg.InitialToken,
 	}, n.cfg.initialPeerURLs())
-}
-
-func (n *Node) comparisonParts() []lifecycle.Part {
-	return []lifecycle.Part{
-		{Name: "history", Run: func(ctx context.Context) error { return n.standing.MarkUnusable(n.hashChecker.Run(ctx)) }},
-		{Name: "edited database", Run: func(ctx context.Context) error {
-			return n.standing.MarkUnusable(n.verifier.Run(ctx, n.hashes))
-		}},
-		{Name: "founder check", Run: n.founder.Run},
-		{Name: "prober", Run: n.prober.Run},
-		{Name: "absence", Run: n.absence.Run},
-	}
 }
 
 // founderCheck returns the check for peers.NewFounderCheck, or nil if the member needs none. A member

@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autocompact"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
@@ -31,7 +30,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		Generation: n.views.Generation, Tracer: n.deps.Tracers.Tracer(Program),
 	}
 	verifySkipped := func(ctx context.Context) error { return storagehealth.VerifySkipped(ctx, n.disk.Store, n.log) }
-	return slices.Concat([]lifecycle.Part{
+	parts := []lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
 		{Name: "data directory paths", Run: n.dir.Watch},
 		{Name: "startup memory", Run: storagehealth.FreeStartMemory},
@@ -58,7 +57,28 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "changelog", Run: n.leaders.MarkCurrent},
 		{Name: "load", Run: func(ctx context.Context) error { return load.Watch(ctx, n.log, n.registry.SetBusy) }},
 		{Name: "saturation", Run: n.processors.Run},
-	}, n.comparisonParts(), n.autoDefragParts(), n.autoMembershipParts(), n.replicaParts())
+		{Name: "history", Run: func(ctx context.Context) error {
+			return n.standing.MarkUnusable(n.hashChecker.Run(ctx))
+		}},
+		{Name: "edited database", Run: func(ctx context.Context) error {
+			return n.standing.MarkUnusable(n.verifier.Run(ctx, n.hashes))
+		}},
+		{Name: "founder check", Run: n.founder.Run},
+		{Name: "prober", Run: n.prober.Run},
+		{Name: "absence", Run: n.absence.Run},
+	}
+	parts = append(parts, n.autoDefragParts()...)
+	if n.cfg.auto.Enabled {
+		parts = append(parts, lifecycle.Part{Name: "own membership", Run: n.reconciler.Run},
+			lifecycle.Part{Name: "admission", Run: n.admission.Run})
+	}
+	if n.cfg.auto.Replica {
+		parts = append(parts, lifecycle.Part{Name: "replica", Run: func(ctx context.Context) error {
+			n.registry.TrackReplica(ctx, n.describe.Backend.Timing, n.machine.Readable, n.log)
+			return nil
+		}})
+	}
+	return parts
 }
 
 // LastPart transfers leadership at shutdown. It goes after the servers so that it stops first, while
@@ -140,16 +160,6 @@ func (n *Node) checkConsistency(ctx context.Context) error {
 		schedule.Compacted = settings.CompactHashCheckTime
 	}
 	return consistency.New(n.hashes, n.log).Run(ctx, schedule)
-}
-
-func (n *Node) replicaParts() []lifecycle.Part {
-	if !n.cfg.auto.Replica {
-		return nil
-	}
-	return []lifecycle.Part{{Name: "replica", Run: func(ctx context.Context) error {
-		n.registry.TrackReplica(ctx, n.describe.Backend.Timing, n.machine.Readable, n.log)
-		return nil
-	}}}
 }
 
 // isLearner reports whether this member is a learner or a replica now. No write depends on one, so it raises no NOSPACE alarm.
