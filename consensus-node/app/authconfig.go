@@ -28,10 +28,6 @@ type AuthConfig struct {
 
 const tokenTTLDefaultS = 300
 
-func newAuthConfig() AuthConfig {
-	return AuthConfig{Token: "simple", TokenTTLS: tokenTTLDefaultS, BcryptCost: 10}
-}
-
 func (c *AuthConfig) declare(set *config.Set) {
 	set.Group("Auth", func(f *pflag.FlagSet) {
 		f.StringVar(&c.Token, "auth-token", c.Token,

@@ -78,7 +78,7 @@ type Config struct {
 	logFS     vfs.FS
 	tuneStore func(*store.Options)
 	// These durations let tests override the defaults in limits; 0 means the default.
-	healthInterval, requestTimeout, catchUpTimeout time.Duration
+	healthInterval, requestTimeout time.Duration
 	// discovered is what Join learned about this member and its cluster.
 	discovered bootstrap.Result
 	// diskFree lets tests replace the file system's count of free bytes.
@@ -111,7 +111,7 @@ const (
 
 	slowApplyDefault      = 100 * time.Millisecond
 	healthIntervalDefault = 5 * time.Second
-	catchUpTimeoutDefault = timing.T / 10
+	catchUpTimeout        = timing.T / 10
 )
 
 // NewConfig returns a Config with defaults. DeclareMember sets the defaults of the remaining flags.
@@ -121,8 +121,8 @@ func NewConfig() *Config {
 		AdvertisePeerURLs:   config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL),
 		AdvertiseClientURLs: config.NewURLs(config.Advertise, defaultClientURL),
 		InitialState:        config.NewChoice("new", "existing"),
-		Consistency:         newConsistency(),
-		Auth:                newAuthConfig(),
+		Consistency:         Consistency{Gates: config.NewFeatureGates(gateInitialCheck, gateCompactHash)},
+		Auth:                AuthConfig{Token: "simple", TokenTTLS: tokenTTLDefaultS, BcryptCost: 10},
 		FeedBufferBytes:     defaultFeedBuffer,
 		ListenAdminURLs:     config.NewURLs(config.Listen),
 		ListenMetricsURLs:   config.NewURLs(config.Listen),
@@ -268,7 +268,7 @@ func (c *Config) limits() backend.Limits {
 		LeaseTTLMinS:   int64((lease + time.Second - 1) / time.Second),
 		RequestTimeout: cmp.Or(c.requestTimeout, model.Request()),
 		StrictReconfig: c.StrictReconfig, HealthInterval: cmp.Or(c.healthInterval, healthIntervalDefault),
-		CatchUpTimeout: cmp.Or(c.catchUpTimeout, model.Of(catchUpTimeoutDefault)), LearnersMax: c.learnersMax,
+		CatchUpTimeout: model.Of(catchUpTimeout), LearnersMax: c.learnersMax,
 	}
 }
 

@@ -27,10 +27,6 @@ type Consistency struct {
 	Gates                *config.FeatureGates
 }
 
-func newConsistency() Consistency {
-	return Consistency{Gates: config.NewFeatureGates(gateInitialCheck, gateCompactHash)}
-}
-
 func (c *Consistency) declare(set *config.Set) {
 	set.Group("Features", func(f *pflag.FlagSet) {
 		f.DurationVar(&c.CheckTime, "corrupt-check-time", 0, "Interval between comparisons of all members' key spaces (0: off).")
