@@ -89,9 +89,11 @@ func CheckRows(rows store.Rows) error {
 // that an index of them would take.
 type rowsOnly struct{ rows store.Rows }
 
-func (rowsOnly) Revisions(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
+func (rowsOnly) Visit(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
 
-func (rowsOnly) Index(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) { return false, nil }
+func (rowsOnly) VisitIndex(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) {
+	return false, nil
+}
 
 func (l rowsOnly) Rows(bucket string, fn func(key, value []byte) error) error {
 	return l.rows(bucket, fn)

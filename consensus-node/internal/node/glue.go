@@ -3,28 +3,18 @@ package node
 import (
 	"context"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 )
 
 // loader reads a store for apply.Restore.
 type loader struct {
-	store  Store
-	reader Reader
-}
-
-func (l loader) Revisions(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error {
-	return l.reader.Visit(fn)
-}
-
-func (l loader) Index(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error) {
-	return l.reader.VisitIndex(fn)
+	Reader
+	store Store
 }
 
 func (l loader) Rows(bucket string, fn func(key, value []byte) error) error {
@@ -38,7 +28,7 @@ func RestoreMachine(s Store) (*apply.Machine, error) {
 		return nil, err
 	}
 	defer reader.Close()
-	return apply.Restore(loader{store: s, reader: reader})
+	return apply.Restore(loader{Reader: reader, store: s})
 }
 
 // DecodeConfChange decodes a membership change of either version.

@@ -15,9 +15,11 @@ import (
 // rowLoader is a database of rows alone.
 type rowLoader []dbformat.Row
 
-func (rowLoader) Index(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) { return false, nil }
+func (rowLoader) VisitIndex(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) {
+	return false, nil
+}
 
-func (rowLoader) Revisions(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
+func (rowLoader) Visit(func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error { return nil }
 
 func (l rowLoader) Rows(bucket string, fn func(key, value []byte) error) error {
 	for _, row := range l {

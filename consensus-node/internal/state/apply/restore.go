@@ -27,12 +27,12 @@ var ErrRow = errors.New("apply: malformed row")
 
 // Loader reads the data stored by batches from a single transaction.
 type Loader interface {
-	// Revisions calls fn for every key space change in revision order. kv is not used after fn
+	// Visit calls fn for every key space change in revision order. kv is not used after fn
 	// returns.
-	Revisions(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
-	// Index does the work of Revisions for mvcc.Loader.AddIndexed if the database has a faster way, and reports
+	Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue) error) error
+	// VisitIndex does the work of Visit for mvcc.Loader.AddIndexed if the database has a faster way, and reports
 	// whether it did.
-	Index(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error)
+	VisitIndex(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.KeyValue)) (bool, error)
 	// Rows calls fn for every row of bucket in key order. A missing bucket has no rows. key and
 	// value are not used after fn returns.
 	Rows(bucket string, fn func(key, value []byte) error) error
@@ -47,9 +47,9 @@ func Restore(l Loader) (*Machine, error) {
 		return nil, err
 	}
 	keys := mvcc.NewLoader(max(scheduled, m.finished))
-	indexed, err := l.Index(keys.AddIndexed)
+	indexed, err := l.VisitIndex(keys.AddIndexed)
 	if err == nil && !indexed {
-		err = l.Revisions(keys.Add)
+		err = l.Visit(keys.Add)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("apply: restoring the key space: %w", err)

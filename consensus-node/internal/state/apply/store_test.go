@@ -83,7 +83,7 @@ func (d *database) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
 }
 
 // Revisions implements apply.Loader.
-func (d *database) Revisions(fn func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error {
+func (d *database) Visit(fn func(mvcc.Revision, bool, *mvccpb.KeyValue) error) error {
 	for _, s := range d.revs {
 		kv, err := d.Value(s.rev)
 		if err != nil {
@@ -97,7 +97,9 @@ func (d *database) Revisions(fn func(mvcc.Revision, bool, *mvccpb.KeyValue) erro
 }
 
 // Index implements apply.Loader.
-func (*database) Index(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) { return false, nil }
+func (*database) VisitIndex(func(mvcc.Revision, bool, *mvccpb.KeyValue)) (bool, error) {
+	return false, nil
+}
 
 // Rows implements apply.Loader.
 func (d *database) Rows(bucket string, fn func(key, value []byte) error) error {
