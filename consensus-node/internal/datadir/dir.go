@@ -46,12 +46,7 @@ func (d Dir) DatabasePath() string { return filepath.Join(d.SnapDir(), "db") }
 // ForcedPath returns the path of the file that exists if the last start had --force-new-cluster.
 func (d Dir) ForcedPath() string { return filepath.Join(d.Path, "member", "forced") }
 
-func (d Dir) logFS() vfs.FS {
-	if d.LogFS != nil {
-		return d.Pins.Guard(d.LogFS)
-	}
-	return d.Pins.Guard(vfs.OS{})
-}
+func (d Dir) logFS() vfs.FS { return d.Pins.Guard(cmp.Or[vfs.FS](d.LogFS, vfs.OS{})) }
 
 // HasLog reports whether the directory holds a Raft log, and so belongs to a member.
 func (d Dir) HasLog() bool { return wal.Exists(d.logFS(), d.LogDir()) }

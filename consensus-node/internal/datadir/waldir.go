@@ -16,12 +16,7 @@ import (
 )
 
 // LogDir returns the directory of the Raft log.
-func (d Dir) LogDir() string {
-	if d.WALDir != "" {
-		return d.WALDir
-	}
-	return d.defaultLogDir()
-}
+func (d Dir) LogDir() string { return cmp.Or(d.WALDir, d.defaultLogDir()) }
 
 func (d Dir) defaultLogDir() string { return filepath.Join(d.Path, "member", "log") }
 

@@ -38,7 +38,8 @@ func (s *Service) Downgrade(ctx context.Context, _ *consensusv1.Call, request *p
 	if err != nil {
 		return nil, err
 	}
-	return &pb.DowngradeResponse{Header: s.backend.Header(view.KV.Revision()), Version: shortVersion(version.ClusterAPI)}, nil
+	short := strings.TrimSuffix(version.ClusterAPI, ".0") // major and minor
+	return &pb.DowngradeResponse{Header: s.backend.Header(view.KV.Revision()), Version: short}, nil
 }
 
 // checkDowngrade accepts only the previous minor version as a target, as etcd does.
@@ -58,10 +59,4 @@ func checkDowngrade(text string) error {
 		return rpctypes.ErrGRPCInvalidDowngradeTargetVersion
 	}
 	return nil
-}
-
-// shortVersion returns the major and minor parts of a version.
-func shortVersion(text string) string {
-	parts := strings.SplitN(text, ".", 3)
-	return strings.Join(parts[:min(len(parts), 2)], ".")
 }

@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -55,10 +56,7 @@ func (d *Dispatcher) retry(
 	answer, err := here(work, call)
 	for err == nil && answer.GetNotProposed() {
 		const pause = 20 * time.Millisecond // wait for the next leader
-		leader := answer.GetLeader()
-		if leader == 0 {
-			leader = d.backend.Raft.Status().Leader
-		}
+		leader := cmp.Or(answer.GetLeader(), d.backend.Raft.Status().Leader)
 		switch {
 		case leader == d.backend.MemberID:
 			answer, err = here(work, call)

@@ -2,6 +2,7 @@ package etcdwal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"hash/crc32"
 	"os"
@@ -39,10 +40,7 @@ func readFile(path string, read func(*file) error) error {
 	}
 	f := &file{source: source, size: info.Size(), buffer: make([]byte, 0, bufferBytes)}
 	err = read(f)
-	if f.err != nil {
-		return f.err
-	}
-	return err
+	return cmp.Or(f.err, err)
 }
 
 // inMemory returns a file with the given content.

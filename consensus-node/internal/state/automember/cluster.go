@@ -1,6 +1,7 @@
 package automember
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -233,9 +234,6 @@ func (c *Cluster) reaches(r *peerv1.ReconcileRequest) bool {
 }
 
 func (c *Cluster) unreached(r *peerv1.ReconcileRequest) Decision {
-	problem := c.Reports.best(r.GetPeerUrls()).Problem
-	if problem == "" {
-		problem = "another process answers there"
-	}
+	problem := cmp.Or(c.Reports.best(r.GetPeerUrls()).Problem, "another process answers there")
 	return waitf("the leader does not reach this member at %v: %s", r.GetPeerUrls(), problem)
 }

@@ -210,15 +210,10 @@ func (l *List) Learners() uint32 {
 
 // urlTaken reports whether a member other than except has one of the peer URLs.
 func (l *List) urlTaken(urls []string, except uint64) bool {
-	for _, m := range l.members {
-		if m.ID == except {
-			continue
-		}
-		if slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(urls, u) }) {
-			return true
-		}
-	}
-	return false
+	wanted := func(url string) bool { return slices.Contains(urls, url) }
+	return slices.ContainsFunc(l.members, func(m Member) bool {
+		return m.ID != except && slices.ContainsFunc(m.PeerURLs, wanted)
+	})
 }
 
 // CheckQuorum returns ErrNotEnoughStarted if a change would leave too few started members for a

@@ -15,6 +15,7 @@
 package quota
 
 import (
+	"cmp"
 	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -37,12 +38,7 @@ const (
 
 // Bytes returns the quota for a --quota-backend-bytes value. Zero selects the default. A negative
 // value disables the quota and is returned unchanged.
-func Bytes(flag int64) int64 {
-	if flag == 0 {
-		return DefaultBytes
-	}
-	return flag
-}
+func Bytes(flag int64) int64 { return cmp.Or(flag, DefaultBytes) }
 
 // Put returns the cost of a put in bytes.
 func Put(r *pb.PutRequest) int64 {
