@@ -1,6 +1,7 @@
 package failure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -27,10 +28,7 @@ func Wrap(kind Kind, text string, cause error) *Error {
 
 // Error returns the text, or the kind's name if there is none, followed by the cause.
 func (e *Error) Error() string {
-	text := e.Text
-	if text == "" {
-		text = e.Kind.String()
-	}
+	text := cmp.Or(e.Text, e.Kind.String())
 	if e.Cause != nil {
 		text += ": " + strings.TrimPrefix(e.Cause.Error(), text+": ") // the cause may start with the same words
 	}

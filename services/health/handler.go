@@ -16,11 +16,7 @@ func Handler(check func() error) http.Handler {
 		if err := check(); err != nil {
 			answer.Health, answer.Reason, code = "false", err.Error(), http.StatusServiceUnavailable
 		}
-		body, err := json.Marshal(answer)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
+		body, _ := json.Marshal(answer) // cannot fail: it has only strings
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(code)
 		_, _ = w.Write(body) // fails only if the client has gone
