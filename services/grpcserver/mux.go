@@ -72,13 +72,12 @@ func (m *mux) serve() error {
 		c, err := m.under.Accept()
 		switch {
 		case err == nil:
+			m.admit(c)
 		case errors.Is(err, net.ErrClosed):
-			select {
-			case <-m.open.Done():
+			if m.open.Err() != nil {
 				return nil
-			default:
-				return err
 			}
+			return err
 		default:
 			m.logger.Warn("accept failed", "address", m.under.Addr().String(), "error", err)
 			select {
@@ -86,9 +85,7 @@ func (m *mux) serve() error {
 				return nil
 			case <-time.After(acceptPause):
 			}
-			continue
 		}
-		m.admit(c)
 	}
 }
 
