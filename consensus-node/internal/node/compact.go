@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"log/slog"
 	"time"
+
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // Default compaction pace, the same as etcd's.
@@ -45,7 +47,7 @@ func (c *Config) setDefaults() {
 func (n *Node) continueCompaction() {
 	n.compacted.advance(uint64(max(0, n.machine.Compacted())))
 	if n.machine.Compacting() {
-		notify(n.compact)
+		await.Notify(n.compact)
 	} else {
 		n.behind = 0
 	}

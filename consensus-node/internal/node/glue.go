@@ -9,6 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // loader reads a store for apply.Restore.
@@ -84,6 +85,6 @@ func (n *Node) InstallSnapshot(_ context.Context, _ *raftpb.SnapshotMetadata, pa
 	if n.cfg.Changed != nil {
 		n.cfg.Changed()
 	}
-	notify(n.compact)
+	await.Notify(n.compact)
 	return nil
 }

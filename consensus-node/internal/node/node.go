@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
+	"github.com/holdfastdb/holdfast/internal/await"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/host"
@@ -142,7 +143,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.advance(n.machine.View())
-	notify(n.compact)
+	await.Notify(n.compact)
 	return n, nil
 }
 
@@ -214,7 +215,7 @@ func (n *Node) refreshView() error {
 
 // Refresh asks Run to publish a new read snapshot on the store's latest commit, so that the old one stops
 // pinning freed pages. It does not block.
-func (n *Node) Refresh() { notify(n.refresh) }
+func (n *Node) Refresh() { await.Notify(n.refresh) }
 
 // SetCurrent sets whether the node applies entries as they are committed, and not from a backlog.
 func (n *Node) SetCurrent(current bool) {
@@ -445,11 +446,4 @@ func (n *Node) publish() error {
 	}
 	n.set(newView(n.machine.View(), values))
 	return nil
-}
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -1,5 +1,7 @@
 package peers
 
+import "github.com/holdfastdb/holdfast/internal/await"
+
 // Events notifies a Tracker of changes of the membership. Its methods do not block and are safe for concurrent use.
 type Events struct {
 	changed, removed chan struct{}
@@ -11,15 +13,8 @@ func NewEvents() *Events {
 }
 
 // Changed reports that the member list, or a member's address, may have changed.
-func (e *Events) Changed() { notify(e.changed) }
+func (e *Events) Changed() { await.Notify(e.changed) }
 
 // Removed reports that a peer considers this member removed. This member may never receive the log entry that
 // removes it.
-func (e *Events) Removed() { notify(e.removed) }
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (e *Events) Removed() { await.Notify(e.removed) }

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/runninghash"
+	"github.com/holdfastdb/holdfast/internal/await"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -115,7 +116,7 @@ func (c *HashChecker) Check(id uint64, theirs *peerv1.History) error {
 	c.tried[id] = true
 	c.results[id], c.common[id] = result, min(state.Index, theirs.GetHead().GetIndex())
 	if !known || before.DiffersAt != 0 || result.DiffersAt != 0 {
-		notify(c.wake)
+		await.Notify(c.wake)
 	}
 	if result.DiffersAt != 0 {
 		return fmt.Errorf("member %x has applied other log entries than this member, at index %d or before", id, result.DiffersAt)
@@ -137,7 +138,7 @@ func (c *HashChecker) Forget(id uint64) {
 		c.tried[id] = true
 		delete(c.results, id)
 		delete(c.common, id)
-		notify(c.wake)
+		await.Notify(c.wake)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
@@ -90,7 +91,7 @@ func (p *Prober) Called(urls []string) {
 	}
 	if len(urls) > 0 && p.table[urls[0]] == nil && callers < callersMax {
 		p.table[urls[0]] = &occupant{target: target{url: urls[0], caller: true}}
-		notify(p.called)
+		await.Notify(p.called)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/jwtauth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/access"
@@ -117,10 +118,7 @@ func (s *SimpleTokens) markDue(hash auth.TokenHash) {
 	if len(s.due) < extendMax {
 		s.due[hash] = struct{}{}
 	}
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	await.Notify(s.wake)
 }
 
 // takeDue returns the used tokens that still need an extension in the given state.

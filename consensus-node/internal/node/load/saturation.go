@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -32,10 +33,7 @@ func NewMeter(times func() Times) *Meter { return &Meter{times: times, asked: ma
 // Saturated reports whether the CPUs were recently saturated. It does not block. After a period
 // without calls it returns false for the first 200 ms.
 func (m *Meter) Saturated() bool {
-	select {
-	case m.asked <- struct{}{}:
-	default:
-	}
+	await.Notify(m.asked)
 	return m.saturated.Load()
 }
 

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // A copy of the database reserves 1/copyMarginShare of the volume's Reserve on top of its estimated size.
@@ -40,7 +41,7 @@ func (m *Monitor) ClaimCopy(bytes int64) (release func(), err error) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.copies.claimed, m.copies.written = m.copies.claimed-needed, 0
-		m.makeDue()
+		await.Notify(m.due)
 	}, nil
 }
 
@@ -75,7 +76,7 @@ func (m *Monitor) CheckCopy(size, more int64) error {
 func (m *Monitor) ClaimSnapshot(bytes int64) (release func(), err error) {
 	if release, err = m.ClaimCopy(bytes); err != nil {
 		m.refusedBytes.Store(bytes)
-		m.makeDue()
+		await.Notify(m.due)
 		return nil, err
 	}
 	m.ForgetSnapshot()

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/services/health"
 )
 
@@ -134,14 +135,7 @@ func NewMonitor(cfg Config) *Monitor { return &Monitor{cfg: cfg, due: make(chan 
 // Wrote records that the log has grown by bytes. It never blocks.
 func (m *Monitor) Wrote(bytes int) {
 	if m.untilDue.Add(-int64(bytes)) <= 0 {
-		m.makeDue()
-	}
-}
-
-func (m *Monitor) makeDue() {
-	select {
-	case m.due <- struct{}{}:
-	default:
+		await.Notify(m.due)
 	}
 }
 
