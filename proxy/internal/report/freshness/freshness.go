@@ -32,6 +32,8 @@ const (
 	lostElections = 4
 	// recoveryTime is how long confirmations may take once their cause of failure has ended.
 	recoveryTime = timing.T
+	// learningTime is the part of the 5 T that is left for a read barrier to reveal a write.
+	learningTime = timing.T
 )
 
 // Condition is what the clients of a proxy get.
@@ -72,8 +74,10 @@ type verdict struct {
 	condition Condition
 	// checked is the last call of update, and quorum its evidence.
 	checked, quorum time.Time
-	// graceUntil is the time before which the condition cannot get worse, and restored the end of the last NoQuorum.
-	graceUntil, restored time.Time
+	// graceUntil is the time before which the condition cannot get worse, because this process was paused.
+	graceUntil time.Time
+	// resumed is the last time that the nodes answered after a pause, and restored the end of the last NoQuorum.
+	resumed, restored time.Time
 }
 
 // update must be called at least every checkInterval.
@@ -82,25 +86,41 @@ func (v *verdict) update(now time.Time, e evidence) {
 	quorumLimit := max(lostAfter, v.timing.Elections(lostElections))
 	if pause := now.Sub(v.checked); pause > recoveryTime { // of this process
 		v.graceUntil = now.Add(min(pause, lostAfter))
-	} else if e.quorum.Sub(v.quorum) > recoveryTime && v.graceUntil.Sub(now) < recoveryTime { // of the nodes
-		v.graceUntil = now.Add(recoveryTime)
+	} else if e.quorum.Sub(v.quorum) > recoveryTime { // of the nodes
+		v.resumed = now
 	}
 	v.checked, v.quorum = now, e.quorum
+	withoutHub := min(now.Sub(e.hub), now.Sub(v.restored))
+	// If the quorum went at about the same time, the hubs may have missed nothing, and they may return with it.
+	hubsExcused := e.quorum.Sub(e.hub) < v.timing.Of(fanout.StaleAfter)
+	// No fault of the nodes excuses the hubs for longer than this, or the two timeouts would add up.
+	overdue := withoutHub >= lostAfter+recoveryTime
 	next := Current
 	switch {
 	case e.leaderless || now.Sub(e.quorum) >= quorumLimit:
 		next = NoQuorum
 	case v.condition == NoQuorum:
 		v.restored = now // hubs and routes get their full time, because they may have failed with the nodes
-	case min(now.Sub(e.hub), now.Sub(v.restored)) >= lostAfter && e.quorum.Sub(e.hub) >= v.timing.Of(fanout.StaleAfter):
-		next = NoHub // otherwise the quorum went first, and the hubs have missed nothing
+	case overdue, withoutHub >= lostAfter && !hubsExcused:
+		next = NoHub
 	case min(now.Sub(e.routed), now.Sub(v.restored)) >= quorumLimit:
 		next = NoRoute
 	}
 	// A pause makes all evidence old, so wait for new evidence before giving up.
-	if next < v.condition || !now.Before(v.graceUntil) {
+	waiting := now.Before(v.graceUntil) || now.Sub(v.resumed) < recoveryTime && !overdue
+	if next < v.condition || !waiting {
 		v.condition = next
 	}
+}
+
+// lateness returns how much later than learningTime a read barrier that succeeds now may reveal a write. That time
+// counts against a hub that lacks the write. It is 0 if no watch depends on it, or if this process was paused.
+func (v *verdict) lateness(now time.Time, e evidence) time.Duration {
+	paused := now.Before(v.graceUntil) || now.Sub(v.checked) > v.timing.Of(recoveryTime)
+	if paused || v.condition == NoQuorum {
+		return 0
+	}
+	return max(0, now.Sub(e.quorum)-v.timing.Of(learningTime))
 }
 
 // Config configures a Checker.
@@ -217,13 +237,15 @@ func (f *Checker) Run(ctx context.Context) {
 
 // confirm records a successful read barrier.
 func (f *Checker) confirm(revision int64, routed bool) {
-	f.config.Hubs.Expect(revision)
 	f.mu.Lock()
-	f.evidence.quorum = time.Now()
+	now := time.Now()
+	since := now.Add(-f.verdict.lateness(now, f.evidence))
+	f.evidence.quorum = now
 	if routed {
-		f.evidence.routed = f.evidence.quorum
+		f.evidence.routed = now
 	}
 	f.mu.Unlock()
+	f.config.Hubs.Expect(revision, since)
 	f.check()
 }
 

@@ -40,12 +40,15 @@ func (h *Hubs) know(revision int64) {
 }
 
 // Expect records the revision of a read barrier, which every hub must now reach. A hub that is busy sending
-// reports by itself if it does not.
-func (h *Hubs) Expect(revision int64) {
+// reports by itself if it does not. The lag of a hub that lacks the revision counts from since.
+func (h *Hubs) Expect(revision int64, since time.Time) {
 	h.want(revision)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.sample(time.Now())
+	for i := len(h.samples) - 1; i >= 0 && h.samples[i].at.After(since); i-- {
+		h.samples[i].at = since
+	}
 }
 
 // sample records the highest known revision. The caller holds h.mu.

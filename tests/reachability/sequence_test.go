@@ -1,0 +1,67 @@
+package reachability
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/relay"
+)
+
+// A proxy has one timeout for its read barriers and another for its hubs. If one fault follows the other, a watch that
+// requires a leader must not wait for both.
+func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
+	t.Parallel()
+	loseNodes := func(r *rig) { r.cut(relay.Held, "proxy1", r.leader, r.follower, r.other) }
+	for _, c := range []struct {
+		name        string
+		start       func(testing.TB, framework.Options) *framework.Cluster
+		first, then func(r *rig)
+	}{
+		{
+			name: "the hubs go and then the nodes", start: framework.Split,
+			first: func(r *rig) { r.cut(relay.Refused, "proxy1", "hub1", "hub2") },
+			then:  loseNodes,
+		},
+		{
+			name: "the nodes return without the hubs", start: framework.Split,
+			first: func(r *rig) {
+				loseNodes(r)
+				r.staleHub("hub1")
+				r.staleHub("hub2")
+			},
+			then: func(r *rig) { r.cut(relay.Passed, "proxy1", r.leader, r.other) },
+		},
+		{
+			name: "a member regains only a follower", start: framework.StandaloneCluster,
+			first: func(r *rig) { r.cut(relay.Held, r.follower, r.leader, r.other) },
+			then:  func(r *rig) { r.cut(relay.Passed, r.follower, r.other) },
+		},
+	} {
+		for _, delay := range []time.Duration{2 * time.Second, 2700 * time.Millisecond, 3400 * time.Millisecond} {
+			sim.Run(t, fmt.Sprint(c.name, " after ", delay), func(t *testing.T) {
+				r := startRig(t, c.start)
+				writer := r.ClientAt(t, r.ClientURL(r.writer))
+				strict := r.outcomes(clientv3.WithRequireLeader(t.Context()), t, r.put(t, writer, "before"))
+				require.Equal(t, "before", nextBy(time.Now().Add(timeout), strict))
+				time.Sleep(staleMax) // simulated; a proxy that has just started gives its hubs more time
+
+				c.first(r)
+				r.put(t, writer, "during")
+				written := time.Now()
+				time.Sleep(delay) // simulated
+				c.then(r)
+				outcome := nextBy(written.Add(timeout), strict)
+				require.Contains(t, []string{"during", rpctypes.ErrNoLeader.Error()}, outcome)
+				t.Log(outcome, "after", time.Since(written))
+				require.LessOrEqual(t, time.Since(written), staleMax)
+			})
+		}
+	}
+}
