@@ -75,7 +75,7 @@ func (c *Core) Over(now time.Duration, id int64, ticket uint64) {
 }
 
 // Stopped returns up to limit leases with a renewal block that has timed out or whose revoke is over. The
-// caller then makes a linearizable read and passes its result to Resume.
+// caller then makes a linearizable read, or a write if MayBeInLog says so, and passes its result to Resume.
 func (c *Core) Stopped(now time.Duration, limit int) []int64 {
 	var ids []int64
 	for id, blocks := range c.blocks.byLease {
