@@ -19,6 +19,10 @@ import (
 func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 	t.Parallel()
 	loseNodes := func(r *rig) { r.cut(relay.Held, "proxy1", r.leader, r.follower, r.other) }
+	staleHubs := func(r *rig) {
+		r.staleHub("hub1")
+		r.staleHub("hub2")
+	}
 	for _, c := range []struct {
 		name        string
 		start       func(testing.TB, framework.Options) *framework.Cluster
@@ -30,11 +34,14 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 			then:  loseNodes,
 		},
 		{
+			name: "the hubs lag and then the nodes go", start: framework.Split,
+			first: staleHubs, then: loseNodes,
+		},
+		{
 			name: "the nodes return without the hubs", start: framework.Split,
 			first: func(r *rig) {
 				loseNodes(r)
-				r.staleHub("hub1")
-				r.staleHub("hub2")
+				staleHubs(r)
 			},
 			then: func(r *rig) { r.cut(relay.Passed, "proxy1", r.leader, r.other) },
 		},
@@ -43,8 +50,18 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 			first: func(r *rig) { r.cut(relay.Held, r.follower, r.leader, r.other) },
 			then:  func(r *rig) { r.cut(relay.Passed, r.follower, r.other) },
 		},
+		{
+			name: "a barrier from before the write is answered late", start: framework.Split,
+			first: func(r *rig) {
+				staleHubs(r)
+				r.drop(r.leader, "proxy1")
+				r.drop(r.other, "proxy1")
+				time.Sleep(700 * time.Millisecond) // simulated; a barrier reaches the leader
+			},
+			then: func(r *rig) { r.cut(relay.Passed, "proxy1", r.leader, r.other) },
+		},
 	} {
-		for _, delay := range []time.Duration{2 * time.Second, 2700 * time.Millisecond, 3400 * time.Millisecond} {
+		for _, delay := range []time.Duration{time.Second, 2 * time.Second, 2700 * time.Millisecond, 3400 * time.Millisecond} {
 			sim.Run(t, fmt.Sprint(c.name, " after ", delay), func(t *testing.T) {
 				r := startRig(t, c.start)
 				writer := r.ClientAt(t, r.ClientURL(r.writer))

@@ -62,8 +62,12 @@ func (c Condition) String() string {
 type evidence struct {
 	// routed is the last read barrier from the node that serves clients' reads, and quorum the last from any.
 	routed, quorum time.Time
+	// asked is the latest start of a read barrier that has succeeded. A write that none has revealed is more recent.
+	asked time.Time
 	// hub is when a hub last had every known revision.
 	hub time.Time
+	// missed is how long the hubs have lacked a known revision, if none is healthy.
+	missed time.Duration
 	// leaderless is set if no reachable node has known a leader for longer than etcd waits.
 	leaderless bool
 }
@@ -93,8 +97,8 @@ func (v *verdict) update(now time.Time, e evidence) {
 	withoutHub := min(now.Sub(e.hub), now.Sub(v.restored))
 	// If the quorum went at about the same time, the hubs may have missed nothing, and they may return with it.
 	hubsExcused := e.quorum.Sub(e.hub) < v.timing.Of(fanout.StaleAfter)
-	// No fault of the nodes excuses the hubs for longer than this, or the two timeouts would add up.
-	overdue := withoutHub >= lostAfter+recoveryTime
+	// No fault of the nodes excuses a write that the hubs have missed, or the two timeouts would add up.
+	overdue := min(e.missed, now.Sub(v.restored)) >= lostAfter
 	next := Current
 	switch {
 	case e.leaderless || now.Sub(e.quorum) >= quorumLimit:
@@ -120,7 +124,8 @@ func (v *verdict) lateness(now time.Time, e evidence) time.Duration {
 	if paused || v.condition == NoQuorum {
 		return 0
 	}
-	return max(0, now.Sub(e.quorum)-v.timing.Of(learningTime))
+	unseen := min(now.Sub(e.asked), now.Sub(v.restored))
+	return max(0, unseen-v.timing.Of(learningTime))
 }
 
 // Config configures a Checker.
@@ -153,8 +158,8 @@ type Checker struct {
 func New(config Config) *Checker {
 	now := time.Now()
 	return &Checker{
-		config: config, began: now, evidence: evidence{routed: now, quorum: now}, changed: make(chan struct{}), lost: make(chan struct{}),
-		verdict: verdict{checked: now, quorum: now},
+		config: config, began: now, changed: make(chan struct{}), lost: make(chan struct{}),
+		evidence: evidence{routed: now, quorum: now, asked: now}, verdict: verdict{checked: now, quorum: now},
 	}
 }
 
@@ -220,8 +225,9 @@ func (f *Checker) Run(ctx context.Context) {
 			defer running.Store(false)
 			barrier := calls.Barrier(work)
 			barrier.Periodic = periodic
+			asked := time.Now()
 			if answer, err := f.config.Calls.Do(ctx, barrier); err == nil {
-				f.confirm(answer.GetRevision(), work == routing.Control)
+				f.confirm(answer.GetRevision(), asked, work == routing.Control)
 			}
 		})
 		return true
@@ -235,14 +241,17 @@ func (f *Checker) Run(ctx context.Context) {
 	}
 }
 
-// confirm records a successful read barrier.
-func (f *Checker) confirm(revision int64, routed bool) {
+// confirm records a successful read barrier that began at the time asked.
+func (f *Checker) confirm(revision int64, asked time.Time, routed bool) {
 	f.mu.Lock()
 	now := time.Now()
 	since := now.Add(-f.verdict.lateness(now, f.evidence))
 	f.evidence.quorum = now
 	if routed {
 		f.evidence.routed = now
+	}
+	if asked.After(f.evidence.asked) {
+		f.evidence.asked = asked
 	}
 	f.mu.Unlock()
 	f.config.Hubs.Expect(revision, since)
@@ -252,15 +261,16 @@ func (f *Checker) confirm(revision int64, routed bool) {
 // check updates the condition, and reports whether the proxy has watches to confirm.
 func (f *Checker) check() (used bool) {
 	used = f.watched.Load() || len(f.config.Topology.Table().Hubs) > 0
-	hub, table := f.config.Hubs.CurrentAt(), f.config.Topology.Table()
+	hub, missed, table := f.config.Hubs.CurrentAt(), f.config.Hubs.Missed(), f.config.Topology.Table()
 	lostAt, leaderless := table.QuorumLostAt()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now, before := time.Now(), f.verdict.condition
 	if used {
-		f.evidence.hub, f.evidence.leaderless = hub, leaderless && !now.Before(lostAt)
+		f.evidence.hub, f.evidence.missed = hub, missed
+		f.evidence.leaderless = leaderless && !now.Before(lostAt)
 	} else {
-		f.evidence = evidence{routed: now, quorum: now, hub: now}
+		f.evidence = evidence{routed: now, quorum: now, asked: now, hub: now}
 	}
 	f.verdict.timing = table.Timing
 	f.verdict.update(now, f.evidence)

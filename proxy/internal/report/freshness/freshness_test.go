@@ -11,7 +11,7 @@ import (
 )
 
 // TestVerdict runs testdata/verdict. Each input line has a duration and what is confirmed at every check during
-// it, or "paused" if no check runs. The output lists the changes of the condition.
+// it, or "paused" if no check runs. With "missed", the hubs lack a known revision. The output lists the changes of the condition.
 func TestVerdict(t *testing.T) {
 	datadriven.RunTest(t, "testdata/verdict", func(t *testing.T, d *datadriven.TestData) string {
 		began := time.Unix(1000, 0)
@@ -31,6 +31,10 @@ func TestVerdict(t *testing.T) {
 					}
 				}
 				e.leaderless = strings.Contains(line, "leaderless")
+				e.missed += checkInterval
+				if !strings.Contains(line, "missed") {
+					e.missed = 0
+				}
 				before := v.condition
 				if v.update(now, e); v.condition != before {
 					fmt.Fprintf(&out, "%v: %v\n", now.Sub(began), v.condition)

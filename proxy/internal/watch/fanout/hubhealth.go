@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -32,8 +33,12 @@ type sampled struct {
 // know records that a revision exists.
 func (h *Hubs) know(revision int64) {
 	h.config.Written.Pass(revision)
-	for known := h.known.Load(); revision > known; known = h.known.Load() {
-		if h.known.CompareAndSwap(known, revision) {
+	raise(&h.known, revision)
+}
+
+func raise(highest *atomic.Int64, revision int64) {
+	for before := highest.Load(); revision > before; before = highest.Load() {
+		if highest.CompareAndSwap(before, revision) {
 			return
 		}
 	}
@@ -77,6 +82,16 @@ func (h *Hubs) CurrentAt() time.Time {
 		return time.Now()
 	}
 	return h.staleSince
+}
+
+// Missed returns how long a revision has been known that no hub has reached. It is 0 while a hub is healthy.
+func (h *Hubs) Missed() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(h.present) > 0 {
+		return 0
+	}
+	return h.lagAt(time.Now(), h.reached.Load())
 }
 
 // noteLoss sets h.staleSince when the last healthy hubs have failed. The caller holds h.mu.

@@ -88,10 +88,10 @@ type Hubs struct {
 	wake    chan struct{}
 	running sync.WaitGroup
 
-	// known is the highest revision learned from any hub or barrier. It and the fields below are
-	// maintained by hubhealth.go.
-	known   atomic.Int64
-	samples []sampled
+	// known is the highest revision learned from any hub or barrier, and reached the highest from a hub. They and
+	// the fields below are maintained by hubhealth.go.
+	known, reached atomic.Int64
+	samples        []sampled
 	// present is the set of healthy hubs, steady is when that set last changed, and balanced is
 	// whether registrations have been rebalanced since. misplaced holds those that still have to
 	// move.
