@@ -23,6 +23,7 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 		r.staleHub("hub1")
 		r.staleHub("hub2")
 	}
+	delays := []time.Duration{time.Second, 2 * time.Second, 2700 * time.Millisecond, 3400 * time.Millisecond}
 	for _, c := range []struct {
 		name        string
 		start       func(testing.TB, framework.Options) *framework.Cluster
@@ -61,7 +62,7 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 			then: func(r *rig) { r.cut(relay.Passed, "proxy1", r.leader, r.other) },
 		},
 	} {
-		for _, delay := range []time.Duration{time.Second, 2 * time.Second, 2700 * time.Millisecond, 3400 * time.Millisecond} {
+		for _, delay := range delays {
 			sim.Run(t, fmt.Sprint(c.name, " after ", delay), func(t *testing.T) {
 				r := startRig(t, c.start)
 				writer := r.ClientAt(t, r.ClientURL(r.writer))

@@ -11,7 +11,8 @@ import (
 )
 
 // TestVerdict runs testdata/verdict. Each input line has a duration and what is confirmed at every check during
-// it, or "paused" if no check runs. With "missed", the hubs lack a known revision. The output lists the changes of the condition.
+// it, or "paused" if no check runs. With "missed", the hubs lack a known revision. The output lists the
+// changes of the condition.
 func TestVerdict(t *testing.T) {
 	datadriven.RunTest(t, "testdata/verdict", func(t *testing.T, d *datadriven.TestData) string {
 		began := time.Unix(1000, 0)
