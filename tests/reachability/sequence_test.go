@@ -57,7 +57,7 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 				staleHubs(r)
 				r.drop(r.leader, "proxy1")
 				r.drop(r.other, "proxy1")
-				time.Sleep(700 * time.Millisecond) // simulated; a barrier reaches the leader
+				time.Sleep(700 * time.Millisecond) // simulated; the proxy sends a barrier every 500 ms
 			},
 			then: func(r *rig) { r.cut(relay.Passed, "proxy1", r.leader, r.other) },
 		},
@@ -68,12 +68,11 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 				writer := r.ClientAt(t, r.ClientURL(r.writer))
 				strict := r.outcomes(clientv3.WithRequireLeader(t.Context()), t, r.put(t, writer, "before"))
 				require.Equal(t, "before", nextBy(time.Now().Add(timeout), strict))
-				time.Sleep(staleMax) // simulated; a proxy that has just started gives its hubs more time
 
 				c.first(r)
 				r.put(t, writer, "during")
 				written := time.Now()
-				time.Sleep(delay) // simulated
+				time.Sleep(delay) // simulated; the time between the two faults is the input
 				c.then(r)
 				outcome := nextBy(written.Add(timeout), strict)
 				require.Contains(t, []string{"during", rpctypes.ErrNoLeader.Error()}, outcome)
