@@ -2,6 +2,7 @@ package reachability
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,5 +81,31 @@ func TestTwoFaultsDoNotAddTheirTimeouts(t *testing.T) {
 				require.LessOrEqual(t, time.Since(written), staleMax)
 			})
 		}
+	}
+}
+
+// A read barrier that returns just before its timeout leaves the hubs little time. That must not end a watch whose
+// event is still in transit.
+func TestALateBarrierWaitsForAnEventInTransit(t *testing.T) {
+	t.Parallel()
+	// The result depends on when the fault begins, relative to the barriers and the hub's idle messages.
+	for phase := time.Duration(0); phase < time.Second; phase += 125 * time.Millisecond {
+		sim.Run(t, phase.String(), func(t *testing.T) {
+			r := startRig(t, framework.Split)
+			writer := r.ClientAt(t, r.ClientURL(r.writer))
+			strict := r.outcomes(clientv3.WithRequireLeader(t.Context()), t, r.put(t, writer, "before"))
+			require.Equal(t, "before", nextBy(time.Now().Add(timeout), strict))
+			r.cut(relay.Refused, "proxy1", "hub2")
+			r.network.Inject(relay.Fault{From: "proxy1", To: "hub1", BytesPerSecond: 500_000})
+			r.put(t, writer, "from hub1")
+			require.Equal(t, "from hub1", nextBy(time.Now().Add(timeout), strict))
+
+			time.Sleep(phase) // simulated; both durations are the input
+			r.cut(relay.Held, "proxy1", r.leader, r.follower, r.other)
+			time.Sleep(3400 * time.Millisecond)
+			r.put(t, writer, strings.Repeat("x", 700_000))
+			r.cut(relay.Passed, "proxy1", r.leader, r.follower, r.other)
+			require.Regexp(t, "^x+$", nextBy(time.Now().Add(timeout), strict))
+		})
 	}
 }
