@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -200,7 +201,7 @@ func (r *reader) command(t *testing.T, command string) string {
 	case command == "holdfast status" && r.leader == "":
 		r.leader = regexp.MustCompile(`(?m)^(m\d) +leader`).FindStringSubmatch(r.shell.run(t, command))[1]
 	case command == "holdfast status": // the tour runs it again while that member is down
-		output := r.shell.run(t, "if "+command+"; then false; fi")
+		output := r.statusAfterElection(t)
 		require.Contains(t, output, "down: "+r.leader)
 		require.Contains(t, output, "one more failure stops writes")
 	case command == "holdfast ctl put greeting again": // the tour runs it after a kill
@@ -213,4 +214,17 @@ func (r *reader) command(t *testing.T, command string) string {
 		return r.shell.run(t, r.shifted(command))
 	}
 	return ""
+}
+
+// statusAfterElection returns the output of `holdfast status`, which must fail. As the tour says, it runs
+// the command again while that reports no leader.
+func (r *reader) statusAfterElection(t *testing.T) string {
+	t.Helper()
+	deadline := time.Now().Add(timeout)
+	for {
+		output := r.shell.run(t, "if holdfast status; then false; fi")
+		if !strings.Contains(output, "no leader") || time.Now().After(deadline) {
+			return output
+		}
+	}
 }
