@@ -17,3 +17,13 @@ func TestScalingChartComparesMedians(t *testing.T) {
 	require.NotContains(t, chart, ">0.0x<")
 	require.NotContains(t, chart, "Keepalives")
 }
+
+func TestScalingChartKeepsTheHighestColumnBelowTheTitles(t *testing.T) {
+	const highest = `y="80" width="36" height="130"`
+	for _, rate := range []float64{80, 120, 500} {
+		require.Contains(t, scalingChart([]result{
+			{Row: "scale-lists-1", System: split, OpsPerS: 10},
+			{Row: "scale-lists-8", System: split, OpsPerS: rate},
+		}), highest)
+	}
+}

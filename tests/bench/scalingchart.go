@@ -13,23 +13,29 @@ func scalingChart(results []result) string {
 	text := func(x, y int, format string, args ...any) {
 		fmt.Fprintf(&body, `<text x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", x, y, fmt.Sprintf(format, args...))
 	}
-	for i, panel := range []struct{ work, title string }{
+	panels := []struct{ work, title string }{
 		{"events", "Watch events"}, {"keepalives", "Keepalives"}, {"lists", "Equal lists"},
-	} {
-		one := medianRate(results, scalingName(panel.work, 1))
-		if one == 0 {
+	}
+	highest := 8.0 // linear growth fills the panel
+	for _, panel := range panels {
+		for _, proxies := range proxyCounts() {
+			highest = max(highest, scalingFactor(results, panel.work, proxies))
+		}
+	}
+	for i, panel := range panels {
+		if scalingFactor(results, panel.work, 1) == 0 {
 			continue
 		}
 		middle := i*panelWidth + panelWidth/2
 		text(middle, 48, "%s", panel.title)
 		text(middle, baseline+35, "proxies")
 		for column, proxies := range proxyCounts() {
-			factor := medianRate(results, scalingName(panel.work, proxies)) / one
+			factor := scalingFactor(results, panel.work, proxies)
 			if factor == 0 {
 				continue
 			}
 			x := middle + (2*column-3)*columnWidth/2
-			top := baseline - int(factor/8*columnMax)
+			top := baseline - int(factor/highest*columnMax)
 			fmt.Fprintf(&body, `<rect x="%d" y="%d" width="36" height="%d" fill="#1a7f37"/>`+"\n", x-18, top, baseline-top)
 			text(x, top-5, "%.1fx", factor)
 			text(x, baseline+17, "%d", proxies)
@@ -40,6 +46,15 @@ func scalingChart(results []result) string {
 	}
 	text(chartWidth/2, 22, "Throughput relative to one proxy, with each proxy limited to %d%% of a CPU", proxyCPUPercent)
 	return svg(height, body.String())
+}
+
+// scalingFactor returns the throughput relative to that of one proxy, or 0 if either has no results.
+func scalingFactor(results []result, work string, proxies int) float64 {
+	one := medianRate(results, scalingName(work, 1))
+	if one == 0 {
+		return 0
+	}
+	return medianRate(results, scalingName(work, proxies)) / one
 }
 
 // medianRate returns the split system's median throughput in a row, or 0 if it has no results.
