@@ -52,7 +52,7 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: s.rev}}
 	keys := span{req.Key, req.RangeEnd}
 	if req.CountOnly {
-		resp.Count = s.count(keys, rev)
+		resp.Count = s.count(keys, rev, nil)
 		return resp, nil, nil
 	}
 	hits, total := s.collect(req, rev, count)
@@ -77,10 +77,11 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 	return resp, hits, nil
 }
 
-func (s *snapshot) count(keys span, rev int64) int64 {
+// count returns the number of keys in a span that pass the filter keep, which may be nil.
+func (s *snapshot) count(keys span, rev int64, keep func(record) bool) int64 {
 	var n int64
 	s.scan(keys, func(_ entry, h *history) bool {
-		if _, ok := h.at(rev); ok {
+		if r, ok := h.at(rev); ok && (keep == nil || keep(r)) {
 			n++
 		}
 		return true
@@ -103,8 +104,12 @@ func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []
 		}
 		total++
 		if !full && (keep == nil || keep(r)) {
-			if len(hits) == sampledKeysMin && keep == nil { // growing step by step would take five times the memory
-				hits = slices.Grow(hits, int(s.Collects(req))-len(hits))
+			if len(hits) == sampledKeysMin { // growing step by step would take five times the memory
+				remaining := s.Collects(req) - sampledKeysMin
+				if keep != nil { // few of those keys may match
+					remaining = s.count(span{[]byte(e.key), req.RangeEnd}, rev, keep)
+				}
+				hits = slices.Grow(hits, int(remaining))
 			}
 			hits = append(hits, hit{key: e.key, record: r})
 		}
