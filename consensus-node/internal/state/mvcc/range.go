@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"math"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -109,7 +108,7 @@ func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []
 				if keep != nil { // few of those keys may match
 					remaining = s.count(span{[]byte(e.key), req.RangeEnd}, rev, keep)
 				}
-				hits = slices.Grow(hits, int(remaining))
+				hits = append(make([]hit, 0, sampledKeysMin+remaining), hits...)
 			}
 			hits = append(hits, hit{key: e.key, record: r})
 		}
