@@ -7,9 +7,11 @@
 //   - etcdctl's connection flags are accepted, also before the command's name.
 //   - A URL is not taken for the path of a file or directory to create.
 //
+// Apply parses the arguments once, into words, on which the rules work. A [Spec] sets its flags from those
+// words. A command with a parser of its own, such as etcdctl's or the server's, gets their text.
+//
 // The package learns a command's flags from [process.Command.Flags], so that must declare all of them.
-// A command that passes its arguments to another parser declares only some, and sets
-// ParseErrorsAllowlist.UnknownFlags.
+// A command that passes its arguments to etcdctl declares only some, and sets ParseErrorsAllowlist.UnknownFlags.
 package cmdline
 
 import (
@@ -82,9 +84,13 @@ func (t *tree) run(ctx context.Context, c process.Command, src config.Source, st
 			return call.nameVariables(err)
 		}
 	}
-	src.Args, src.Env = call.args(), call.env
-	return call.nameVariables(c.Run(ctx, src, stdout, stderr))
+	src.Args, src.Env = textOf(call.words), call.env
+	return call.nameVariables(c.Run(context.WithValue(ctx, wordsKey{}, call.words), src, stdout, stderr))
 }
+
+// wordsKey is the context key of a command's words. The signature of [process.Command.Run] is released, and has
+// no place for them.
+type wordsKey struct{}
 
 // call is one run of a command. Its steps rewrite words and env.
 type call struct {

@@ -50,7 +50,7 @@ func Arguments(prog process.Program, src config.Source, stderr io.Writer) ([]str
 			return nil, err
 		}
 	}
-	return slices.Concat(args[:1], c.args()), nil
+	return slices.Concat(args[:1], textOf(c.words)), nil
 }
 
 // sharedWithServer returns the connection flags whose names etcd's server has too.

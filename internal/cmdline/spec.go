@@ -38,7 +38,7 @@ type Spec struct {
 // Action runs a command once its flags are parsed.
 type Action func(ctx context.Context, env []string, stdout, stderr io.Writer) error
 
-// Command returns a command that parses its arguments and answers --help. declare declares the flags, and returns the
+// Command returns a command that checks its arguments and answers --help. declare declares the flags, and returns the
 // action that uses them.
 func (s Spec) Command(declare func(*pflag.FlagSet) Action) process.Command {
 	argument := ""
@@ -51,7 +51,12 @@ func (s Spec) Command(declare func(*pflag.FlagSet) Action) process.Command {
 		f := pflag.NewFlagSet(s.Path, pflag.ContinueOnError)
 		f.SetOutput(io.Discard)
 		act := declare(f)
-		err := f.Parse(src.Args)
+		var err error
+		if words, applied := ctx.Value(wordsKey{}).([]word); applied {
+			err = setFlags(f, words)
+		} else { // for --help, and in a program that does not call Apply
+			err = f.Parse(src.Args)
+		}
 		if errors.Is(err, pflag.ErrHelp) {
 			const columns = 120
 			usage := cmp.Or(s.Usage, s.Path+argument+" [flags]")

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -92,11 +93,35 @@ func isSecret(name string) bool {
 	return strings.HasSuffix(name, "password") || strings.HasSuffix(name, "token") || strings.HasSuffix(name, "user")
 }
 
-func (c *call) args() (args []string) {
-	for _, w := range c.words {
+func textOf(words []word) (args []string) {
+	for _, w := range words {
 		args = append(args, w.text...)
 	}
 	return args
+}
+
+// setFlags sets the flags that the words name, and leaves the positional arguments in f.Args. From the first word
+// that is neither, such as "--" or a misspelled flag, pflag takes over, so that the errors are pflag's.
+func setFlags(f *pflag.FlagSet, words []word) error {
+	var positional []string
+	for i, w := range words {
+		switch {
+		case w.positional:
+			positional = append(positional, w.text...)
+		case w.flag == nil || f.Lookup(w.flag.Name) == nil || w.isOdd():
+			return f.Parse(append(positional, textOf(words[i:])...))
+		default:
+			if err := f.Set(w.flag.Name, w.value); err != nil {
+				return cmp.Or(f.Parse(positional), err)
+			}
+		}
+	}
+	return f.Parse(positional)
+}
+
+// isOdd reports whether a flag is written as -name or -n=, which pflag reads in another way than split.
+func (w word) isOdd() bool {
+	return strings.HasPrefix(w.text[0], "-"+w.flag.Name) || w.text[0] == "-"+w.flag.Shorthand+"="
 }
 
 // find returns the last word of the named flag, or nil.
