@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 )
@@ -54,6 +55,6 @@ func (s *Service) checkpoint(ctx context.Context, request *consensusv1.Checkpoin
 	s.follower.NoteHead(response.GetSequence())
 	s.followedLocked(now)
 	if err == nil && len(request.GetCheckpoints()) == checkpointsMax {
-		signal(s.tickNow) // more are probably waiting
+		await.Notify(s.tickNow) // more are probably waiting
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -54,7 +55,7 @@ func (s *Service) tick(ctx context.Context) {
 	s.expiries.followProxies(state)
 	if s.core.Tick(now) {
 		s.cfg.Logger.Warn("process was paused; keepalives are suspended until a new heartbeat is confirmed")
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 	}
 	var events []decider.Event
 	if decision := s.decideLocked(now); len(decision.IDs) > 0 {
@@ -155,7 +156,7 @@ func (s *Service) expire(ctx context.Context, traced expiryTrace, decision decid
 			traced.end(response, err)
 			s.cfg.Metrics.outcomes(response.GetOutcomes())
 			if void {
-				signal(s.beatNow)
+				await.Notify(s.beatNow)
 			}
 			if pause > 0 {
 				s.pause(ctx, pause)
@@ -163,7 +164,7 @@ func (s *Service) expire(ctx context.Context, traced expiryTrace, decision decid
 			s.mu.Lock()
 			s.deciding = false
 			s.mu.Unlock()
-			signal(s.tickNow)
+			await.Notify(s.tickNow)
 			return
 		}
 		s.mu.Unlock()

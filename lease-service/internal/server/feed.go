@@ -56,7 +56,7 @@ func (f *source) run(ctx context.Context) error {
 		return nil
 	}
 	if f.service.cfg.Bus != nil {
-		onGap := func(bus.Cause) { signal(f.service.fixNow) }
+		onGap := func(bus.Cause) { await.Notify(f.service.fixNow) }
 		subscription, err := f.service.cfg.Bus.Subscribe(bus.LeasesSubject(state.ClusterID), f.fromBus, onGap)
 		if err != nil {
 			return fmt.Errorf("server: subscribe to changes: %w", err)
@@ -220,7 +220,7 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 			// table.
 			s.cfg.Logger.Error("lease changes out of sequence", "error", err)
 			s.follower = sequencer.Follower{}
-			signal(s.fixNow)
+			await.Notify(s.fixNow)
 			break
 		}
 	}
@@ -230,7 +230,7 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 			log = s.cfg.Logger.Debug
 		}
 		log("lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 	}
 	s.announceLocked(events)
 	s.changedLocked()

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -84,7 +85,7 @@ func (s *Service) awaitHandover(ctx context.Context, timeout time.Duration) erro
 		if pending == 0 {
 			return nil
 		}
-		signal(s.tickNow)
+		await.Notify(s.tickNow)
 		s.pause(ctx, handoverPoll)
 	}
 	return ctx.Err()

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
@@ -54,7 +55,7 @@ func (s *Service) joinOncePromoted(ctx context.Context) {
 	if _, promoted := s.cfg.Nodes.AwaitOwn(ctx, true); promoted {
 		s.prepareJoin(ctx)
 		s.learner.Store(false)
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 	}
 }
 

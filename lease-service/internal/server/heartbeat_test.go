@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -57,7 +58,7 @@ func TestHeartbeatsDoNotWaitForTheLeases(t *testing.T) {
 	go func() { done <- s.runHeartbeats(ctx) }()
 	for range 4 {
 		<-heard
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 	}
 	cancel()
 	s.mu.Unlock()
@@ -108,11 +109,11 @@ func TestOnlyRoutineHeartbeatsArePeriodic(t *testing.T) {
 		require.True(t, periodic(status.Error(codes.Unavailable, "no leader")), "on time after a confirmation")
 		require.False(t, periodic(nil), "after a failure")
 		require.True(t, periodic(nil))
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 		require.False(t, periodic(nil), "on demand")
 
 		require.True(t, (<-node.heard).GetPeriodic())
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 		synctest.Wait()
 		select {
 		case request := <-node.heard:

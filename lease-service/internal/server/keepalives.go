@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/access"
@@ -157,7 +158,7 @@ func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.Kee
 		}
 	}
 	if over || s.core.Clearing() {
-		signal(s.tickNow) // a renewal block or a checkpoint needs clearing
+		await.Notify(s.tickNow) // a renewal block or a checkpoint needs clearing
 	}
 	s.mu.Unlock()
 	for i := range questions {
@@ -192,7 +193,7 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 			return
 		}
 		s.existenceChecks = append(s.existenceChecks, q.copy())
-		signal(s.readNow)
+		await.Notify(s.readNow)
 	case decider.Wait:
 		if s.left.Load() || len(s.parked) >= s.waitingMax || now >= q.until {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE

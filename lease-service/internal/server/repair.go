@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -123,7 +124,7 @@ func (s *Service) take(now time.Duration, table *sequencer.Table) {
 	events := s.core.Load(now, table, nil)
 	s.announceLocked(events)
 	if s.core.Epoch() != epoch {
-		signal(s.beatNow)
+		await.Notify(s.beatNow)
 	}
 	s.cfg.Logger.Debug("lease table read", "sequence", table.Sequence, "leases", s.core.Known(), "owned", s.core.Owned(), "epoch", s.core.Epoch(),
 		"memory_bytes", s.core.Bytes())

@@ -183,14 +183,6 @@ func (s *Service) changedLocked() {
 	}
 }
 
-// signal wakes a loop, or makes a running one iterate once more.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // wait returns the current length of a wait for another process.
 func (s *Service) wait(w timing.Wait) time.Duration { return s.cfg.Nodes.Timing().Of(w) }
 

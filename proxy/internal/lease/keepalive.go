@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
@@ -110,7 +111,7 @@ func (ks *keepStreamState) receive(ctx context.Context) {
 				ks.err = err
 			}
 			ks.mu.Unlock()
-			ks.notify()
+			await.Notify(ks.wake)
 			return
 		}
 		if ks.joins(request.GetID()) {
@@ -203,7 +204,7 @@ func (ks *keepStreamState) done(lease int64, o outcome) {
 		ks.err = o.err
 	}
 	ks.mu.Unlock()
-	ks.notify()
+	await.Notify(ks.wake)
 }
 
 // take returns the responses that are ready and the error, if any, that ends the stream. finished
@@ -246,16 +247,9 @@ func (ks *keepStreamState) answered(lease int64) (others bool) {
 	delete(ks.waiting, lease)
 	<-ks.slots
 	if ks.eof {
-		ks.notify() // this may have been the last one
+		await.Notify(ks.wake) // this may have been the last one
 	}
 	return false
-}
-
-func (ks *keepStreamState) notify() {
-	select {
-	case ks.wake <- struct{}{}:
-	default:
-	}
 }
 
 func (ks *keepStreamState) end() {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -89,12 +90,7 @@ func (w *route) choose(ctx context.Context, p path) {
 func (w *route) wait(wait timing.Wait) time.Duration { return w.instances.topology.Timing().Of(wait) }
 
 // suspect starts a round of probes soon. It does not block.
-func (w *route) suspect() {
-	select {
-	case w.suspected <- struct{}{}:
-	default:
-	}
-}
+func (w *route) suspect() { await.Notify(w.suspected) }
 
 func (w *route) run(ctx context.Context) {
 	defer close(w.ended)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
@@ -161,10 +162,7 @@ func (f *Feeder) busGap(cause bus.Cause) {
 	f.mu.Lock()
 	f.busHeard, f.busSteady = time.Time{}, time.Time{}
 	f.mu.Unlock()
-	select {
-	case f.nudge <- struct{}{}:
-	default:
-	}
+	await.Notify(f.nudge)
 }
 
 // Reasons to end a direct stream: the bus has recovered, or the node is lagging.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
@@ -256,7 +257,7 @@ func (h *Hubs) wait(r request) {
 		h.waiting = map[uint64]request{}
 	}
 	h.waiting[r.ID] = r
-	h.signal()
+	await.Notify(h.wake)
 }
 
 // choose spreads watches over hubs by key, so that watches of one key share deliveries.
@@ -319,7 +320,7 @@ func (h *Hubs) lost(l *link, err error) {
 	for _, reg := range regs {
 		reg.broken()
 	}
-	h.signal()
+	await.Notify(h.wake)
 }
 
 // apply cancels and places the registrations that a client stream's watch.Core asks for. The caller holds the
@@ -361,12 +362,5 @@ func (h *Hubs) remove(ids []uint64) {
 		for _, l := range h.links {
 			l.remove(id)
 		}
-	}
-}
-
-func (h *Hubs) signal() {
-	select {
-	case h.wake <- struct{}{}:
-	default:
 	}
 }

@@ -236,7 +236,7 @@ func (l *link) run(ctx context.Context) error {
 			topology.CrossZone.Add(float64(response.SizeVT()))
 		}
 		if l.heard.Swap(handling) == 0 {
-			l.hubs.signal()
+			await.Notify(l.hubs.wake)
 		}
 		l.sendQueue.Taken(response.GetTaken())
 		if !response.GetMarkAlone() {
@@ -320,7 +320,7 @@ func (l *link) take(r *watchv1.HubResponse) {
 		}
 	}
 	if r.GetLeaving() && !l.leaving.Swap(true) {
-		l.hubs.signal()
+		await.Notify(l.hubs.wake)
 	}
 	l.judge(r)
 }
