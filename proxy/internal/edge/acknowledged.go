@@ -3,7 +3,6 @@ package edge
 import (
 	"cmp"
 	"context"
-	"sync/atomic"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -13,22 +12,10 @@ import (
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// highestRevision is a revision that only rises. It is safe for concurrent use.
-type highestRevision struct{ atomic.Int64 }
-
-func (h *highestRevision) raise(revision int64) {
-	for {
-		old := h.Load()
-		if revision <= old || h.CompareAndSwap(old, revision) {
-			return
-		}
-	}
-}
-
 // acknowledge records a revision that later reads must include. They would wait for ever if the cluster lost it,
 // so a proxy that can outlive the nodes also includes it in the check for rollbacks.
 func (e *Edge) acknowledge(revision int64) {
-	e.acknowledged.raise(revision)
+	e.acknowledged.Raise(revision)
 	e.config.Written.Pass(revision)
 	if e.config.Topology.Table().Own == "" {
 		e.config.Topology.Committed(revision)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"github.com/holdfastdb/holdfast/internal/highest"
 	"github.com/holdfastdb/holdfast/internal/proxied"
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
@@ -18,7 +19,7 @@ import (
 // which is how gRPC passes it to each call.
 type connection struct {
 	net.Addr
-	highest highestRevision
+	highest highest.Value[int64]
 	// group, if not nil, sees every revision that this connection sees.
 	group *connection
 	// commonName names the user of a client that has a verified certificate.
@@ -71,7 +72,7 @@ func (c *connection) saw(revision int64) {
 	if c.group != nil {
 		c.group.saw(revision)
 	}
-	c.highest.raise(revision)
+	c.highest.Raise(revision)
 }
 
 // raise records revision as sent and returns the highest revision sent on this connection or in its group.

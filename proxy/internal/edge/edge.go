@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/highest"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
@@ -79,7 +80,7 @@ type Edge struct {
 	config  Config
 	records *recorder
 	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
-	acknowledged highestRevision
+	acknowledged highest.Value[int64]
 }
 
 // New returns an Edge.

@@ -6,13 +6,13 @@ package rights
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/internal/highest"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -33,7 +33,7 @@ type Authorizer struct {
 	started  time.Time
 	// confirmed is the start of the latest successful linearizable read, as a time.Duration since started,
 	// or 0 if there was none.
-	confirmed atomic.Int64
+	confirmed highest.Value[time.Duration]
 	fetches   singleflight.Group
 	names     *names
 
@@ -93,10 +93,10 @@ func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv
 // read makes a linearizable read, which proves that the proxy has missed no earlier auth change: the Caller
 // has recorded the answer's version in the topology before it returns.
 func (a *Authorizer) read(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-	began := int64(time.Since(a.started))
+	began := time.Since(a.started)
 	answer, err := a.caller.Do(ctx, call)
-	for last := a.confirmed.Load(); err == nil && last < began; last = a.confirmed.Load() {
-		a.confirmed.CompareAndSwap(last, began)
+	if err == nil {
+		a.confirmed.Raise(began)
 	}
 	return answer, err
 }

@@ -69,7 +69,7 @@ func (s *Stream) Current(rights *watch.Rights) bool {
 // Confirmed reports whether the proxy has recently made sure that it missed no auth change, or auth is off.
 func (s *Stream) Confirmed() bool {
 	a := s.authorizer
-	confirmed := time.Duration(a.confirmed.Load())
+	confirmed := a.confirmed.Load()
 	return !a.Enabled() || confirmed > 0 && time.Since(a.started)-confirmed < a.wait(confirmedFor)
 }
 

@@ -30,11 +30,7 @@ func (f *Follower) Confirm(before, result Position) bool {
 }
 
 // Committed records that the cluster has reached a revision, which later read barriers must include.
-func (f *Follower) Committed(revision int64) {
-	for known := f.confirmed.Load(); revision > known && !f.confirmed.CompareAndSwap(known, revision); {
-		known = f.confirmed.Load()
-	}
-}
+func (f *Follower) Committed(revision int64) { f.confirmed.Raise(revision) }
 
 // Parts returns the parts of the Client, and one that fails when Confirm finds a rollback.
 func (f *Follower) Parts() []lifecycle.Part {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfastdb/holdfast/internal/highest"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/access"
@@ -30,9 +31,9 @@ type Follower struct {
 
 	log  *slog.Logger
 	now  atomic.Pointer[moment]
-	term atomic.Uint64 // the highest seen
+	term highest.Value[uint64]
 	// confirmed is the highest revision passed to Committed. rolledBack has capacity 1.
-	confirmed  atomic.Int64
+	confirmed  highest.Value[int64]
 	rolledBack chan error
 
 	mu     sync.Mutex
@@ -81,13 +82,7 @@ func (f *Follower) Viewed(view *feedv1.View) {
 
 // RaiseTerm records a Raft term and returns the highest that the proxy has seen. Response headers carry that
 // one, because clients such as Patroni abandon an endpoint whose term falls.
-func (f *Follower) RaiseTerm(term uint64) uint64 {
-	for {
-		if highest := f.term.Load(); highest >= term || f.term.CompareAndSwap(highest, term) {
-			return max(highest, term)
-		}
-	}
-}
+func (f *Follower) RaiseTerm(term uint64) uint64 { return f.term.Raise(term) }
 
 // SawAuth records an auth version that came in an answer.
 func (f *Follower) SawAuth(version access.Version) {

@@ -2,7 +2,6 @@ package fanout
 
 import (
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -33,15 +32,7 @@ type sampled struct {
 // know records that a revision exists.
 func (h *Hubs) know(revision int64) {
 	h.config.Written.Pass(revision)
-	raise(&h.known, revision)
-}
-
-func raise(highest *atomic.Int64, revision int64) {
-	for before := highest.Load(); revision > before; before = highest.Load() {
-		if highest.CompareAndSwap(before, revision) {
-			return
-		}
-	}
+	h.known.Raise(revision)
 }
 
 // Expect records the revision of a read barrier, which every hub must now reach. A hub that is busy sending

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/internal/highest"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
@@ -91,7 +92,7 @@ type Hubs struct {
 
 	// known is the highest revision learned from any hub or barrier, and reached the highest from a hub. They and
 	// the fields below are maintained by hubhealth.go.
-	known, reached atomic.Int64
+	known, reached highest.Value[int64]
 	samples        []sampled
 	// present is the set of healthy hubs, steady is when that set last changed, and balanced is
 	// whether registrations have been rebalanced since. misplaced holds those that still have to

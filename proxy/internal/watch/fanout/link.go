@@ -330,7 +330,7 @@ func (l *link) take(r *watchv1.HubResponse) {
 func (l *link) judge(r *watchv1.HubResponse) {
 	h, before := l.hubs, l.raiseRevision.Load()
 	h.know(r.GetLiveTo())
-	raise(&h.reached, r.GetLiveTo())
+	h.reached.Raise(r.GetLiveTo())
 	l.raiseRevision.Store(max(before, r.GetLiveTo()))
 	if r.GetUnfit() {
 		l.unfitSince.CompareAndSwap(0, l.now())
