@@ -208,6 +208,19 @@ func (e *Engine) post(ctx context.Context, call func()) bool {
 	}
 }
 
+// query runs f on the engine goroutine and returns its result. ok is false if ctx is done or the
+// engine stops first.
+func query[T any](ctx context.Context, e *Engine, f func() T) (result T, ok bool) {
+	results := make(chan T, 1)
+	e.post(ctx, func() { results <- f() })
+	select {
+	case result, ok = <-results:
+	case <-e.stopped:
+	case <-ctx.Done():
+	}
+	return result, ok
+}
+
 // receive passes a feed message to the core.
 func (e *Engine) receive(ctx context.Context, m *feedv1.Message, header bus.Header) {
 	e.post(ctx, func() {

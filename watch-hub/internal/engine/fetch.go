@@ -100,19 +100,13 @@ func (e *Engine) lookUp(ctx context.Context, lookup hub.LookUp) {
 // answer passes kvs, the values of a prefix of keys, to the core and waits for it to process them.
 // It returns the remaining keys that are still needed, or nil if ctx is done.
 func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]byte) []*consensusv1.KeyAt {
-	wanted := make(chan []*consensusv1.KeyAt, 1)
-	e.post(ctx, func() {
+	wanted, _ := query(ctx, e, func() []*consensusv1.KeyAt {
 		if len(kvs) > 0 {
 			e.core.Values(keys[:len(kvs)], kvs)
 		}
-		wanted <- e.core.Wanted(keys[len(kvs):])
+		return e.core.Wanted(keys[len(kvs):])
 	})
-	select {
-	case rest := <-wanted:
-		return rest
-	case <-ctx.Done():
-		return nil
-	}
+	return wanted
 }
 
 // repair is the state of the backfill that fetches revisions missing from the change feed.
@@ -180,22 +174,19 @@ func (e *Engine) fill(ctx context.Context) {
 	backfill := &hub.Backfill{UpTo: need.UpTo}
 	e.tasks.Go(func() {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
-			closed := make(chan bool, 1)
-			e.post(ctx, func() {
+			closed, ok := query(ctx, e, func() bool {
 				e.times.fetched(m)
 				e.core.Backfill(backfill, e.sawAuth(m))
 				e.trace(ctx, time.Now(), nil)
-				closed <- e.core.Stats().Position >= need.UpTo
+				return e.core.Stats().Position >= need.UpTo
 			})
-			select {
-			case done := <-closed:
-				if done && m.GetLastRevision() < need.UpTo {
-					return errGapClosed
-				}
-				return nil
-			case <-ctx.Done():
+			if !ok {
 				return ctx.Err()
 			}
+			if closed && m.GetLastRevision() < need.UpTo {
+				return errGapClosed
+			}
+			return nil
 		})
 		e.post(ctx, func() { e.filled(ctx, need, err) })
 	})

@@ -210,31 +210,17 @@ func (e *Engine) Drain(ctx context.Context) {
 	default:
 		return
 	}
-	left := make(chan struct{})
-	var check func()
-	check = func() {
-		if len(e.streams) == 0 {
-			close(left)
-			return
-		}
-		// Streams are closed through the same call queue, so poll by posting to it again.
-		go func() {
-			wait(ctx, tickEvery/10, nil)
-			if ctx.Err() == nil {
-				e.post(ctx, check)
-			}
-		}()
-	}
 	e.post(ctx, func() {
 		e.leaving = true
 		for _, s := range e.streams {
 			s.queue.Leave()
 		}
-		check()
 	})
-	select {
-	case <-left:
-	case <-e.stopped:
-	case <-ctx.Done():
+	// Streams are closed through the same call queue, so poll by posting to it again.
+	for ctx.Err() == nil {
+		if open, ok := query(ctx, e, func() int { return len(e.streams) }); !ok || open == 0 {
+			return
+		}
+		wait(ctx, tickEvery/10, e.stopped)
 	}
 }
