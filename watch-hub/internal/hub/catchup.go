@@ -115,7 +115,8 @@ func (c *Core) scanStep(p *catchUpScan, i window.Interval) {
 				return
 			}
 			if p.reach >= to {
-				if ids = st.below(ids, to); len(ids) == 0 {
+				ids = without(ids, func(id uint64) bool { return st.regs[id].covered >= to })
+				if len(ids) == 0 {
 					return
 				}
 			}
@@ -166,17 +167,6 @@ func (s *step) deliver(d *delivery, maxBytes int) {
 		s.refused = append(s.refused, refusal{d.stream, d.ids, 0})
 	}
 	s.lagging = s.lagging || d.stream.queue.Lagging()
-}
-
-// below returns the ids of the registrations that still need revision to.
-func (st *stream) below(ids []uint64, to int64) []uint64 {
-	var left []uint64
-	for _, id := range ids {
-		if st.regs[id].covered < to {
-			left = append(left, id)
-		}
-	}
-	return left
 }
 
 // finishStep advances p past step s. It pauses (parks) registrations whose delivery overflowed a buffer or
