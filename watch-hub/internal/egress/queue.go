@@ -308,11 +308,9 @@ func put(response *watchv1.HubResponse, e *entry, low int64) {
 
 // drop removes the first n entries and moves the others to the front to reuse the array.
 func (q *Queue) drop(n int) {
-	left := copy(q.entries, q.entries[n:])
-	clear(q.entries[left:])
-	q.entries = q.entries[:left]
+	q.entries = slices.Delete(q.entries, 0, n)
 	const keep = 1 << 12
-	if left == 0 && cap(q.entries) > keep {
+	if len(q.entries) == 0 && cap(q.entries) > keep {
 		q.entries = nil
 	}
 }
