@@ -79,8 +79,8 @@ type Stream[Q any, A Answer] struct {
 	limits    Limits
 	setID     func(Q, uint64)
 	cancel    context.CancelFunc
-	done      chan struct{}
-	ended     atomic.Bool // true once err is set
+	done      chan struct{} // closed when the stream has ended and every call has completed
+	ended     atomic.Bool   // true once err is set
 
 	mu        sync.Mutex
 	nextID    uint64
@@ -99,9 +99,9 @@ type entry[Q any, A Answer] struct {
 	waiter Waiter[A]
 }
 
-// Open returns a Stream and starts its send and receive goroutines. They exit, and Done is closed,
-// when the binding fails or Close is called. The cancel function must unblock the binding's Send
-// and Recv. setID stores the ID that the stream assigns in a call.
+// Open returns a Stream and starts its send and receive goroutines. They exit when the binding
+// fails or Close is called. The cancel function must unblock the binding's Send and Recv. setID
+// stores the ID that the stream assigns in a call.
 func Open[Q any, A Answer](
 	binding Binding[Q, A], cancel context.CancelFunc, limits Limits, setID func(call Q, id uint64),
 ) *Stream[Q, A] {
@@ -196,9 +196,6 @@ func (s *Stream[Q, A]) Withdraw(id uint64) (sent bool) {
 	e.gone = true
 	return false
 }
-
-// Done returns a channel that is closed when the stream has ended and every call has completed.
-func (s *Stream[Q, A]) Done() <-chan struct{} { return s.done }
 
 // Err returns the error that ended the stream, or nil while it is open.
 func (s *Stream[Q, A]) Err() error {

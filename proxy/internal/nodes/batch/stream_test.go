@@ -148,7 +148,7 @@ func TestFailedSendLeavesItsCallsUnknown(t *testing.T) {
 		r.far.fail = errors.New("wire cut")
 		r.call(t, "a")
 		require.ErrorIs(t, r.outcomes()["a"], batch.ErrLost)
-		<-r.Done()
+		r.Close() // waits for the stream, and keeps its first error
 		require.ErrorContains(t, r.Err(), "wire cut")
 	})
 }
