@@ -104,7 +104,8 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	i.service = server.New(server.Config{
 		Instance: &feedv1.Instance{Name: config.Name, Incarnation: deps.Incarnation, Address: config.address()},
 		Address:  deps.Address,
-		Nodes:    i.nodes, Dial: i.nodes.Dial, Bus: deps.Bus, Clock: deps.Clock, Drift: assignment.Drift(config.DriftPercent), Logger: deps.Logger,
+		Nodes:    i.nodes, Bus: deps.Bus, Clock: deps.Clock, Logger: deps.Logger,
+		Drift:   assignment.Drift(config.DriftPercent),
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics), Memory: deps.Memory,
 	})

@@ -55,7 +55,7 @@ func (s *Service) prepareJoin(ctx context.Context) {
 }
 
 func (s *Service) prepareAt(ctx context.Context, address string) error {
-	conn, err := s.cfg.Dial(address)
+	conn, err := s.cfg.Nodes.Dial(address)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,6 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -33,8 +32,6 @@ type Config struct {
 	// Address returns the current address for proxies. An empty result is ignored.
 	Address func() string
 	Nodes   *nodeclient.Client
-	// Dial connects to another instance at host:port without blocking.
-	Dial func(address string) (cluster.Conn, error)
 	// Bus carries the feed and the lease events. If it is nil, the service uses direct streams and
 	// publishes no events.
 	Bus   bus.Bus
@@ -108,7 +105,7 @@ func New(cfg Config) *Service {
 	s := &Service{
 		cfg: cfg, core: decider.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
 		consensus: consensusClient{nodes: cfg.Nodes, instance: cfg.Instance, address: cfg.Address, clock: cfg.Clock},
-		relays:    relayPool{dial: cfg.Dial, open: map[string]*relay{}},
+		relays:    relayPool{dial: cfg.Nodes.Dial, open: map[string]*relay{}},
 		loaded:    make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 		waitingMax: cfg.Memory.Scale(waitingMax), streams: map[*stream]struct{}{},
 		expiries: newExpiryTracer(cfg.Tracer),
