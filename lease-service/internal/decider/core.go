@@ -123,13 +123,13 @@ func (c *Core) outages(now time.Duration) {
 func (c *Core) Leave() { c.ownership.End() }
 
 // Load applies a snapshot of the lease table, and ignores one that is not newer than the current state. If an
-// earlier table was loaded, it appends events for the missed changes: the revokes and expiries of leases that
+// earlier table was loaded, it returns events for the missed changes: the revokes and expiries of leases that
 // this instance owned, and the grants of those it owns now. The revokes and expiries carry the table's
 // sequence number, because their own is unknown.
-func (c *Core) Load(now time.Duration, table *sequencer.Table, events []Event) []Event {
+func (c *Core) Load(now time.Duration, table *sequencer.Table) (events []Event) {
 	sequence, view, leases := table.Sequence, table.View, table.Leases
 	if c.loaded && sequence <= c.sequence {
-		return events
+		return nil
 	}
 	gap, missed := c.loaded, c.sequence
 	if gap {

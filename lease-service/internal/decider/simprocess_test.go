@@ -384,7 +384,7 @@ func (p *process) propose(start uint64, d decider.Decision) {
 }
 
 func (p *process) hear(change *feedv1.LeaseChange) {
-	p.apply(p.follower.Accept([]*feedv1.LeaseChange{change}, nil))
+	p.apply(p.follower.Accept([]*feedv1.LeaseChange{change}))
 }
 
 func (p *process) apply(changes []*feedv1.LeaseChange) {
@@ -431,9 +431,9 @@ func (p *process) page(build *sequencer.Build, least uint64) {
 				p.page(build, least)
 				return
 			}
-			table, changes, _ := p.follower.Finish(nil)
+			table, changes, _ := p.follower.Finish()
 			if table != nil {
-				p.core.Load(p.clock(), table, nil)
+				p.core.Load(p.clock(), table)
 			}
 			p.apply(changes)
 			p.reading = false

@@ -147,7 +147,7 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 	sequence := a.number("seq")
 	switch command {
 	case "load":
-		return s.mine(core, core.Load(now, &sequencer.Table{Sequence: sequence, View: a.view(), Leases: a.leases()}, nil)...)
+		return s.mine(core, core.Load(now, &sequencer.Table{Sequence: sequence, View: a.view(), Leases: a.leases()})...)
 	case "granted":
 		return s.apply(now, core, &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_Granted{
 			Granted: &feedv1.LeaseGranted{Id: a.ids[0], TtlS: int64(a.number("ttl"))},

@@ -86,10 +86,10 @@ func (b *Build) Span() (from, to uint64) {
 // Done reports whether all pages have been added.
 func (b *Build) Done() bool { return !b.more }
 
-// Finish merges the pages of a completed read into a table, advances the position to it and appends
-// the changes that follow it to out. ok is false if changes between the pages are missing, and the
+// Finish merges the pages of a completed read into a table, advances the position to it and returns
+// the changes that follow it. ok is false if changes between the pages are missing, and the
 // table must be read again. The table is nil if the position has already reached it.
-func (f *Follower) Finish(out []*feedv1.LeaseChange) (table *Table, changes []*feedv1.LeaseChange, ok bool) {
+func (f *Follower) Finish() (table *Table, changes []*feedv1.LeaseChange, ok bool) {
 	build := f.build
 	f.build = nil
 	if build != nil && build.Done() {
@@ -104,7 +104,7 @@ func (f *Follower) Finish(out []*feedv1.LeaseChange) (table *Table, changes []*f
 		}
 	}
 	f.forget()
-	return table, f.drain(out), ok
+	return table, f.drain(nil), ok
 }
 
 // compose merges the pages into one table as of the newest page's sequence, by replaying the buffered changes

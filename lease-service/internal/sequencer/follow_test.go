@@ -63,18 +63,18 @@ func text(table *sequencer.Table) string {
 func TestOrder(t *testing.T) {
 	var f sequencer.Follower
 	require.True(t, f.Behind(), "there is no table yet")
-	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(11, 1, 5)}, nil))
+	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(11, 1, 5)}))
 	f.Begin().Add(page(10, 1, false, 9, 5))
-	table, changes, ok := f.Finish(nil)
+	table, changes, ok := f.Finish()
 	require.True(t, ok)
 	require.Equal(t, "sequence 10 epoch 1: 9/5/0", text(table))
 	require.Equal(t, []uint64{11}, sequences(changes), "what came before the table follows it")
 	require.False(t, f.Behind())
 
-	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(13, 3, 5), granted(14, 4, 5)}, nil))
+	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(13, 3, 5), granted(14, 4, 5)}))
 	require.True(t, f.Behind())
-	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(10, 9, 5), granted(11, 1, 5)}, nil), "old ones are dropped")
-	got := f.Accept([]*feedv1.LeaseChange{granted(12, 2, 5), granted(13, 3, 5)}, nil)
+	require.Empty(t, f.Accept([]*feedv1.LeaseChange{granted(10, 9, 5), granted(11, 1, 5)}), "old ones are dropped")
+	got := f.Accept([]*feedv1.LeaseChange{granted(12, 2, 5), granted(13, 3, 5)})
 	require.Equal(t, []uint64{12, 13, 14}, sequences(got))
 	require.False(t, f.Behind())
 	f.NoteHead(15)
@@ -92,10 +92,10 @@ func TestPages(t *testing.T) {
 	require.False(t, build.Done())
 	f.Accept([]*feedv1.LeaseChange{
 		revoked(11, 1), granted(12, 3, 7), viewed(13, 2), revoked(14, 5), granted(15, -1, 9), checkpointed(16, 2, 3), granted(17, 4, 4),
-	}, nil)
+	})
 	build.Add(page(14, 2, false, 3, 7))
 	require.True(t, build.Done())
-	table, changes, ok := f.Finish(nil)
+	table, changes, ok := f.Finish()
 	require.True(t, ok)
 	require.Equal(t, "sequence 14 epoch 2: 2/5/0 3/7/0", text(table))
 	require.Equal(t, []uint64{15, 16, 17}, sequences(changes))
@@ -105,12 +105,12 @@ func TestPagesWithoutTheChangesBetweenThem(t *testing.T) {
 	var f sequencer.Follower
 	build := f.Begin()
 	build.Add(page(10, 1, true, 1, 5))
-	f.Accept([]*feedv1.LeaseChange{granted(12, 3, 7)}, nil)
+	f.Accept([]*feedv1.LeaseChange{granted(12, 3, 7)})
 	build.Add(page(12, 1, false, 3, 7))
-	_, _, ok := f.Finish(nil)
+	_, _, ok := f.Finish()
 	require.False(t, ok)
 	require.True(t, f.Behind())
-	_, _, ok = f.Finish(nil)
+	_, _, ok = f.Finish()
 	require.False(t, ok, "no read is under way")
 }
 
@@ -118,17 +118,17 @@ func TestPagesWithoutTheChangesBetweenThem(t *testing.T) {
 func TestATableAfterVeryManyChanges(t *testing.T) {
 	var f sequencer.Follower
 	f.Begin().Add(page(10, 1, false, 1, 5))
-	_, _, ok := f.Finish(nil)
+	_, _, ok := f.Finish()
 	require.True(t, ok)
 	last := uint64(12 + 1<<16)
 	for sequence := uint64(12); sequence <= last; sequence++ { // without the eleventh
-		f.Accept([]*feedv1.LeaseChange{checkpointed(sequence, 1, 5)}, nil)
+		f.Accept([]*feedv1.LeaseChange{checkpointed(sequence, 1, 5)})
 	}
 	build := f.Begin()
 	build.Add(page(last, 1, true, 1, 5))
-	f.Accept([]*feedv1.LeaseChange{granted(last+1, 3, 5)}, nil)
+	f.Accept([]*feedv1.LeaseChange{granted(last+1, 3, 5)})
 	build.Add(page(last+1, 1, false, 3, 5))
-	table, _, ok := f.Finish(nil)
+	table, _, ok := f.Finish()
 	require.True(t, ok)
 	require.Len(t, table.Leases, 2)
 	require.False(t, f.Behind())
@@ -139,9 +139,9 @@ func TestPagesOfALeaseGrantedBetweenThem(t *testing.T) {
 	var f sequencer.Follower
 	build := f.Begin()
 	build.Add(page(10, 1, true, 1, 5, 2, 5))
-	f.Accept([]*feedv1.LeaseChange{revoked(11, 1), granted(12, 1, 7), checkpointed(13, 1, 3)}, nil)
+	f.Accept([]*feedv1.LeaseChange{revoked(11, 1), granted(12, 1, 7), checkpointed(13, 1, 3)})
 	build.Add(page(13, 1, false))
-	table, _, ok := f.Finish(nil)
+	table, _, ok := f.Finish()
 	require.True(t, ok)
 	require.Equal(t, "sequence 13 epoch 1: 1/7/3@12 2/5/0", text(table))
 }
@@ -150,11 +150,11 @@ func TestPagesOfALeaseGrantedBetweenThem(t *testing.T) {
 func TestTableThatIsNotNews(t *testing.T) {
 	var f sequencer.Follower
 	f.Begin().Add(page(10, 1, false))
-	f.Finish(nil)
+	f.Finish()
 	build := f.Begin()
-	require.Len(t, f.Accept([]*feedv1.LeaseChange{granted(11, 1, 5), granted(12, 2, 5)}, nil), 2)
+	require.Len(t, f.Accept([]*feedv1.LeaseChange{granted(11, 1, 5), granted(12, 2, 5)}), 2)
 	build.Add(page(12, 1, false, 1, 5, 2, 5))
-	table, changes, ok := f.Finish(nil)
+	table, changes, ok := f.Finish()
 	require.True(t, ok)
 	require.Nil(t, table)
 	require.Empty(t, changes)
@@ -183,7 +183,7 @@ func TestRandomFeeds(t *testing.T) {
 			apply(cluster, change)
 			if r.IntN(10) > 0 {
 				at := max(0, len(log)-1-r.IntN(3))
-				take(f.Accept(log[at:at+1], nil))
+				take(f.Accept(log[at : at+1]))
 			}
 			if f.Behind() && build == nil && r.IntN(5) == 0 {
 				build = f.Begin()
@@ -245,7 +245,7 @@ func readPage(table map[int64]grant, sequence uint64, after int64) *consensusv1.
 }
 
 func finish(f *sequencer.Follower, mine map[int64]grant, take func([]*feedv1.LeaseChange)) {
-	table, changes, _ := f.Finish(nil)
+	table, changes, _ := f.Finish()
 	if table != nil {
 		clear(mine)
 		for _, entry := range table.Leases {

@@ -36,9 +36,9 @@ func (f *Follower) NoteHead(sequence uint64) { f.head = max(f.head, sequence) }
 // Behind reports whether the first table or any known change is missing.
 func (f *Follower) Behind() bool { return !f.loaded || f.head > f.position }
 
-// Accept appends to out the changes that are next in sequence, including buffered ones, and buffers
-// those that are early.
-func (f *Follower) Accept(changes []*feedv1.LeaseChange, out []*feedv1.LeaseChange) []*feedv1.LeaseChange {
+// Accept returns the changes that are next in sequence, including buffered ones, and buffers those
+// that are early.
+func (f *Follower) Accept(changes []*feedv1.LeaseChange) (out []*feedv1.LeaseChange) {
 	for _, change := range changes {
 		sequence := change.GetSequence()
 		f.NoteHead(sequence)

@@ -199,7 +199,7 @@ func (s *Service) follow(message *feedv1.Message) bool {
 	s.revision = max(s.revision, message.GetHeadRevision())
 	s.follower.NoteHead(message.GetLeaseSequence())
 	if len(message.GetLeaseChanges()) > 0 {
-		s.applyLocked(now, s.follower.Accept(message.GetLeaseChanges(), nil))
+		s.applyLocked(now, s.follower.Accept(message.GetLeaseChanges()))
 	}
 	s.followedLocked(now)
 	return true

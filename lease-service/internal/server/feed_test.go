@@ -59,7 +59,7 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 			})
 			view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{a}}
 			s.follower.Begin().Add(&consensusv1.LeaseTableResponse{Sequence: 1, View: view, Leases: []*consensusv1.LeaseEntry{{Id: id, TtlS: ttl}}})
-			table, _, _ := s.follower.Finish(nil)
+			table, _, _ := s.follower.Finish()
 			s.take(now.now, table)
 			now.now += time.Minute // what was before the start no longer counts
 			s.confirm(assignment.Confirmation{Sent: now.now, View: view, Sequence: 1, Removal: 2 * time.Second})

@@ -101,7 +101,7 @@ func (s *Service) readTable(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.cfg.Clock.Now() // under the lock, so that it is not earlier than an acknowledged keepalive
-	table, changes, ok := s.follower.Finish(nil)
+	table, changes, ok := s.follower.Finish()
 	if table != nil {
 		s.take(now, table)
 	}
@@ -121,7 +121,7 @@ func (s *Service) take(now time.Duration, table *sequencer.Table) {
 		close(s.loaded)
 	}
 	epoch := s.core.Epoch()
-	events := s.core.Load(now, table, nil)
+	events := s.core.Load(now, table)
 	s.announceLocked(events)
 	if s.core.Epoch() != epoch {
 		await.Notify(s.beatNow)
