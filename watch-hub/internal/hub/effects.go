@@ -37,9 +37,9 @@ func (Processed) effect()    {}
 func (StopHistory) effect()  {}
 func (LookUp) effect()       {}
 
-// Dispatched describes one interval that was dispatched to the live registrations.
+// Dispatched describes one interval that was dispatched to the live registrations. It ends at revision To.
 type Dispatched struct {
-	From, To  int64
+	To        int64
 	Revisions []*feedv1.Revision
 	// Deliveries is the number of deliveries created for the interval.
 	Deliveries int

@@ -92,7 +92,7 @@ func (c *Core) dispatch(to int64, revisions []*feedv1.Revision) {
 	for _, st := range c.streams {
 		st.endInterval(to)
 	}
-	c.dispatched = append(c.dispatched, Dispatched{From: from, To: to, Revisions: revisions, Deliveries: count})
+	c.dispatched = append(c.dispatched, Dispatched{To: to, Revisions: revisions, Deliveries: count})
 }
 
 // deliverLive queues d on its stream, or holds it back while it or an earlier delivery of the same
