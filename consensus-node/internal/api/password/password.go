@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -50,8 +51,8 @@ func New(cost uint) *Hasher {
 	}
 	return &Hasher{
 		cost: int(cost), key: []byte(rand.Text()), verified: map[string][]byte{},
-		logins:  queue{running: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))},
-		changes: queue{running: make(chan struct{}, 1)},
+		logins:  queue{running: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))},
+		changes: queue{running: semaphore.NewWeighted(1)},
 	}
 }
 
@@ -114,7 +115,7 @@ func (h *Hasher) known(hash, sum []byte) bool {
 
 // queue limits the bcrypt calls that run and that wait.
 type queue struct {
-	running chan struct{} // holds a token for each call in progress
+	running *semaphore.Weighted // has one unit taken for each call in progress
 	waiting atomic.Int64
 }
 
@@ -124,12 +125,7 @@ func (q *queue) acquire(ctx context.Context) error {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	defer stage.Begin(ctx, stage.Stage{Name: stage.Queue + "passwords"})()
-	select {
-	case q.running <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return q.running.Acquire(ctx, 1)
 }
 
-func (q *queue) release() { <-q.running }
+func (q *queue) release() { q.running.Release(1) }

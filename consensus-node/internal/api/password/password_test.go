@@ -2,6 +2,7 @@ package password
 
 import (
 	"context"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,7 @@ func TestOnlyFewRunAndFewWait(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		h := New(4)
 		require.NoError(t, h.Verify(t.Context(), hash, "secret"))
-		for range cap(h.logins.running) {
+		for range max(1, runtime.GOMAXPROCS(0)/2) {
 			require.NoError(t, h.logins.acquire(t.Context()))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
