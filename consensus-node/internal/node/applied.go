@@ -26,16 +26,12 @@ func (p *progress) advance(n uint64) {
 		return
 	}
 	p.reached = n
-	keep := p.waiters[:0]
-	for _, w := range p.waiters {
+	p.waiters = slices.DeleteFunc(p.waiters, func(w progressWaiter) bool {
 		if w.at <= n {
 			close(w.done)
-		} else {
-			keep = append(keep, w)
 		}
-	}
-	clear(p.waiters[len(keep):])
-	p.waiters = keep
+		return w.at <= n
+	})
 }
 
 // value returns the highest number reached.

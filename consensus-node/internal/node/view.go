@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -41,13 +42,7 @@ func (v *View) hash(ctx context.Context, keys *mvcc.View, revision int64, pace f
 			pace(len(value))
 		}
 	})
-	switch { // an interrupted scan must not be reported as missing revisions
-	case ctx.Err() != nil:
-		err = ctx.Err()
-	case damage != nil:
-		err = damage
-	}
-	return hash, err
+	return hash, cmp.Or(ctx.Err(), damage, err) // an interrupted scan must not be reported as missing revisions
 }
 
 // acquire takes a reference. It reports false if the last one was already released.
