@@ -11,13 +11,12 @@ type DamageError struct {
 	// Survives is the index of the last intact entry before the damage, or the snapshot's index if
 	// no entry follows the snapshot.
 	Survives uint64
-	Hint     string // what the operator can do
 }
 
 // Error returns a one-line description.
 func (e *DamageError) Error() string {
 	return fmt.Sprintf("the raft log is damaged: %s at byte %d: %s; the log is intact up to index %d; %s",
-		e.File, e.Offset, e.Reason, e.Survives, e.Hint)
+		e.File, e.Offset, e.Reason, e.Survives, hint)
 }
 
 // hint lists the recovery options. Truncating the log manually is not one, because it could undo a

@@ -33,7 +33,6 @@ type Record struct {
 	// Durable is the offset up to which File was synced when this record was written.
 	Durable int64
 
-	Metadata  Metadata // set for RecordSegment
 	Entry     *raftpb.Entry
 	HardState *raftpb.HardState
 	Snapshot  SnapshotRecord

@@ -135,7 +135,7 @@ func (s *scan) segment(seg, next *segment) error {
 	}
 	s.buf, seg.data = data, data
 	s.infos = append(s.infos, segmentInfo{seq: seg.seq, size: seg.size})
-	if err := s.show(Record{File: seg.path, Kind: RecordSegment, Metadata: seg.md, Durable: seg.openingEnd}); err != nil {
+	if err := s.show(Record{File: seg.path, Kind: RecordSegment, Durable: seg.openingEnd}); err != nil {
 		return err
 	}
 	s.claimed, s.dataEnd = seg.openingEnd, 0
@@ -225,7 +225,7 @@ func (s *scan) sealMissing() error {
 }
 
 func (s *scan) damage(file string, off int64, reason string) error {
-	return &DamageError{File: file, Offset: off, Reason: reason, Survives: s.last, Hint: hint}
+	return &DamageError{File: file, Offset: off, Reason: reason, Survives: s.last}
 }
 
 func (s *scan) show(r Record) error {
