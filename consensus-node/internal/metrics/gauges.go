@@ -124,12 +124,8 @@ func (n *Sources) raftMetrics(gauge func(name, help string, value func() float64
 		func() float64 { return float64(n.Levels.InUse()) })
 	gauge("holdfast_feature_level_usable", "Highest feature level that is in use or that every member supports.",
 		func() float64 { return float64(n.Levels.Usable()) })
-	gauge("etcd_debugging_auth_revision", "The current revision of the users and roles.", func() float64 {
-		if state := n.Views.Auth(); state != nil {
-			return float64(state.Revision())
-		}
-		return 0
-	})
+	gauge("etcd_debugging_auth_revision", "The current revision of the users and roles.",
+		n.state(func(v *apply.View) int64 { return int64(v.Auth.Revision()) }))
 	gauge("holdfast_auth_enabled", "Whether auth is enabled. 1 if it is, 0 otherwise.", func() float64 {
 		state := n.Views.Auth()
 		return truth(state != nil && state.Enabled())
