@@ -44,8 +44,6 @@ type Reader interface {
 	Stored(err *error) iter.Seq2[[]byte, []byte]
 	// Readahead returns a function to call before each use of a row that Row has returned a while ago.
 	Readahead() func(row []byte)
-	// Generation counts the commits, snapshot installs and defragmentations before the Reader was opened.
-	Generation() uint64
 	Close()
 }
 

@@ -128,7 +128,7 @@ func TestIdleViewsFollowCommits(t *testing.T) {
 		view, err := b.node.Current()
 		require.NoError(t, err)
 		defer view.Release()
-		return view.Values.Generation() == b.store.Generation()
+		return view.Values.(*store.Reader).Generation() == b.store.Generation()
 	}, 10*time.Second, time.Millisecond)
 }
 

@@ -119,8 +119,7 @@ type memory struct {
 	committed, now *picture
 	waiting        []store.Batch
 	dbSnapshots    map[string]*picture // received, by path; they survive a crash
-	generation     uint64
-	torn           bool // a mutation
+	torn           bool                // a mutation
 	durable        func()
 }
 
@@ -141,7 +140,7 @@ func (m *memory) Apply(b store.Batch) error {
 }
 
 // Reader implements node.Store. It is for use until the next Apply, as all readers in a simulation are.
-func (m *memory) Reader() (node.Reader, error) { return &pictureReader{m.now, m.generation}, nil }
+func (m *memory) Reader() (node.Reader, error) { return &pictureReader{m.now}, nil }
 
 // ForEach implements node.Store.
 func (m *memory) ForEach(bucket string, fn func(key, value []byte) error) error {
@@ -180,7 +179,6 @@ func (m *memory) take(path string) {
 	p := m.dbSnapshots[path]
 	delete(m.dbSnapshots, path)
 	m.committed, m.now, m.waiting = p.clone(), p, nil
-	m.generation++
 }
 
 // Flush implements node.Store.
@@ -212,7 +210,6 @@ func (m *memory) commit(n int) error {
 		m.committed.apply(&m.waiting[i], m.torn && i == n-1 && len(m.waiting[i].Drop) == 0)
 	}
 	m.waiting = m.waiting[n:]
-	m.generation++
 	m.durable()
 	return nil
 }
@@ -247,8 +244,7 @@ func (i pictureSnapshot) WriteTo(io.Writer) (int64, error) {
 
 // pictureReader reads what a database holds now.
 type pictureReader struct {
-	p          *picture
-	generation uint64
+	p *picture
 }
 
 func (r *pictureReader) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
@@ -304,8 +300,7 @@ func (r *pictureReader) Stored(*error) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-func (r *pictureReader) Generation() uint64 { return r.generation }
-func (r *pictureReader) Close()             {}
+func (r *pictureReader) Close() {}
 
 // checked shows the checker what is stored.
 type checked struct {
