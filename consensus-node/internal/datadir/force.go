@@ -86,7 +86,7 @@ func (d *Disk) predecessor() (*uint64, error) {
 	if generation, err := strconv.ParseUint(string(text), 10, 64); err == nil {
 		return &generation, nil
 	}
-	return restore.Predecessor(d.Store)
+	return restore.Predecessor(d.Store.ForEach)
 }
 
 // forcedBefore reports whether the last start had --force-new-cluster. It lets a start refuse a flag that was

@@ -51,21 +51,12 @@ func ancestorRows(source *store.Foreign) ([]store.Row, error) {
 }
 
 // Predecessor returns the generation from which a database was restored, or nil.
-func Predecessor(database *store.Store) (generation *uint64, _ error) {
-	err := database.ForEach(feature.Bucket, func(key, value []byte) error {
+func Predecessor(rows ancestry.Rows) (generation *uint64, _ error) {
+	err := rows(feature.Bucket, func(key, value []byte) error {
 		if string(key) == predecessorKey && len(value) == 8 {
 			generation = new(binary.BigEndian.Uint64(value))
 		}
 		return nil
 	})
 	return generation, err
-}
-
-// Replaces reports whether the database at path, which is not open, was restored from a generation.
-func Replaces(path string, generation uint64) (replaces bool) {
-	_ = store.ReadRows(path, feature.Bucket, func(key, value []byte) error { // opening the database reports an error
-		replaces = replaces || string(key) == predecessorKey && len(value) == 8 && binary.BigEndian.Uint64(value) == generation
-		return nil
-	})
-	return replaces
 }

@@ -77,7 +77,7 @@ func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.To
 		t := replies[url]
 		outside := len(s.members) == 1 && s.members[0].ID != t.GetMemberId()
 		ranThere := !d.Dir.HasRun() && peers.FindByID(peers.MembersOf(t), s.self.ID).HasRun() &&
-			restore.Replaces(d.Dir.DatabasePath(), t.GetView().GetLineage()) // a database that lags behind its log has not run either
+			d.restoredFrom(t.GetView().GetLineage()) // a database that lags behind its log has not run either
 		if t.GetLeader() != 0 && (outside || ranThere) {
 			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
 				"to replace that cluster, stop all its members first; to join it, move the data directory away and replace this member",
@@ -85,6 +85,12 @@ func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.To
 		}
 	}
 	return nil
+}
+
+// restoredFrom reports whether the database was restored from a generation.
+func (d discovery) restoredFrom(generation uint64) bool {
+	predecessor, _ := restore.Predecessor(d.storedRows) // opening the database reports an error
+	return predecessor != nil && *predecessor == generation
 }
 
 func lists(t *consensusv1.Topology, id uint64) bool {

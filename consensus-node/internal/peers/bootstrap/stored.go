@@ -2,9 +2,9 @@ package bootstrap
 
 import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/internal/ancestry"
 )
 
 // stored is what the database says about its cluster.
@@ -20,22 +20,15 @@ func (s stored) otherURLs() []string { return peers.PeerURLs(s.members, s.self.I
 
 // readStored leaves read errors to datadir.Open.
 func (d discovery) readStored() (s stored) {
-	path := d.Dir.DatabasePath()
 	var err error
 	s.members, err = member.Read(d.storedRows)
 	s.self = peers.FindByID(s.members, d.Dir.MemberID())
 	if err != nil {
 		return s
 	}
-	meta, _ := store.ReadMeta(path)
+	meta, _ := store.ReadMeta(d.Dir.DatabasePath())
 	s.index = meta.Index
-	_ = store.ReadRows(path, lease.ClusterBucket, func(key, value []byte) error {
-		if string(key) == lease.ViewKey {
-			view, _ := lease.ParseView(value)
-			s.generation = view.GetLineage()
-		}
-		return nil
-	})
+	s.generation, _, _ = ancestry.Generation(d.storedRows)
 	return s
 }
 
