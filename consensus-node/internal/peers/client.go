@@ -100,6 +100,17 @@ func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface
 	return call(conn)
 }
 
+// AskAll calls ask for all targets concurrently, and returns the results in the order of the targets.
+func AskAll[Target, Result any](targets []Target, ask func(Target) Result) []Result {
+	results := make([]Result, len(targets))
+	var calls sync.WaitGroup
+	for i, target := range targets {
+		calls.Go(func() { results[i] = ask(target) })
+	}
+	calls.Wait()
+	return results
+}
+
 // Ping returns an error unless a process answers at a member's URLs. It takes at most QueryTimeout.
 func (c Client) Ping(ctx context.Context, to member.Member) error {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
@@ -148,12 +159,10 @@ func (c Client) Topology(ctx context.Context, peerURL string) (*consensusv1.Topo
 
 // Topologies queries all URLs concurrently and returns the replies by URL, ignoring failures.
 func (c Client) Topologies(ctx context.Context, peerURLs []string) map[string]*consensusv1.Topology {
-	results := make([]*consensusv1.Topology, len(peerURLs))
-	var queries sync.WaitGroup
-	for i, url := range peerURLs {
-		queries.Go(func() { results[i], _ = c.Topology(ctx, url) }) // nil on failure
-	}
-	queries.Wait()
+	results := AskAll(peerURLs, func(url string) *consensusv1.Topology {
+		topology, _ := c.Topology(ctx, url) // nil on failure
+		return topology
+	})
 	replies := map[string]*consensusv1.Topology{}
 	for i, topology := range results {
 		if topology != nil {

@@ -50,12 +50,7 @@ func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Repor
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
 	peerURLs = slices.Compact(slices.Sorted(slices.Values(peerURLs)))
-	results := make([]automember.Report, len(peerURLs))
-	var queries sync.WaitGroup
-	for i, url := range peerURLs {
-		queries.Go(func() { results[i] = c.inspect(ctx, url) })
-	}
-	queries.Wait()
+	results := AskAll(peerURLs, func(url string) automember.Report { return c.inspect(ctx, url) })
 	reports := automember.Reports{}
 	for i, url := range peerURLs {
 		reports[url] = results[i]

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -143,18 +143,13 @@ func (l *Loop) ask(ctx context.Context) (reason string, err error) {
 		return "a requested defragmentation is running", nil
 	}
 	others := slices.DeleteFunc(slices.Clone(l.Member.Members()), func(m member.Member) bool { return m.ID == self.GetMemberId() })
-	replies := make([]reply, len(others))
-	var calls sync.WaitGroup
-	for i, other := range others {
-		calls.Go(func() {
-			state, err := l.Member.Ask(ctx, other)
-			if err == nil && (state.GetMemberId() != other.ID || state.GetClusterId() != self.GetClusterId()) {
-				err = fmt.Errorf("its address is that of member %x of cluster %x", state.GetMemberId(), state.GetClusterId())
-			}
-			replies[i] = reply{member: other, state: state, err: err}
-		})
-	}
-	calls.Wait()
+	replies := peers.AskAll(others, func(other member.Member) reply {
+		state, err := l.Member.Ask(ctx, other)
+		if err == nil && (state.GetMemberId() != other.ID || state.GetClusterId() != self.GetClusterId()) {
+			err = fmt.Errorf("its address is that of member %x of cluster %x", state.GetMemberId(), state.GetClusterId())
+		}
+		return reply{member: other, state: state, err: err}
+	})
 	if i := slices.IndexFunc(replies, func(r reply) bool { return r.err != nil && !r.member.Learner }); i >= 0 {
 		err = replies[i].err
 	}

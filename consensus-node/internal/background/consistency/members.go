@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -91,22 +90,18 @@ func (m Members) Others(ctx context.Context, revision int64, wait bool) []Sample
 		minRevision = revision
 	}
 	others := slices.DeleteFunc(slices.Clone(m.Node.Members().Members()), func(other member.Member) bool { return other.ID == m.MemberID })
-	samples := make([]Sample, len(others))
-	var calls sync.WaitGroup
-	for i, other := range others {
-		calls.Go(func() {
-			r := &pb.HashKVResponse{}
-			err := m.Client.Ping(ctx, other)
-			if err == nil {
-				err = m.Client.Call(ctx, other, consensusv1.Method_METHOD_HASH_KV, minRevision, &pb.HashKVRequest{Revision: revision}, r)
-			}
-			samples[i] = Sample{Member: other.ID, Err: err, Hash: Hash{
-				Sum: r.GetHash(), Revision: r.GetHashRevision(), Compact: r.GetCompactRevision(), Head: r.GetHeader().GetRevision(),
-			}}
-		})
-	}
-	calls.Wait()
-	return samples
+	return peers.AskAll(others, func(other member.Member) Sample {
+		r := &pb.HashKVResponse{}
+		err := m.Client.Ping(ctx, other)
+		if err == nil {
+			request := &pb.HashKVRequest{Revision: revision}
+			err = m.Client.Call(ctx, other, consensusv1.Method_METHOD_HASH_KV, minRevision, request, r)
+		}
+		return Sample{Member: other.ID, Err: err, Hash: Hash{
+			Sum: r.GetHash(), Revision: r.GetHashRevision(), Compact: r.GetCompactRevision(),
+			Head: r.GetHeader().GetRevision(),
+		}}
+	})
 }
 
 // Schedule is when the leader compares the members.
