@@ -188,8 +188,8 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
 		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, DegradedChanged: n.registry.Changed,
-		Priority: n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
-		Hooks:    raftnode.Hooks{Snapshot: n.cfg.onSnapshot}, OffersSaveTime: n.offersSaveTime,
+		Priority:       n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
+		OnSnapshotStep: n.cfg.onSnapshot, OffersSaveTime: n.offersSaveTime,
 	})
 	if _, ok := errors.AsType[*raftnode.StartError](err); ok {
 		return failure.Wrap(failure.Storage, "the data directory "+n.cfg.DataDir+" cannot be used", err)

@@ -97,8 +97,11 @@ type Config struct {
 	// membership change that adds it.
 	Bootstrap []raft.Peer
 
-	Log   Log
-	Hooks Hooks
+	Log Log
+	// OnSnapshotStep, if set, is called synchronously at each step of installing a received snapshot, and must
+	// be fast. It is for tests: an error stops the node at that step. A process may exit at any step and
+	// recovers at its next start.
+	OnSnapshotStep func(step SnapshotStep) error
 	// Logger logs events of interest to operators. Nil disables logging.
 	Logger *slog.Logger
 }

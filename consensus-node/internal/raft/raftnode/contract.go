@@ -68,14 +68,6 @@ type Transport interface {
 	SendSnapshot(ctx context.Context, m *raftpb.Message, img DBSnapshot, urgent func() bool) error
 }
 
-// Hooks report the progress of snapshot installations, for tests. Nil fields are skipped; the others
-// must be fast.
-type Hooks struct {
-	// Snapshot is called synchronously at each step of installing a received snapshot. An error
-	// stops the node at that step. A process may exit at any step and recovers at its next start.
-	Snapshot func(step SnapshotStep) error
-}
-
 // SnapshotStep is a point between two durable changes of a snapshot installation; see DESIGN.md.
 type SnapshotStep string
 

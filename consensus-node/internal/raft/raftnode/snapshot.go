@@ -160,10 +160,10 @@ func (a *appender) awaitInstall(w *installWork) error {
 
 // step reports an installation step to the hook.
 func (n *Node) step(s SnapshotStep) error {
-	if n.cfg.Hooks.Snapshot == nil {
+	if n.cfg.OnSnapshotStep == nil {
 		return nil
 	}
-	return n.cfg.Hooks.Snapshot(s)
+	return n.cfg.OnSnapshotStep(s)
 }
 
 // snapshotSends tracks outgoing snapshots and their receivers' catch-up. The loop owns it.
