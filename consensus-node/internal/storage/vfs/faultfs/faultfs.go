@@ -69,7 +69,6 @@ type FS struct {
 	epoch    int // handles from an earlier epoch are invalid
 	off      bool
 	left     int // calls until the power failure; negative if none is scheduled
-	ops      int
 	capacity int64
 	fault    func(Op) Fault
 	fork     func(*FS) // nil if no fork is scheduled
@@ -103,13 +102,6 @@ func (f *FS) SetCapacity(size int64) {
 	f.capacity = size
 }
 
-// Ops returns the number of mutating calls so far, which is the useful range for CutAfter.
-func (f *FS) Ops() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.ops
-}
-
 // CutAfter lets n more mutating calls complete and cuts the power during the next one.
 func (f *FS) CutAfter(n int) {
 	f.mu.Lock()
@@ -122,7 +114,6 @@ func (f *FS) step(op Op) (Fault, error) {
 	if f.off {
 		return Fault{}, ErrPowerCut
 	}
-	f.ops++
 	f.forkIfDue()
 	if f.left == 0 {
 		f.off = true
