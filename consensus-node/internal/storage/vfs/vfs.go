@@ -53,8 +53,6 @@ type File interface {
 	io.Closer
 	// Size returns the length in bytes.
 	Size() (int64, error)
-	// Truncate sets the length. Added bytes read as zeros and have no blocks reserved.
-	Truncate(size int64) error
 	// Preallocate extends the file to at least size bytes and reserves their blocks, so that later
 	// writes below size cannot run out of space. Existing data is kept; added bytes read as zeros.
 	Preallocate(size int64) error

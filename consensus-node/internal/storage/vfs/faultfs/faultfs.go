@@ -35,7 +35,6 @@ type Kind string
 const (
 	KindCreate      Kind = "create"
 	KindWrite       Kind = "write"
-	KindTruncate    Kind = "truncate"
 	KindPreallocate Kind = "preallocate"
 	KindSync        Kind = "sync"
 	KindRename      Kind = "rename"

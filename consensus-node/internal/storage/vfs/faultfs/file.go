@@ -12,25 +12,19 @@ type inode struct {
 	pending     []change // in cache, not known to be on disk
 }
 
-// change is a write of data at off or, if data is nil, a new length. The length is exact for a
-// truncate and a minimum (atMin) for a preallocation.
+// change is a write of data at off or, if data is nil, a preallocation of at least size bytes.
 type change struct {
-	off   int64
-	data  []byte
-	size  int64
-	atMin bool
+	off  int64
+	data []byte
+	size int64
 }
 
 func (c change) apply(content []byte) []byte {
-	switch {
-	case c.data != nil:
-		content = grow(content, c.off+int64(len(c.data)))
-		copy(content[c.off:], c.data)
-	case c.atMin || c.size > int64(len(content)):
-		content = grow(content, c.size)
-	default:
-		content = content[:c.size:c.size]
+	if c.data == nil {
+		return grow(content, c.size)
 	}
+	content = grow(content, c.off+int64(len(c.data)))
+	copy(content[c.off:], c.data)
 	return content
 }
 
@@ -128,21 +122,13 @@ func (h *handle) begin(op Op, c change) (Fault, error) {
 	return Fault{}, h.fs.checkSpace(c.growth(h.node.cache))
 }
 
-// Truncate implements [vfs.File].
-func (h *handle) Truncate(size int64) error {
-	return h.resize(KindTruncate, change{size: size})
-}
-
 // Preallocate implements [vfs.File].
 func (h *handle) Preallocate(size int64) error {
-	return h.resize(KindPreallocate, change{size: size, atMin: true})
-}
-
-func (h *handle) resize(kind Kind, c change) error {
 	h.fs.mu.Lock()
 	defer h.fs.mu.Unlock()
-	if _, err := h.begin(Op{Kind: kind, Name: h.name, Size: c.size}, c); err != nil {
-		return pathError(string(kind), h.name, err)
+	c := change{size: size}
+	if _, err := h.begin(Op{Kind: KindPreallocate, Name: h.name, Size: size}, c); err != nil {
+		return pathError("preallocate", h.name, err)
 	}
 	h.node.change(c)
 	return nil
