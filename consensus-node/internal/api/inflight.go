@@ -3,6 +3,8 @@ package api
 import (
 	"context"
 	"sync"
+
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // Limits on one stream's unanswered calls. A batch is accepted while the stream is below both, so each
@@ -53,9 +55,6 @@ func (f *inFlight) end(bytes int) {
 	free := full && f.calls < f.callsMax && f.bytes < f.bytesMax
 	f.mu.Unlock()
 	if free {
-		select {
-		case f.freed <- struct{}{}:
-		default:
-		}
+		await.Notify(f.freed)
 	}
 }

@@ -355,9 +355,4 @@ func (p *Packer) Waits(id uint64) bool {
 }
 
 // Resume makes the Packer check its queues again.
-func (p *Packer) Resume() {
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
-}
+func (p *Packer) Resume() { await.Notify(p.wake) }

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/outlier"
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // readIDBytes is the length of an attempt ID: the member ID, a per-start nonce and a counter.
@@ -68,12 +69,7 @@ func (q *readQueue) join(urgent bool) *readRound {
 	return q.next
 }
 
-func (q *readQueue) signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
+func (q *readQueue) signal() { await.Notify(q.wake) }
 
 // take removes and returns the joinable round if it is urgent or a heartbeat is due. Later readers start a new one.
 func (q *readQueue) take(heartbeat bool) *readRound {

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // sendQueue is the bounded send queue of one stream. It is closed while the member is disconnected.
@@ -79,9 +81,4 @@ func (l *sendQueue) reset(open bool) {
 	l.signal()
 }
 
-func (l *sendQueue) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *sendQueue) signal() { await.Notify(l.wake) }

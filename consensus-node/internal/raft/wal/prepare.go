@@ -4,6 +4,8 @@ import (
 	"errors"
 	"path/filepath"
 	"syscall"
+
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // Wanted returns a channel that is signaled when the current segment is half full and there is no
@@ -16,10 +18,7 @@ func (l *Log) wantSpare() {
 	if l.size-l.end > l.segments[len(l.segments)-1].size/2 || l.preparing || len(l.spares) > 0 || l.opts.Spares < 1 {
 		return
 	}
-	select {
-	case l.wanted <- struct{}{}:
-	default:
-	}
+	await.Notify(l.wanted)
 }
 
 // Prepare creates the next segment's file without blocking appends, so that its blocks are reserved

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/internal/await"
 )
 
 // Store is an open database. Apply and Install must be called from one goroutine at a time. All
@@ -226,12 +227,7 @@ func (s *Store) waitForCapacity(bytes int) error {
 	}
 }
 
-func (s *Store) wake() {
-	select {
-	case s.kick <- struct{}{}:
-	default: // a wakeup is already pending
-	}
-}
+func (s *Store) wake() { await.Notify(s.kick) }
 
 // Durable returns the index of the last entry in the fsynced file. The log must keep all later
 // entries.
