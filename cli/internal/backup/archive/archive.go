@@ -156,10 +156,4 @@ func (a *Archive) Timelines(ctx context.Context) (all []Timeline, _ error) {
 	return all, nil
 }
 
-// From returns the timeline without the snapshots before number i.
-func (t Timeline) From(i int) Timeline {
-	t.Snapshots = t.Snapshots[i:]
-	return t
-}
-
 func (t Timeline) within(sequence uint64) bool { return t.Limit == 0 || sequence < t.Limit }

@@ -37,12 +37,11 @@ func (s Source) Open(ctx context.Context, at history.When) (history.Timeline, er
 	if err != nil {
 		return history.Timeline{}, err
 	}
-	newest := timeline.From(len(timeline.Snapshots) - 1)
-	ranges, err := s.Replayer.Archive.Ranges(ctx, newest)
+	ends, err := s.Replayer.ends(ctx, []archive.Timeline{timeline}, 0) // every timeline reaches revision 0
 	if err != nil {
 		return history.Timeline{}, err
 	}
-	end := ranges[0]
+	end := ends[0]
 	s.Timeline = timeline.ID
 	s.lastTime = end.LastTime
 	t := history.Timeline{

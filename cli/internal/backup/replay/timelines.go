@@ -120,7 +120,9 @@ func (e end) String() string {
 // ends returns the timelines that reach the revision, or that might if they were not damaged.
 func (r *Replayer) ends(ctx context.Context, timelines []archive.Timeline, revision int64) (found []end, _ error) {
 	for _, timeline := range timelines {
-		ranges, err := r.Archive.Ranges(ctx, timeline.From(len(timeline.Snapshots)-1))
+		newest := timeline
+		newest.Snapshots = timeline.Snapshots[len(timeline.Snapshots)-1:]
+		ranges, err := r.Archive.Ranges(ctx, newest)
 		if err != nil {
 			return nil, err
 		}
