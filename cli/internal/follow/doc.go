@@ -29,7 +29,7 @@
 //     and so possibly after revisions that followed them. [Follower.Sync] delivers all of them.
 //   - A change that is undone between two polls is missed. That includes a lease ID that is revoked and
 //     granted again with another TTL.
-//   - If a lease ends before the follower has looked it up, its TTL is [EstimatedTTL].
+//   - If a lease ends before the follower has looked it up, its TTL is [history.EstimatedTTL].
 //   - Only a snapshot has password hashes, so each auth change costs a download.
 //   - etcd 3.4 has its auth revision only in /metrics, which the follower reads every 5 s. Without that route, it
 //     notices a new password only with another change, in Sync, or after [Options.PasswordInterval].

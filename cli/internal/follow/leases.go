@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // lookupsMax limits the concurrent lookups of leases.
@@ -87,7 +88,7 @@ func (f *Follower) grantUsed(revision Record, ttls map[int64]int64) error {
 		}
 		lease := Lease{ID: id, TTL: ttls[id]}
 		if lease.TTL == 0 {
-			lease.TTL, lease.Estimated = EstimatedTTL, true
+			lease.TTL, lease.Estimated = history.EstimatedTTL, true
 		}
 		if err := f.emit(Record{Kind: KindGrant, Time: revision.Time, Lease: lease}); err != nil {
 			return err

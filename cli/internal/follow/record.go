@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/holdfastdb/holdfast/internal/history"
 )
 
 // Kind is the kind of a Record. Backups store these values.
@@ -69,9 +67,6 @@ type Lease struct {
 	// Estimated is true if the lease ended before its TTL could be read.
 	Estimated bool
 }
-
-// EstimatedTTL is the TTL in seconds of a lease whose real TTL is unknown.
-const EstimatedTTL = history.EstimatedTTL
 
 // State is the revision that a follower has reached, with the leases and users at that point.
 type State struct {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
+	"github.com/holdfastdb/holdfast/internal/history"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
 
@@ -91,8 +92,8 @@ func (l loader) copy(ctx context.Context, after, upTo int64, deleted []string) e
 		// A lease that began and ended since the target's revision is on neither side. Without it, this key would
 		// never expire if the target were promoted before the key's deletion.
 		if id := event.GetKv().GetLease(); id != 0 && l.leases != nil && l.leases[id] == 0 {
-			l.leases[id] = follow.EstimatedTTL
-			l.writer.setLease(id, follow.EstimatedTTL)
+			l.leases[id] = history.EstimatedTTL
+			l.writer.setLease(id, history.EstimatedTTL)
 		}
 		if revision := event.GetKv().GetModRevision(); revision != current.GetRevision() {
 			if err := send(); err != nil {
