@@ -124,6 +124,17 @@ func BadInput(format string, args ...any) error {
 	return failure.New(failure.Config, config.Redact(fmt.Sprintf(format, args...))+" (see --help)")
 }
 
+// ExitError sets the exit code of a command; see failure.ExitCode. Nothing is printed for an empty Text.
+type ExitError struct {
+	Code int
+	Text string
+}
+
+func (e ExitError) Error() string { return e.Text }
+
+// ExitStatus returns Code.
+func (e ExitError) ExitStatus() int { return e.Code }
+
 func commandName(c process.Command) string {
 	name, _, _ := strings.Cut(c.Use, " ")
 	return name

@@ -289,12 +289,3 @@ func plain(err error) error {
 	}
 	return err
 }
-
-// exit is an error that sets the exit code; see failure.ExitCode. Nothing is printed for an empty text.
-type exit struct {
-	code int
-	text string
-}
-
-func (e exit) Error() string   { return e.text }
-func (e exit) ExitStatus() int { return e.code }

@@ -31,7 +31,7 @@ const (
 	exitTrouble = 2
 )
 
-var errDiffers = exit{code: exitDiffers}
+var errDiffers = cmdline.ExitError{Code: exitDiffers}
 
 // WithExitCodes returns a program's commands, of which diff exits with exitTrouble after every error. It is separate
 // from [Commands] so that it also covers the errors of package cmdline, which must not read as a difference.
@@ -46,7 +46,7 @@ func WithExitCodes(commands []process.Command) []process.Command {
 			if err == nil || errors.Is(err, errDiffers) {
 				return err
 			}
-			return exit{exitTrouble, err.Error()}
+			return cmdline.ExitError{Code: exitTrouble, Text: err.Error()}
 		}
 	}
 	return commands

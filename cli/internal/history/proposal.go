@@ -75,9 +75,9 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 	case skipped == 0:
 		return nil
 	case dryRun:
-		return exit{exitSkipped, "the undo would skip " + count(skipped, "key")}
+		return cmdline.ExitError{Code: exitSkipped, Text: "the undo would skip " + count(skipped, "key")}
 	}
-	return exit{exitSkipped, "the undo skipped " + count(skipped, "key")}
+	return cmdline.ExitError{Code: exitSkipped, Text: "the undo skipped " + count(skipped, "key")}
 }
 
 // preview lists every key that is skipped, and the first writes or all of them.

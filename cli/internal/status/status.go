@@ -92,16 +92,10 @@ func (o *options) run(ctx context.Context, c subcommand.Console) error {
 		return err
 	}
 	if err = failures(overview.GetVerdict()); err != nil && o.format == "table" && sharedWithErrors(c.Stdout) {
-		return reported{err}
+		return cmdline.ExitError{Code: failure.ExitCode(err)} // the table has shown the failure
 	}
 	return err
 }
-
-// reported is a failure that the table has shown. It has no text, so it only sets the exit code.
-type reported struct{ cause error }
-
-func (reported) Error() string   { return "" }
-func (r reported) Unwrap() error { return r.cause }
 
 // sharedWithErrors reports whether the reader of w also sees the standard error, as on a terminal.
 func sharedWithErrors(w io.Writer) bool {

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 )
 
 // The exit codes of env and of a shell.
@@ -49,7 +51,7 @@ func become(command, env []string) error {
 			break
 		}
 	}
-	failed := exitError{Code: codeCannotRun, Text: fmt.Sprintf("cannot run %q: %v", command[0], reason)}
+	failed := cmdline.ExitError{Code: codeCannotRun, Text: fmt.Sprintf("cannot run %q: %v", command[0], reason)}
 	if errors.Is(reason, syscall.ENOENT) {
 		failed.Code = codeNotFound
 	}

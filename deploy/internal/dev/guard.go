@@ -50,7 +50,10 @@ func runGuard(ctx context.Context, out io.Writer) error {
 		err = nil
 	}
 	err = errors.Join(err, os.RemoveAll(o.Dir))
-	if err != nil && reports.Encode(report{Failure: &exitError{failure.ExitCode(err), err.Error()}}) == nil {
+	if err == nil {
+		return nil
+	}
+	if reports.Encode(report{Failure: &cmdline.ExitError{Code: failure.ExitCode(err), Text: err.Error()}}) == nil {
 		return nil // the dev process prints it
 	}
 	return err

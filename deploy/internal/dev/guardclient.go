@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"syscall"
+
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 )
 
 const (
@@ -43,17 +45,8 @@ type order struct {
 // report is a message from the guard: the members once they are ready, or why the cluster has ended.
 type report struct {
 	Members members
-	Failure *exitError
+	Failure *cmdline.ExitError
 }
-
-// exitError sets the exit code of the process.
-type exitError struct {
-	Code int
-	Text string
-}
-
-func (e exitError) Error() string   { return e.Text }
-func (e exitError) ExitStatus() int { return e.Code }
 
 // guard is the dev process's handle on the guard process; see runGuard.
 type guard struct {

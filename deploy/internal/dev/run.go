@@ -9,6 +9,8 @@ import (
 	"os/signal"
 	"path/filepath"
 	"syscall"
+
+	"github.com/holdfastdb/holdfast/internal/cmdline"
 )
 
 const dirPrefix = "holdfast-dev-"
@@ -71,7 +73,7 @@ func (o *options) interrupted(s os.Signal) error {
 		return nil
 	}
 	number, _ := s.(syscall.Signal) // the only kind on Unix
-	return exitError{Code: codeSignalBase + int(number)}
+	return cmdline.ExitError{Code: codeSignalBase + int(number)}
 }
 
 // makeDir creates the temporary directory and returns its absolute path.
