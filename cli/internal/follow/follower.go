@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfastdb/holdfast/internal/highest"
 	"github.com/holdfastdb/holdfast/services/clock"
 )
 
@@ -57,7 +58,8 @@ type Follower struct {
 	verified chan struct{} // closed once Options.Verify has succeeded
 	// received is the last revision that the watch has assembled, and newest the highest that a poll
 	// has seen.
-	received, newest atomic.Int64
+	received atomic.Int64
+	newest   highest.Value[int64]
 	// leasePoll and authPoll admit one poll of each kind at a time.
 	leasePoll, authPoll sync.Mutex
 	// oldAuth is guarded by authPoll. authBehind is set from finding an auth change until it is delivered.
@@ -239,9 +241,7 @@ func (f *Follower) checkHead(clusterID uint64, revision, seen int64) error {
 	if revision < seen {
 		return fmt.Errorf("%w: its revision went back from %d to %d", ErrDiverged, seen, revision)
 	}
-	for known := f.newest.Load(); revision > known && !f.newest.CompareAndSwap(known, revision); {
-		known = f.newest.Load()
-	}
+	f.newest.Raise(revision)
 	return nil
 }
 

@@ -30,6 +30,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/internal/fit"
+	"github.com/holdfastdb/holdfast/internal/highest"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -78,7 +79,7 @@ type Dispatcher struct {
 	shortRead  atomic.Bool
 	shortReads atomic.Uint64
 	// adminAuthVersion is the highest auth version in an answer on the admin port.
-	adminAuthVersion atomic.Uint64
+	adminAuthVersion highest.Value[uint64]
 }
 
 // New returns a Dispatcher.

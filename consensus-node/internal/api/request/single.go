@@ -38,9 +38,7 @@ func (d *Dispatcher) ServeAdmin(ctx context.Context, call *consensusv1.Call) (*c
 	answer, err := d.retry(ctx, call, func(ctx context.Context, call *consensusv1.Call) (*consensusv1.Answer, error) {
 		return d.await(ctx, fromAdmin, call)
 	})
-	for seen := call.GetMinAuthVersion(); seen < answer.GetAuthVersion(); seen = d.adminAuthVersion.Load() {
-		d.adminAuthVersion.CompareAndSwap(seen, answer.GetAuthVersion())
-	}
+	d.adminAuthVersion.Raise(answer.GetAuthVersion())
 	return answer, err
 }
 
