@@ -26,12 +26,16 @@ func (p *progress) advance(n uint64) {
 		return
 	}
 	p.reached = n
-	p.waiters = slices.DeleteFunc(p.waiters, func(w progressWaiter) bool {
+	keep := p.waiters[:0]
+	for _, w := range p.waiters {
 		if w.at <= n {
 			close(w.done)
+		} else {
+			keep = append(keep, w)
 		}
-		return w.at <= n
-	})
+	}
+	clear(p.waiters[len(keep):])
+	p.waiters = keep
 }
 
 // value returns the highest number reached.
