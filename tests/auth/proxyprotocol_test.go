@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -50,7 +51,9 @@ func postAs(t *testing.T, ip, url string, config *tls.Config, http2 bool) error 
 	}
 	defer response.Body.Close()
 	if response.StatusCode == http.StatusBadRequest {
-		return fmt.Errorf("bad request: %s", try(io.ReadAll(response.Body)).ok(t))
+		// net/http closes the connection without reading the rest of the request, so a reset can end the body.
+		body, err := io.ReadAll(response.Body)
+		return errors.Join(fmt.Errorf("bad request: %s", body), err)
 	}
 	return nil
 }
