@@ -23,7 +23,8 @@ graph=$(go list -e -tags=simulation,invariants -test -f '{{.ImportPath}} {{join 
 packages=$(cut -d' ' -f1 <<<"$graph" | sort -u)
 
 # only LIST prints the lines of its input that are in the list of directories, and except those that are not.
-only() { grep -Fxf <(printf './%s\n' $1) || true; }
+# only keeps the order of the list, in which slow packages start early and so do not end the run alone.
+only() { grep -Fxf /dev/stdin <(printf './%s\n' $1) || true; }
 except() { grep -vFxf <(printf './%s\n' $1) || true; }
 
 # A file belongs to the nearest package above it, which covers test data and embedded files.
