@@ -113,7 +113,7 @@ services:
       context: .
       dockerfile: deploy/images/Dockerfile
       target: service
-      args: {GO_IMAGE: "${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.26}", SERVICE: enable-auth}
+      args: {GO_IMAGE: "${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.27}", SERVICE: enable-auth}
     command:
       - --endpoint=proxy:2379
       - --cacert=/tls/client-ca.crt

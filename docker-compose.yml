@@ -25,7 +25,7 @@ x-build: &build
   target: service
 
 x-build-args: &build-args
-  GO_IMAGE: ${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.26}
+  GO_IMAGE: ${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.27}
 
 x-service: &service
   pull_policy: never

@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/deploy
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/holdfastdb/holdfast/consensus-node v0.0.0

@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/lease-service
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/cockroachdb/datadriven v1.0.3

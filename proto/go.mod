@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/proto
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10

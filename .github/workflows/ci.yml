@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - uses: actions/cache@v4
@@ -45,7 +45,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: make test
@@ -53,7 +53,7 @@ jobs:
   # Runs on Debian, because Ubuntu has Chromium only as a snap.
   console:
     runs-on: ubuntu-24.04
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6
@@ -73,7 +73,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - name: Start the system as the manual says

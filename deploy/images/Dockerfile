@@ -4,7 +4,7 @@
 #
 # The file uses no BuildKit syntax, so that Compose 1.29 with the classic builder can build it.
 
-ARG GO_IMAGE=docker.io/library/golang:1.26
+ARG GO_IMAGE=docker.io/library/golang:1.27
 ARG BASE_IMAGE=scratch
 
 # `make images` compiles on the host instead, and deletes the stages before "service".

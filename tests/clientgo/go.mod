@@ -2,7 +2,7 @@
 // Kubernetes' dependencies do not affect Holdfast's.
 module github.com/holdfastdb/holdfast/tests/clientgo
 
-go 1.26.0
+go 1.27.0
 
 require (
 	go.etcd.io/etcd/api/v3 v3.7.2

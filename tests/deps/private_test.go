@@ -25,7 +25,7 @@ const private = ours + "/internal"
 func TestOnlyOurModulesImportThePrivateOne(t *testing.T) {
 	build := func(module string) (string, error) {
 		dir := t.TempDir()
-		work := "go 1.26.0\nuse .\n"
+		work := "go 1.27.0\nuse .\n"
 		for _, name := range modules(t) {
 			work += `use "` + filepath.Join(root(t), name) + "\"\n"
 		}
@@ -34,7 +34,7 @@ func TestOnlyOurModulesImportThePrivateOne(t *testing.T) {
 		for name, text := range map[string]string{
 			"go.work":     work,
 			"go.work.sum": string(sums),
-			"go.mod":      "module " + module + "\ngo 1.26.0\n",
+			"go.mod":      "module " + module + "\ngo 1.27.0\n",
 			"user.go":     `package user; import _ "` + private + `"`,
 		} {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))

@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/tools/compose
 
-go 1.26.8
+go 1.27.0
 
 tool github.com/docker/compose/v5/cmd
 

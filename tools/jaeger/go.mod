@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/tools/jaeger
 
-go 1.26
+go 1.27.0
 
 tool github.com/jaegertracing/jaeger/cmd/jaeger
 

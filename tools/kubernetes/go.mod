@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/tools/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 // k8s.io/kubernetes requires its staging modules at v0.0.0, which does not exist.
 replace (

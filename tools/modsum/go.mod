@@ -1,5 +1,5 @@
 module github.com/holdfastdb/holdfast/tools/modsum
 
-go 1.26.0
+go 1.27.0
 
 require golang.org/x/mod v0.43.0

@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/tools/nats-server
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/nats-io/nats-server/v2
 

@@ -1,6 +1,6 @@
 module github.com/holdfastdb/holdfast/tools/protoc-gen
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto

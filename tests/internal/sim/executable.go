@@ -20,7 +20,7 @@ var buildFlags = []string{"-tags=simulation,invariants", "-ldflags=-checklinknam
 
 // toolchain builds the simulations if the installed Go is of a later series, whose runtime locks.go may not fit.
 // The go command downloads it.
-const toolchain = "go1.26.8"
+const toolchain = "go1.27.5"
 
 // executable returns this test binary. After a plain `go test`, or with a later Go, it returns one that it builds
 // from the same package with buildFlags.

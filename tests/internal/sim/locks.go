@@ -1,4 +1,4 @@
-//go:build simulation && !go1.27
+//go:build simulation && !go1.28
 
 package sim
 
