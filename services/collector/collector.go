@@ -35,7 +35,7 @@ func Pace(headroomMax uint64) {
 		return
 	}
 	headroomMax = min(headroomMax, uint64(debug.SetMemoryLimit(-1)/limitShare))
-	p := &pacer{budget: budget{headroomMax: max(headroomMax, headroomMin), headroom: headroomMin}, percent: percentDefault}
+	p := &pacer{headroomMax: max(headroomMax, headroomMin), headroom: headroomMin, percent: percentDefault}
 	p.last = p.sample()
 	p.next()
 	go settle(&idleTracker{})

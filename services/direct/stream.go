@@ -55,7 +55,8 @@ func (c *Conn) NewStream(
 
 func newStream(client context.Context, fullMethod string, desc *grpc.StreamDesc) *stream {
 	return &stream{
-		reply:      reply{method: fullMethod, received: make(chan struct{})},
+		method:     fullMethod,
+		received:   make(chan struct{}),
 		desc:       desc,
 		client:     client,
 		toServer:   make(chan any, bufferMessages),

@@ -49,7 +49,7 @@ func hold(ctx context.Context, st *stage) error {
 	if err != nil {
 		return err
 	}
-	h := &heldRun{largeRun: largeRun{stage: st, keys: 1}}
+	h := &heldRun{stage: st, keys: 1}
 	if h.batches, err = batchesOf(changes); err != nil {
 		return err
 	}

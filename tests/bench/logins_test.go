@@ -32,7 +32,7 @@ func TestSlowPutsAreMeasured(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		const latency = 10 * time.Second
 		st := &stage{
-			settings: settings{measured: time.Second}, meter: &meter{},
+			measured: time.Second, meter: &meter{},
 			sample: func() (sample, error) { return sample{at: time.Now()}, nil },
 		}
 		for range stormWriters {

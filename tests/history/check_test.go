@@ -169,7 +169,7 @@ func TestChecksSeeWhatIsWrong(t *testing.T) {
 			event(s.past, 0).Version = 7
 		}, "join: at 3 a watch saw"},
 		"delete of nothing": {func(s *sample) {
-			s.all.deliveries[4].Events = append(s.all.deliveries[4].Events, Event{KV: KV{Key: "zz", Mod: 6}, Deleted: true})
+			s.all.deliveries[4].Events = append(s.all.deliveries[4].Events, Event{Key: "zz", Mod: 6, Deleted: true})
 		}, "join: 6: zz deleted, but it was not there"},
 		"stale linearizable read": {func(s *sample) {
 			s.op(2).Call, s.op(2).Return, s.op(2).Response = 41*ms, 45*ms, Response{Revision: 2, Succeeded: true, Results: []Result{{KVs: []KV{{Key: "a", Value: "1", Create: 2, Mod: 2, Version: 1}}, Count: 1}}}
@@ -321,15 +321,13 @@ func TestUnknownIsAFailure(t *testing.T) {
 	var ops []Resolution
 	// Reads at the same time with one answer that no order explains: the search has to try all subsets.
 	for i := range 60 {
-		ops = append(ops, Resolution{Op: Op{
+		ops = append(ops, Resolution{
 			Client: fmt.Sprint(i), Call: 0, Return: time.Second, Request: Request{Then: []Action{{Kind: Range, Key: "a"}}},
-			Response: Response{Revision: 1, Succeeded: true, Results: []Result{{}}},
-		}})
+			Response: Response{Revision: 1, Succeeded: true, Results: []Result{{}}}})
 	}
-	ops = append(ops, Resolution{Op: Op{
+	ops = append(ops, Resolution{
 		Client: "wrong", Call: 0, Return: time.Second, Request: Request{Then: []Action{{Kind: Range, Key: "a"}}},
-		Response: Response{Revision: 1, Succeeded: true, Results: []Result{{Count: 1}}},
-	}})
+		Response: Response{Revision: 1, Succeeded: true, Results: []Result{{Count: 1}}}})
 	violations := CheckLinearizable(&Resolved{Ops: ops}, 50*ms)
 	require.Len(t, violations, 1)
 	require.Contains(t, violations[0].Text, "UNKNOWN")

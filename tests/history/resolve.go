@@ -160,7 +160,7 @@ func difference(before, after *State) (events []Event) {
 	}
 	for _, kv := range before.kvs {
 		if _, there := after.Get(kv.Key); !there {
-			events = append(events, Event{KV: KV{Key: kv.Key, Mod: after.Revision}, Deleted: true})
+			events = append(events, Event{Key: kv.Key, Mod: after.Revision, Deleted: true})
 		}
 	}
 	slices.SortFunc(events, func(a, b Event) int { return cmp.Compare(a.Key, b.Key) })
@@ -188,9 +188,8 @@ func (r *resolver) unowned() {
 			if l := r.leases[id]; l != nil {
 				by = l.endsBy()
 			}
-			r.own(c.Revision, Resolution{Guessed: true, Op: Op{
-				Client: fmt.Sprintf("lease %x", id), Request: request, Call: r.putAt(r.j.states[i], c), Response: Response{Revision: c.Revision},
-			}}, by)
+			r.own(c.Revision, Resolution{Guessed: true,
+				Client: fmt.Sprintf("lease %x", id), Request: request, Call: r.putAt(r.j.states[i], c), Response: Response{Revision: c.Revision}}, by)
 			continue
 		}
 		r.f.add("nobody asked for what happened at %d: %v", c.Revision, c.Events)

@@ -22,7 +22,7 @@ func TestAReadMustCoverWhatAnyClientWasShown(t *testing.T) {
 	}{
 		"a response":              {ops: []Op{written}},
 		"a serializable read":     {ops: []Op{read(10, 20, 5, true)}},
-		"an event":                {delivery: Delivery{At: 20 * ms, Revision: 5, Events: []Event{{KV: KV{Mod: 5}}}}},
+		"an event":                {delivery: Delivery{At: 20 * ms, Revision: 5, Events: []Event{{Mod: 5}}}},
 		"a progress notification": {delivery: Delivery{At: 20 * ms, Revision: 5, Bookmark: true}},
 	} {
 		w := &Watch{}

@@ -373,7 +373,7 @@ func (s *sim) killHub(name string) {
 }
 
 func (s *sim) startProxy(name string) {
-	p := &proxyProcess{process: process{name: name, dead: &atomic.Bool{}, ended: make(chan struct{})}, listener: newPipes()}
+	p := &proxyProcess{name: name, dead: &atomic.Bool{}, ended: make(chan struct{}), listener: newPipes()}
 	config := proxyapp.NewConfig()
 	config.Name, config.ConsensusEndpoints = name, endpoints()
 	config.WatchBufferBytes, config.WatchNotifyInterval = 1<<20, 2*time.Second

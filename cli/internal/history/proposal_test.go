@@ -14,7 +14,7 @@ import (
 func undoOfRevision42() *proposal {
 	c := &history.Cluster{}
 	return &proposal{
-		session: session{cluster: c}, plan: &history.Plan{Counts: history.Counts{history.Recreate: 5}},
+		cluster: c, plan: &history.Plan{Counts: history.Counts{history.Recreate: 5}},
 		repeat: "with revision 42", needs: 41,
 	}
 }

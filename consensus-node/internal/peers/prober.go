@@ -71,7 +71,7 @@ func NewProber(p *Prober, configured []string) *Prober {
 	p.table = map[string]*occupant{}
 	p.called, p.claims = make(chan struct{}, 1), make(chan *peerv1.Claim, 1)
 	for _, url := range configured {
-		p.table[url] = &occupant{target: target{url: url}}
+		p.table[url] = &occupant{url: url}
 	}
 	return p
 }
@@ -90,7 +90,7 @@ func (p *Prober) Called(urls []string) {
 		}
 	}
 	if len(urls) > 0 && p.table[urls[0]] == nil && callers < callersMax {
-		p.table[urls[0]] = &occupant{target: target{url: urls[0], caller: true}}
+		p.table[urls[0]] = &occupant{url: urls[0], caller: true}
 		await.Notify(p.called)
 	}
 }

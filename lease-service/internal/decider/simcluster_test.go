@@ -125,7 +125,7 @@ func newWorld(t *testing.T, seed uint64, faults bool) *world {
 func newEmptyWorld(t *testing.T, seed uint64, faults bool, names []string, checkpointEvery time.Duration) *world {
 	t.Helper()
 	w := &world{
-		scheduler: scheduler{rand: rand.New(rand.NewPCG(seed, 1))}, t: t, seed: seed,
+		rand: rand.New(rand.NewPCG(seed, 1)), t: t, seed: seed,
 		faults: faults, clients: true, majority: true, checkpointEvery: checkpointEvery,
 		leases: map[int64]*record{}, last: map[int64]*record{}, view: &feedv1.View{}, heard: map[uint64]heard{}, incarnations: map[uint64]bool{},
 	}

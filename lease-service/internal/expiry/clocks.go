@@ -181,7 +181,7 @@ func (c *Clocks) Put(id int64, granted uint64, ttlS, remainingS int64) {
 	}
 	if !ok {
 		i = c.take()
-		*c.slot(i) = slot{Lease: Lease{ID: id, Granted: granted}, pos: -1}
+		*c.slot(i) = slot{ID: id, Granted: granted, pos: -1}
 		c.index[id] = i
 	}
 	s := c.slot(i)

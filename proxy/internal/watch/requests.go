@@ -170,13 +170,11 @@ func (c *Core) admit(request *pb.WatchCreateRequest, revision int64) (w *Watch, 
 		start = revision + 1
 	}
 	return &Watch{
-		Spec: Spec{
-			Key: key, End: end, PreviousKV: request.GetPrevKv(),
-			NoPut:    slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NOPUT),
-			NoDelete: slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NODELETE),
-			fragment: request.GetFragment(),
-		},
-		id: id, start: start, sentRevision: revision, covered: start - 1,
+		Key: key, End: end, PreviousKV: request.GetPrevKv(),
+		NoPut:    slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NOPUT),
+		NoDelete: slices.Contains(request.GetFilters(), pb.WatchCreateRequest_NODELETE),
+		fragment: request.GetFragment(),
+		id:       id, start: start, sentRevision: revision, covered: start - 1,
 		notify: request.GetProgressNotify(), idle: true,
 	}, at, ""
 }

@@ -71,7 +71,7 @@ func TestIndexAgreesWithAList(t *testing.T) {
 				m.spec.End = "\x00"
 			}
 			if rng.IntN(3) == 0 { // what many want
-				m.spec = match.Spec{Range: match.Range{Key: "b"}}
+				m.spec = match.Spec{Key: "b"}
 			}
 			x.Add(m.spec, m.stream, m.id)
 			x.Add(m.spec, m.stream, m.id)
@@ -117,7 +117,7 @@ func TestIndexAgreesWithAList(t *testing.T) {
 
 func TestGroupSharesWhatItGivesOut(t *testing.T) {
 	x := match.NewIndex()
-	spec := match.Spec{Range: match.Range{Key: "a", End: "b"}}
+	spec := match.Spec{Key: "a", End: "b"}
 	x.Add(spec, 1, 10)
 	x.Add(spec, 1, 11)
 	whole := &feedv1.Revision{Revision: 5, Events: []*feedv1.Event{{Key: []byte("a1")}}}
@@ -138,7 +138,7 @@ func TestGroupSharesWhatItGivesOut(t *testing.T) {
 // One revision that wrote very many keys costs no memory for ever.
 func TestALongRevisionIsLetGo(t *testing.T) {
 	x := match.NewIndex()
-	x.Add(match.Spec{Range: match.Range{Key: "a", End: "b"}}, 1, 10)
+	x.Add(match.Spec{Key: "a", End: "b"}, 1, 10)
 	long := &feedv1.Revision{Revision: 5}
 	for range 100_000 {
 		long.Events = append(long.Events, &feedv1.Event{Key: []byte("a1")})
@@ -153,7 +153,7 @@ func BenchmarkMatch(b *testing.B) {
 	x := match.NewIndex()
 	for i := range uint64(100_000) {
 		prefix := fmt.Sprintf("/registry/pods/%06d/", i)
-		x.Add(match.Spec{Range: match.Range{Key: prefix, End: prefix[:len(prefix)-1] + "0"}}, i%4, i)
+		x.Add(match.Spec{Key: prefix, End: prefix[:len(prefix)-1] + "0"}, i%4, i)
 	}
 	revisions := []*feedv1.Revision{{Revision: 1, Events: []*feedv1.Event{{Key: []byte("/registry/pods/050000/x")}}}}
 	for b.Loop() {

@@ -28,7 +28,7 @@ type Spec struct {
 // afterwards.
 func SpecOf(r *watchv1.Registration) Spec {
 	return Spec{
-		Range: Range{Key: buffers.String(r.GetKey()), End: buffers.String(r.GetRangeEnd())},
+		Key: buffers.String(r.GetKey()), End: buffers.String(r.GetRangeEnd()),
 		NoPut: r.GetNoPut(), NoDelete: r.GetNoDelete(), PreviousKV: r.GetPreviousKv(),
 	}
 }

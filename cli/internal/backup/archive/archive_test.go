@@ -26,10 +26,8 @@ func newArchive(t *testing.T) *Archive {
 	var previous segment.Sum
 	for i := range int64(10) {
 		s := &segment.Segment{
-			Header: segment.Header{
-				Sequence: uint64(first + i), StateSequence: uint64(first + i - i%2), Timeline: 1, Reason: segment.First,
-				AfterRevision: 1 + i, LastRevision: 2 + i, Time: i * 1e9, Previous: previous,
-			},
+			Sequence: uint64(first + i), StateSequence: uint64(first + i - i%2), Timeline: 1, Reason: segment.First,
+			AfterRevision: 1 + i, LastRevision: 2 + i, Time: i * 1e9, Previous: previous,
 			Records: []follow.Record{{Kind: follow.KindRevision, Time: time.Unix(i, 0), Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: []byte("k")}}}}},
 		}
 		if i%2 == 0 {

@@ -107,11 +107,11 @@ func (l *segmentLog) begin(ctx context.Context, from *follow.Snapshot, imported 
 	l.at.state, l.copyOf = from.State, imported.Source
 	for {
 		last := l.at.header
-		err := l.store(ctx, &segment.Segment{State: &from.State, Header: segment.Header{
+		err := l.store(ctx, &segment.Segment{
 			Sequence: last.Sequence + 1, StateSequence: last.Sequence + 1, Timeline: last.Timeline + 1,
 			Reason: l.at.broken, ClusterID: from.ClusterID, Writer: last.Writer, AfterRevision: from.Revision,
-			LastRevision: from.Revision, Index: from.Index, Time: complete.UnixNano(),
-		}}, 0)
+			LastRevision: from.Revision, Index: from.Index, Time: complete.UnixNano(), State: &from.State,
+		}, 0)
 		if !l.at.displaces || !errors.Is(err, archive.ErrTaken) {
 			return err
 		}

@@ -84,9 +84,10 @@ func TestPassiveCountsOnlyTheProgressOfItsSource(t *testing.T) {
 	} {
 		head.revision.Store(step.source)
 		sequence, at := uint64(i+1), int64(i+1)
-		data, err := (&segment.Segment{State: &follow.State{Auth: &follow.Auth{}}, Header: segment.Header{
-			Sequence: sequence, StateSequence: sequence, Timeline: 1, ClusterID: 1, AfterRevision: step.log, LastRevision: step.log, Time: at,
-		}}).Encode(nil)
+		data, err := (&segment.Segment{
+			Sequence: sequence, StateSequence: sequence, Timeline: 1, ClusterID: 1,
+			AfterRevision: step.log, LastRevision: step.log, Time: at, State: &follow.State{Auth: &follow.Auth{}},
+		}).Encode(nil)
 		require.NoError(t, err)
 		require.NoError(t, s.Archive.Append(t.Context(), sequence, data))
 		last, err := s.observe(t.Context(), sequence-1)

@@ -53,7 +53,7 @@ func TestATimelineBeginsAfterTheStandbysLastSegment(t *testing.T) {
 			}
 			at := position{header: segment.Header{Sequence: 1, Timeline: 1}, broken: segment.Diverged, displaces: true}
 			log := &segmentLog{Exporter: e, at: at}
-			snapshot := &follow.Snapshot{State: follow.State{ClusterID: 1, Revision: 1, Auth: &follow.Auth{}}}
+			snapshot := &follow.Snapshot{ClusterID: 1, Revision: 1, Auth: &follow.Auth{}}
 
 			err := log.begin(t.Context(), snapshot, follow.Import{})
 			if last != primary {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 )
 
@@ -20,7 +19,7 @@ func TestWhichClusterMayTakeOver(t *testing.T) {
 	// timeline appends one, and the options after it describe it.
 	timeline := func(id, generation uint64, last int64) option {
 		return func(e *evidence) {
-			written := end{Range: archive.Range{ClusterID: id, LastRevision: last}}
+			written := end{ClusterID: id, LastRevision: last}
 			e.timelines = append(e.timelines, timelineEvidence{end: written, generation: generation})
 		}
 	}
@@ -84,7 +83,7 @@ func TestWhichClusterMayTakeOver(t *testing.T) {
 		{"only the same ID, without generations", []option{etcd, withoutOne, compacted}, unrelated},
 	} {
 		e := evidence{
-			Identity: follow.Identity{ClusterID: ourID, Generation: own}, revision: revision,
+			ClusterID: ourID, Generation: own, revision: revision,
 			origin: follow.Origin{Generations: []uint64{ancestor, own}},
 		}
 		for _, apply := range c.given {

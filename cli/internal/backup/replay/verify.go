@@ -65,7 +65,7 @@ func (r *Replayer) verify(ctx context.Context, tempDir string) (Report, error) {
 		return Report{}, err
 	}
 	defer file.Close()
-	v := &verifier{Replayer: Replayer{Archive: r.Archive}, file: file, task: r.Reporter.Start("verifying", progress.Revisions, 0)}
+	v := &verifier{Archive: r.Archive, file: file, task: r.Reporter.Start("verifying", progress.Revisions, 0)}
 	defer v.task.End()
 	if err := r.checkEnd(ctx, timelines[len(timelines)-1], Target{}); errors.Is(err, errNoSnapshot) {
 		v.note(err)

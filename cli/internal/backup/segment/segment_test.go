@@ -32,10 +32,8 @@ func sample() *Segment {
 	empty := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte{0}, CreateRevision: 11, ModRevision: 11, Version: 1}}
 	deletion := &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: []byte("k"), ModRevision: 12}}
 	return &Segment{
-		Header: Header{
-			Sequence: 5, StateSequence: 5, Timeline: 2, Reason: Compacted, ClusterID: 0xc1, Writer: 9,
-			AfterRevision: 10, LastRevision: 12, Index: 40, Time: 1e18, Previous: Sum{1},
-		},
+		Sequence: 5, StateSequence: 5, Timeline: 2, Reason: Compacted, ClusterID: 0xc1, Writer: 9,
+		AfterRevision: 10, LastRevision: 12, Index: 40, Time: 1e18, Previous: Sum{1},
 		State: &follow.State{ClusterID: 0xc1, Revision: 10, Digest: 1<<32 - 1, Leases: map[int64]int64{1: 5, 2: 6}, Auth: &follow.Auth{}},
 		Records: []follow.Record{
 			{Kind: follow.KindGrant, Revision: 10, Time: time.Unix(100, 1), Lease: follow.Lease{ID: -7, TTL: 60, Estimated: true}},

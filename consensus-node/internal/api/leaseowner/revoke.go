@@ -6,7 +6,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 )
 
 // errMoved makes the proxy block the renewals again, at the current owner.
@@ -16,7 +15,7 @@ var errMoved = status.Error(codes.Aborted, "holdfast: the lease may have moved s
 // A new owner has no block, so it would renew the lease until it learns of the revoke, and a client can see the
 // keys go before that. Revokes and views share one queue, so a view that is decided later follows the revoke.
 func (c *Coordinator) SubmitRevoke(epoch uint64, revoke propose.Write) {
-	refuse := func(err error) { revoke.Done(propose.Outcome{Outcome: apply.Outcome{Err: err}, NotProposed: true}) }
+	refuse := func(err error) { revoke.Done(propose.Outcome{Err: err, NotProposed: true}) }
 	term := c.backend.LedTerm()
 	if term == 0 {
 		refuse(&raftnode.NotLeaderError{Leader: c.backend.Raft.Status().Leader})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/liveness"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/leaks"
@@ -44,9 +43,9 @@ func TestARegainedLeadershipStartsAgain(t *testing.T) {
 // that is, it holds up nobody after that.
 func TestAnOpenRemovalStandsUntilItsFateIsKnown(t *testing.T) {
 	refused := func(err error) propose.Outcome {
-		return propose.Outcome{Outcome: apply.Outcome{Err: err}, NotProposed: true}
+		return propose.Outcome{Err: err, NotProposed: true}
 	}
-	outcome := func(err error) propose.Outcome { return propose.Outcome{Outcome: apply.Outcome{Err: err}} }
+	outcome := func(err error) propose.Outcome { return propose.Outcome{Err: err} }
 	instance := &feedv1.Instance{Name: "a", Incarnation: 1}
 	view := &feedv1.View{Epoch: 4, Instances: []*feedv1.Instance{instance}}
 	for name, settle := range map[string]func(t *testing.T, l *tracker){
@@ -121,7 +120,7 @@ func TestTheMembershipIsNotSteadyWhileAChangeMayBeApplied(t *testing.T) {
 	now = liveness.Removal + 2*liveness.Margin
 	removal := l.due(1, view)
 	require.False(t, steady(1), "the change is in flight")
-	require.Error(t, l.ended(1, removal, propose.Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCTimeout}}))
+	require.Error(t, l.ended(1, removal, propose.Outcome{Err: rpctypes.ErrGRPCTimeout}))
 	require.False(t, steady(1), "its outcome is unknown")
 	require.True(t, steady(2), "a later term settles it")
 	require.NoError(t, l.ended(1, l.due(1, view), propose.Outcome{}))

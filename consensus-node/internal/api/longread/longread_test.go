@@ -22,7 +22,7 @@ func idle() uint64 { return 0 }
 func work(ctx context.Context, s *Scheduler, client uint64, cpu time.Duration) (time.Duration, error) {
 	const step = slice / clockEvery
 	began := time.Now()
-	r, err := s.Begin(ctx, fair.Claim{Client: fair.Client{Identity: client, Connection: client}})
+	r, err := s.Begin(ctx, fair.Claim{Identity: client, Connection: client})
 	if err != nil {
 		return 0, err
 	}

@@ -188,7 +188,7 @@ func (a *Auto) audit(ctx context.Context, method string, details map[string]stri
 func (a *Auto) Run(ctx context.Context) error {
 	b := a.Manager.backend
 	for clock.Pause(ctx, a.Election) == nil {
-		o := &observation{term: b.LedTerm(), Cluster: automember.Cluster{List: b.Node.Members()}}
+		o := &observation{term: b.LedTerm(), List: b.Node.Members()}
 		if o.Links = a.links(o.List); o.term == 0 {
 			continue
 		}

@@ -35,11 +35,11 @@ func (a *Auto) observe(ctx context.Context) (*observation, error) {
 	if view.GenerationPending() {
 		return nil, errors.New("the cluster is still starting")
 	}
-	return &observation{term: term, index: view.Index, Cluster: automember.Cluster{
-		Leader: b.MemberID, Generation: view.Generation(), List: view.Members, Token: a.Token, Names: a.Names, LearnersMax: b.Limits.LearnersMax,
-		ListedURLs:   a.ListedURLs,
+	return &observation{
+		term: term, index: view.Index, Leader: b.MemberID, Generation: view.Generation(), List: view.Members,
+		Token: a.Token, Names: a.Names, LearnersMax: b.Limits.LearnersMax, ListedURLs: a.ListedURLs,
 		StartedEmpty: b.Node.RunningHash.Origin() == peerv1.Origin_ORIGIN_EMPTY,
-	}}, nil
+	}, nil
 }
 
 // inspect completes an observation.

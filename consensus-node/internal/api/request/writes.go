@@ -7,7 +7,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -75,7 +74,7 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 		return
 	}
 	if err := d.guard.Admit(w.cost, func() { d.backend.Packer.Submit(write) }); err != nil {
-		write.Done(propose.Outcome{Outcome: apply.Outcome{Err: err}}) // NotProposed would make the caller retry
+		write.Done(propose.Outcome{Err: err}) // NotProposed would make the caller retry
 	}
 }
 

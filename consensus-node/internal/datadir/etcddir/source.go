@@ -157,7 +157,7 @@ func (s *source) readMembers() error {
 // is set.
 func (s *source) convert(ctx context.Context, target, logDir string) (Result, error) {
 	plan := restore.Plan{Snapshot: s.path, Dir: target, LogDir: logDir, Self: s.log.MemberID, Members: s.members.Members()}
-	r := &replay{source: s, translator: translator{olderRelease: s.version != "3.7.0", v2Store: s.v2 != nil}}
+	r := &replay{source: s, olderRelease: s.version != "3.7.0", v2Store: s.v2 != nil}
 	restored, err := restore.Continue(ctx, plan, s.database, restore.Origin{
 		ClusterID: s.log.ClusterID, Index: s.index + indexShift, Term: s.term, Removed: s.members.Removed(), Replay: r.run,
 	})

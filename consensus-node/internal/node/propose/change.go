@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 )
 
 // Change proposes a membership change and waits for its outcome, which, as for a write, is the result of
@@ -21,7 +20,7 @@ func (p *Packer) Change(ctx context.Context, build func(id uint64) (raftpb.ConfC
 	case outcome := <-done:
 		return outcome
 	case <-ctx.Done():
-		return Outcome{Outcome: apply.Outcome{ID: id, Err: ctx.Err()}}
+		return Outcome{ID: id, Err: ctx.Err()}
 	}
 }
 
@@ -30,7 +29,7 @@ func (p *Packer) Change(ctx context.Context, build func(id uint64) (raftpb.ConfC
 func (p *Packer) StartChange(ctx context.Context, build func(id uint64) (raftpb.ConfChangeI, error), done Done) uint64 {
 	b, ok := p.admit(done)
 	if !ok {
-		done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCStopped}, NotProposed: true})
+		done(Outcome{Err: rpctypes.ErrGRPCStopped, NotProposed: true})
 		return 0
 	}
 	var position raftnode.Position

@@ -178,7 +178,7 @@ func New(cfg Config) *Packer {
 // NotProposed.
 func (p *Packer) Submit(w Write) {
 	if level := feature.Of(w.Command); level > feature.Base && level > p.cfg.UsableLevel() {
-		w.Done(Outcome{Outcome: apply.Outcome{Err: ErrFeatureLevel}, NotProposed: true})
+		w.Done(Outcome{Err: ErrFeatureLevel, NotProposed: true})
 		return
 	}
 	size := w.Command.SizeVT() + 16
@@ -193,7 +193,7 @@ func (p *Packer) Submit(w Write) {
 	}
 	if refusal != nil {
 		p.mu.Unlock()
-		w.Done(Outcome{Outcome: apply.Outcome{Err: refusal}, NotProposed: true})
+		w.Done(Outcome{Err: refusal, NotProposed: true})
 		return
 	}
 	now := p.cfg.Now()
@@ -271,7 +271,7 @@ func (p *Packer) dropUnwanted() {
 	unwanted := p.backlog.takeUnwanted()
 	p.mu.Unlock()
 	for _, q := range unwanted {
-		q.Done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCRequestTooManyRequests}, NotProposed: true})
+		q.Done(Outcome{Err: rpctypes.ErrGRPCRequestTooManyRequests, NotProposed: true})
 	}
 }
 

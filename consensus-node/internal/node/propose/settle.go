@@ -98,10 +98,10 @@ func (p *Packer) Sweep() {
 	p.failed.Add(uint64(len(late) + len(queuedLate)))
 	slices.SortFunc(late, func(a, b *waiter) int { return cmp.Compare(a.id, b.id) }) // a simulation must be repeatable
 	for _, w := range late {
-		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: timeoutError(term != w.term)}})
+		w.done(Outcome{ID: w.id, Err: timeoutError(term != w.term)})
 	}
 	for _, q := range queuedLate {
-		q.Done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCTimeout}, NotProposed: true})
+		q.Done(Outcome{Err: rpctypes.ErrGRPCTimeout, NotProposed: true})
 	}
 }
 
@@ -124,10 +124,10 @@ func (p *Packer) End() {
 	p.waiting, p.packs = map[uint64]*waiter{}, map[*pack]struct{}{}
 	p.mu.Unlock()
 	for _, w := range waiting {
-		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: errors.Join(rpctypes.ErrGRPCStopped, errEnded)}})
+		w.done(Outcome{ID: w.id, Err: errors.Join(rpctypes.ErrGRPCStopped, errEnded)})
 	}
 	for _, q := range queue {
-		q.Done(Outcome{Outcome: apply.Outcome{Err: rpctypes.ErrGRPCStopped}, NotProposed: true})
+		q.Done(Outcome{Err: rpctypes.ErrGRPCStopped, NotProposed: true})
 	}
 }
 
@@ -157,6 +157,6 @@ func (p *Packer) take(b *pack) []*waiter {
 
 func answer(waiters []*waiter, err error, notProposed bool) {
 	for _, w := range waiters {
-		w.done(Outcome{Outcome: apply.Outcome{ID: w.id, Err: err}, NotProposed: notProposed})
+		w.done(Outcome{ID: w.id, Err: err, NotProposed: notProposed})
 	}
 }

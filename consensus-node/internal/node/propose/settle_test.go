@@ -84,7 +84,7 @@ func (r *raftLate) Propose(ctx context.Context, data []byte) (raftnode.Position,
 
 func TestALossIsSeenThoughThePositionComesLate(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		r := &raftLate{raft: raft{term: 3}}
+		r := &raftLate{term: 3}
 		r.packer = propose.New(propose.Config{Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return 0 }})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -51,11 +51,9 @@ type Table struct {
 // New returns a table without leases, at sequence 0 and epoch 0.
 func New() *Table {
 	return &Table{
-		state: state{
-			leases:  btree.NewMap[uint64, Lease](0),
-			keys:    btree.NewBTreeGOptions(attachmentLess, btree.Options{NoLocks: true}),
-			cluster: &feedv1.View{},
-		},
+		leases:  btree.NewMap[uint64, Lease](0),
+		keys:    btree.NewBTreeGOptions(attachmentLess, btree.Options{NoLocks: true}),
+		cluster: &feedv1.View{},
 	}
 }
 

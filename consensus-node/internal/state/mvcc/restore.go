@@ -77,7 +77,7 @@ func (l *Loader) AddIndexed(rev Revision, tombstone bool, kv *mvccpb.KeyValue) {
 		l.last = rev
 	}
 	l.keys = append(l.keys, kv.Key...)
-	c := change{record: record{rev: rev}, hash: maphash.Bytes(l.seed, kv.Key) >> hashShift, keyEnd: len(l.keys)}
+	c := change{rev: rev, hash: maphash.Bytes(l.seed, kv.Key) >> hashShift, keyEnd: len(l.keys)}
 	if !tombstone {
 		c.create, c.version, c.lease = kv.CreateRevision, max(kv.Version, 1), kv.Lease
 	}

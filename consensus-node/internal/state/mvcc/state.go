@@ -18,7 +18,10 @@ type State struct {
 
 // New returns an empty key space at revision 1, never compacted.
 func New() *State {
-	return &State{snapshot: snapshot{tree: newTree(), recent: newRecent(recentMin), rev: 1, compact: -1}, freed: freed{max: freedMax, swept: -1, gone: -1}}
+	return &State{
+		tree: newTree(), recent: newRecent(recentMin), rev: 1, compact: -1,
+		freed: freed{max: freedMax, swept: -1, gone: -1},
+	}
 }
 
 // View returns an immutable snapshot of the key space without copying its contents. It returns the

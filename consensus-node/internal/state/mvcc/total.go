@@ -26,7 +26,7 @@ func (v *View) Totals(key, end []byte, from int64, groupOf func(revision int64) 
 		}
 		t := totals[group]
 		if t == nil {
-			t = &Total{Summary: Summary{Prefix: key}, Revisions: map[int64]struct{}{}}
+			t = &Total{Prefix: key, Revisions: map[int64]struct{}{}}
 			totals[group] = t
 		}
 		t.add(key, r)

@@ -98,7 +98,7 @@ type lookup struct {
 func (b *base) lookup() *lookup {
 	l, ok := b.lookups.Get().(*lookup)
 	if !ok {
-		l = &lookup{finder: finder{keys: b.keys.Cursor(), bases: b.bases}}
+		l = &lookup{keys: b.keys.Cursor(), bases: b.bases}
 		l.decoder = compressed.Decoder{Find: l.find, Dictionaries: readDictionaries}
 	}
 	return l

@@ -32,7 +32,7 @@ const (
 
 func newGeneration(lastRecords, lastRows int) *generation {
 	n := min(max(lastRecords, recordsMin), recordsMax)
-	return &generation{segment: segment{recs: make([]record, 0, n)}, rows: make([]Row, 0, min(lastRows, recordsMax))}
+	return &generation{recs: make([]record, 0, n), rows: make([]Row, 0, min(lastRows, recordsMax))}
 }
 
 // run commits until the Store is closed or fails.

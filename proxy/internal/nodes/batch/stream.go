@@ -67,7 +67,7 @@ type Limits struct {
 // what a node accepts from one proxy.
 func DefaultLimits() Limits {
 	return Limits{
-		Limits:   credit.Limits{QueueItems: 32 << 10, QueueBytes: 32 << 20, SmallBytes: 1 << 10, BatchItems: 4 << 10, BatchBytes: 1 << 20},
+		QueueItems: 32 << 10, QueueBytes: 32 << 20, SmallBytes: 1 << 10, BatchItems: 4 << 10, BatchBytes: 1 << 20,
 		InFlight: 64 << 10,
 	}
 }

@@ -11,7 +11,6 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/services/credit"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
@@ -213,7 +212,7 @@ func TestCancelledCallsAreNotSent(t *testing.T) {
 func TestInFlightIsBounded(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		limits := batch.Limits{
-			Limits:   credit.Limits{QueueItems: 8, QueueBytes: 8, BatchItems: 8, BatchBytes: 8},
+			QueueItems: 8, QueueBytes: 8, BatchItems: 8, BatchBytes: 8,
 			InFlight: 2,
 		}
 		r := open(t, limits)

@@ -48,7 +48,7 @@ func (a *attempts) awaitAtFollower(r *round, table *routing.Table) {
 	if !ok {
 		return
 	}
-	f := &flight{Candidate: routing.Candidate{Endpoint: endpoint}, node: a.client.node(endpoint), done: r.done}
+	f := &flight{Endpoint: endpoint, node: a.client.node(endpoint), done: r.done}
 	var err error
 	if f.transport, err = f.node.transport(false); err != nil {
 		return

@@ -45,7 +45,7 @@ func connect(id uint64) *connection {
 }
 
 func (c *connection) claim(mibs int) fair.Claim {
-	return fair.Claim{Client: fair.Client{Identity: c.id, Connection: c.id}, Cost: int64(mibs) * mib}
+	return fair.Claim{Identity: c.id, Connection: c.id, Cost: int64(mibs) * mib}
 }
 
 // pass sleeps for d, and then waits for the checks that are due at the same instant. They could otherwise run in

@@ -7,12 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 func TestEventsOfSeveralMembersCountOnce(t *testing.T) {
 	saw := func(id uint64, events ...*statusv1.Event) member {
-		return member{Member: cluster.Member{ID: id}, description: &statusv1.DescribeResponse{Events: events}}
+		return member{ID: id, description: &statusv1.DescribeResponse{Events: events}}
 	}
 	at := func(ageMs uint64, text string) *statusv1.Event { return &statusv1.Event{AgeMs: ageMs, Text: text} }
 	var got []string
@@ -30,5 +29,5 @@ func TestEventsOfSeveralMembersCountOnce(t *testing.T) {
 func TestAlarmsNameTheirMember(t *testing.T) {
 	require.Equal(t, []string{"etcdserver: no leader", "alarm:NOSPACE on a", "alarm:CORRUPT on ff"}, nameAlarms(
 		[]string{"etcdserver: no leader", "memberID:5  alarm:NOSPACE", "memberID:255 alarm:CORRUPT"},
-		[]member{{Member: cluster.Member{ID: 5, Name: "a"}}}))
+		[]member{{ID: 5, Name: "a"}}))
 }

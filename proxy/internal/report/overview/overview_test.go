@@ -26,7 +26,7 @@ func lines(rows []verdict.Instance) (out []string) {
 func TestMemberRows(t *testing.T) {
 	answered := func(id, leader, term, applied uint64, errs ...string) member {
 		return member{
-			Member: cluster.Member{ID: id, Name: fmt.Sprint("n", id), Learner: id == 4},
+			ID: id, Name: fmt.Sprint("n", id), Learner: id == 4,
 			status: &pb.StatusResponse{Leader: leader, RaftTerm: term, RaftIndex: applied, RaftAppliedIndex: applied, Errors: errs},
 		}
 	}
@@ -37,13 +37,13 @@ func TestMemberRows(t *testing.T) {
 		"n4 ROLE_LEARNER lag=95 HEALTH_UNHEALTHY etcdserver: no leader",
 	}, lines(memberRows([]member{
 		answered(2, 2, 5, 100), answered(1, 1, 4, 70), answered(4, 0, 6, 5, "etcdserver: no leader"),
-		{Member: cluster.Member{ID: 3, Name: "n3", Err: errors.New("refused")}},
+		{ID: 3, Name: "n3", Err: errors.New("refused")},
 	})))
 }
 
 func TestOnlyTheTextOfAnEarlierReleaseIsParsed(t *testing.T) {
 	errs := []string{"holdfast: member is unhealthy: low on disk space", "memberID:7 alarm:NOSPACE"}
-	m := member{Member: cluster.Member{ID: 7, Name: "n"}, status: &pb.StatusResponse{Leader: 7, Errors: errs}}
+	m := member{ID: 7, Name: "n", status: &pb.StatusResponse{Leader: 7, Errors: errs}}
 	causes := memberRows([]member{m})[0].Causes
 	require.True(t, causes.GetLowDiskSpace())
 	require.Equal(t, []uint64{7}, causes.GetNoSpaceAlarms())
@@ -64,7 +64,7 @@ func TestOnlyTheTextOfAnEarlierReleaseIsParsed(t *testing.T) {
 func TestOnlyAFarReplicaGetsItsLongerTimeout(t *testing.T) {
 	state := &cluster.State{Reports: map[string]*consensusv1.Topology{"voter:1": {ElectionMs: 1000}, "replica:1": {ElectionMs: 6000}}}
 	for address, want := range map[string]time.Duration{"voter:1": 2 * time.Second, "silent:1": 2 * time.Second, "replica:1": 12 * time.Second} {
-		require.Equal(t, want, timeoutFor(t.Context(), state, cluster.Member{Endpoint: cluster.Endpoint{Address: address}}), address)
+		require.Equal(t, want, timeoutFor(t.Context(), state, cluster.Member{Address: address}), address)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestServiceRows(t *testing.T) {
 			state := &cluster.State{
 				Members: []cluster.Member{{ID: 1}}, Reports: map[string]*consensusv1.Topology{"old:1": {Services: c.legacy}},
 			}
-			members := []member{{Member: cluster.Member{Endpoint: cluster.Endpoint{Address: "old:1"}}}}
+			members := []member{{Address: "old:1"}}
 			for _, registrations := range c.nodes {
 				members = append(members, member{description: &statusv1.DescribeResponse{Services: registrations}})
 			}

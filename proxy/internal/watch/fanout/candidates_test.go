@@ -145,7 +145,7 @@ func TestBrieflyUnhealthyHubTakesItsShare(t *testing.T) {
 	const watches = 100 // all of them go to the other hub
 	share := 0
 	for id := range uint64(watches) {
-		w := &watch.Watch{Spec: watch.Spec{Key: fmt.Sprint(id)}}
+		w := &watch.Watch{Key: fmt.Sprint(id)}
 		c.links[c.a].regs[id] = registration{watch: w}
 		share += choose(w.Key, both)
 	}

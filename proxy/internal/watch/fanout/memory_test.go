@@ -67,7 +67,7 @@ func TestWatchesThatMovedAreLetGo(t *testing.T) {
 	both, now := []routing.Hub{c.a, c.b}, time.Now()
 	require.Empty(t, c.balance(both, now))
 	for id := uint64(0); len(c.links[c.a].regs) < balanceMax+1; id++ {
-		if w := (&watch.Watch{Spec: watch.Spec{Key: fmt.Sprint(id)}}); both[choose(w.Key, both)] == c.b {
+		if w := (&watch.Watch{Key: fmt.Sprint(id)}); both[choose(w.Key, both)] == c.b {
 			c.links[c.a].regs[id] = registration{w, &clientStream{}}
 		}
 	}

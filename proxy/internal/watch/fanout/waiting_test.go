@@ -23,7 +23,7 @@ func (c *choices) waits(count int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range count {
-		c.wait(request{Registration: watch.Registration{ID: c.newID(), Watch: &watch.Watch{Spec: watch.Spec{Key: fmt.Sprint(i)}}}})
+		c.wait(request{ID: c.newID(), Watch: &watch.Watch{Key: fmt.Sprint(i)}})
 	}
 }
 

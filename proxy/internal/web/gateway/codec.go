@@ -10,7 +10,6 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -28,10 +27,10 @@ type codec struct {
 }
 
 func newCodec(requestBytesMax int) *codec {
-	return &codec{bytesMax: 2 * requestBytesMax, JSONPb: &runtime.JSONPb{
-		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
-		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: nestingMax},
-	}}
+	return &codec{
+		JSONPb:   &runtime.JSONPb{UseProtoNames: true, DiscardUnknown: true, RecursionLimit: nestingMax},
+		bytesMax: 2 * requestBytesMax,
+	}
 }
 
 // Marshal encodes a response, and ends a message of a stream with a newline. grpc-gateway would write
