@@ -152,7 +152,7 @@ func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, rep
 		w.checked = err == nil
 		return response, err
 	}
-	response, err := call(ctx, w.cluster, "write keys", attempt, txn)
+	response, err := w.cluster.call(ctx, "write keys", attempt, txn)
 	if response.GetSucceeded() && w.label != nil {
 		w.label.EarlierParts++
 	}
@@ -271,7 +271,7 @@ func (w *writer) writeLargest(ctx context.Context, step Step) error {
 	if err := w.grant(ctx, rest); err != nil {
 		return err
 	}
-	response, err := call(ctx, w.cluster, "write keys", pb.NewKVClient(w.cluster.Conn).Put, step.put())
+	response, err := w.cluster.call(ctx, "write keys", pb.NewKVClient(w.cluster.Conn).Put, step.put())
 	if exceedsLimit(err) {
 		w.skip(step, SkipTooLarge)
 		return nil
@@ -290,7 +290,7 @@ func (w *writer) grant(ctx context.Context, batch []Step) error {
 		}
 		done[step.Lease] = true
 		request := &pb.LeaseGrantRequest{ID: step.Lease, TTL: cmp.Or(step.LeaseTTL, EstimatedTTL)}
-		_, err := call(ctx, w.cluster, "grant a lease", pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, request)
+		_, err := w.cluster.call(ctx, "grant a lease", pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, request)
 		if errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
 			continue
 		} else if err != nil {

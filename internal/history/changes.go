@@ -55,7 +55,7 @@ func (c *Cluster) listChanges(ctx context.Context, q Query, emit func(Change) bo
 		Limit: int64(cmp.Or(q.Limit, pageChanges)), GroupUndos: true, OverlappingUndos: q.Overlapping,
 	}
 	for {
-		page, err := call(ctx, c, "list changes", historyv1.NewHistoryClient(c.Conn).ListChanges, request)
+		page, err := c.call(ctx, "list changes", historyv1.NewHistoryClient(c.Conn).ListChanges, request)
 		if err != nil {
 			return err
 		}

@@ -82,17 +82,17 @@ func (c *Cluster) head(ctx context.Context, keys access.Range) (int64, error) {
 	if keys.Key == noLimit { // a fence lets the count of this key pass, unless it is written as a range
 		count.RangeEnd = []byte(keys.Key + "\x00")
 	}
-	response, err := call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Range, count)
+	response, err := c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Range, count)
 	c.fenced = errors.Is(err, fenceid.ErrFenced)
 	if status.Code(err) == codes.FailedPrecondition { // a fenced primary, whose history has ended
 		count.Serializable = true
-		response, err = call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Range, count)
+		response, err = c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Range, count)
 	}
 	if err != nil {
 		return 0, err
 	}
 	request := &historyv1.ResolveTimeRequest{Time: &historyv1.ResolveTimeRequest_AgoMs{}}
-	now, err := call(ctx, c, "identify the cluster", historyv1.NewHistoryClient(c.Conn).ResolveTime, request)
+	now, err := c.call(ctx, "identify the cluster", historyv1.NewHistoryClient(c.Conn).ResolveTime, request)
 	if err != nil && status.Code(err) != codes.Unimplemented {
 		return 0, err
 	}
@@ -126,13 +126,13 @@ func (c *Cluster) Space(ctx context.Context) (usedBytes, quotaBytes int64) {
 // Readable returns the keys that a user may read. Users may ask that about themselves.
 func (c *Cluster) Readable(ctx context.Context, user string) (access.Ranges, error) {
 	auth := pb.NewAuthClient(c.Conn)
-	found, err := call(ctx, c, "read the user's roles", auth.UserGet, &pb.AuthUserGetRequest{Name: user})
+	found, err := c.call(ctx, "read the user's roles", auth.UserGet, &pb.AuthUserGetRequest{Name: user})
 	if err != nil {
 		return nil, err
 	}
 	var ranges []access.Range
 	for _, name := range found.GetRoles() {
-		role, err := call(ctx, c, "read the user's permissions", auth.RoleGet, &pb.AuthRoleGetRequest{Role: name})
+		role, err := c.call(ctx, "read the user's permissions", auth.RoleGet, &pb.AuthRoleGetRequest{Role: name})
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +147,7 @@ func (c *Cluster) Readable(ctx context.Context, user string) (access.Ranges, err
 }
 
 // call makes a unary call that is safe to repeat.
-func call[Request, Response any](ctx context.Context, c *Cluster, action string,
+func (c *Cluster) call[Request, Response any](ctx context.Context, action string,
 	method func(context.Context, Request, ...grpc.CallOption) (Response, error), request Request,
 ) (response Response, err error) {
 	err = c.Retry(ctx, action, func(ctx context.Context) (err error) {
@@ -180,7 +180,7 @@ func canonical(err error) error {
 // receive passes the responses of a stream to handle until that returns false, and returns the stream's error,
 // which may be io.EOF. After a transient error it calls open again, which must continue after what handle got.
 // The time that handle takes does not count towards the limit of Cluster.Retry.
-func receive[Response any](ctx context.Context, c *Cluster, action string,
+func (c *Cluster) receive[Response any](ctx context.Context, action string,
 	open func(context.Context) (next func() (Response, error), err error), handle func(Response) bool,
 ) error {
 	var next func() (Response, error)

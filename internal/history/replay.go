@@ -40,7 +40,7 @@ func (c *Cluster) search(ctx context.Context, q Query, emit func(*mvccpb.Event) 
 	if q.Keys == Prefix("") {
 		return c.replay(ctx, q, nil, emit)
 	}
-	member, err := call(ctx, c, "read the version", pb.NewMaintenanceClient(c.Conn).Status, &pb.StatusRequest{})
+	member, err := c.call(ctx, "read the version", pb.NewMaintenanceClient(c.Conn).Status, &pb.StatusRequest{})
 	// Only versions whose progress responses are reliable have ever reserved that call for root.
 	reserved := status.Code(err) == codes.PermissionDenied
 	if err != nil && !reserved {
@@ -97,7 +97,7 @@ func (c *Cluster) replay(
 	var cut error
 	// A new watch starts at revision, and repeats the events of it that were emitted.
 	revision, emitted, repeated := q.Since+1, 0, 0
-	err := receive(ctx, c, "read past changes", func(ctx context.Context) (func() (*pb.WatchResponse, error), error) {
+	err := c.receive(ctx, "read past changes", func(ctx context.Context) (func() (*pb.WatchResponse, error), error) {
 		repeated = emitted
 		return c.watch(ctx, q.Keys, revision, progressed != nil)
 	}, func(response *pb.WatchResponse) bool {

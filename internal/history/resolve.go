@@ -42,7 +42,7 @@ func (c *Cluster) resolve(ctx context.Context, at When) (Point, error) {
 	if at.Ago != 0 {
 		request.Time = &historyv1.ResolveTimeRequest_AgoMs{AgoMs: max(at.Ago.Milliseconds(), 1)}
 	}
-	r, err := call(ctx, c, "look up the time", historyv1.NewHistoryClient(c.Conn).ResolveTime, request)
+	r, err := c.call(ctx, "look up the time", historyv1.NewHistoryClient(c.Conn).ResolveTime, request)
 	if status.Code(err) == codes.Unimplemented {
 		return Point{}, errors.New("this cluster, etcd or an earlier Holdfast, does not record times: " +
 			`pass a revision from "holdfast history", or a backup with --from`)

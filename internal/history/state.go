@@ -73,7 +73,7 @@ func (c *Cluster) Scan(ctx context.Context, keys access.Range, revision int64, e
 		}
 		return true
 	}
-	err := receive(ctx, c, "read keys", func(ctx context.Context) (func() (*pb.RangeStreamResponse, error), error) {
+	err := c.receive(ctx, "read keys", func(ctx context.Context) (func() (*pb.RangeStreamResponse, error), error) {
 		stream, err := kv.RangeStream(ctx, request)
 		return func() (*pb.RangeStreamResponse, error) { return stream.Recv() }, err
 	}, func(r *pb.RangeStreamResponse) bool { return handle(r.GetRangeResponse()) })
@@ -86,7 +86,7 @@ func (c *Cluster) Scan(ctx context.Context, keys access.Range, revision int64, e
 	const pageKeysMax = 4096
 	for size := pageKeysFirst; ; {
 		request.Limit = int64(size)
-		page, err := call(ctx, c, "read keys", kv.Range, request)
+		page, err := c.call(ctx, "read keys", kv.Range, request)
 		if err != nil || !handle(page) || !page.GetMore() {
 			return err
 		}
@@ -110,7 +110,7 @@ func (c *Cluster) Get(ctx context.Context, keys [][]byte, revision int64) ([]*mv
 	for _, key := range keys {
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, Revision: revision}}})
 	}
-	response, err := call(ctx, c, "read keys", pb.NewKVClient(c.Conn).Txn, txn)
+	response, err := c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Txn, txn)
 	if half := len(keys) / 2; exceedsLimit(err) && half > 0 {
 		first, err := c.Get(ctx, keys[:half], revision)
 		if err != nil {

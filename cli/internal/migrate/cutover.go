@@ -55,9 +55,9 @@ func (x *executor) performInCutover(ctx context.Context, s *state) error {
 // alone would wait for ever, while the operator needs to learn that the promotion takes --force.
 func (c *copier) awaitOutage(ctx context.Context) error {
 	for {
-		_, err := within(ctx, c.migrator, "source", c.source.Head)
+		_, err := c.within(ctx, "source", c.source.Head)
 		if err == nil || c.writer.state().GetState().GetProgress().GetLoading() { // loading does not need the source
-			_, err = within(ctx, c.migrator, "target", c.target.status)
+			_, err = c.within(ctx, "target", c.target.status)
 		}
 		if err := cmp.Or(err, clock.Pause(ctx, heartbeatInterval)); err != nil {
 			return err

@@ -182,7 +182,7 @@ func (x *executor) observe(ctx context.Context, read step, s *sites) (err error)
 			return err
 		})
 	case readTarget:
-		s.target, err = within(ctx, x.migrator, "target", x.target.status)
+		s.target, err = x.within(ctx, "target", x.target.status)
 	default: // awaitTarget
 		s.target, err = x.target.status(ctx)
 	}
@@ -209,7 +209,7 @@ func (x *executor) takeClaim(ctx context.Context, s *state) (err error) {
 	if s.last == claimToFollow {
 		x.claim, err = x.target.takeToFollow(ctx, s.seen, x.snapshot, x.standby)
 	} else {
-		x.claim, err = within(ctx, x.migrator, "target", func(ctx context.Context) (*claim, error) {
+		x.claim, err = x.within(ctx, "target", func(ctx context.Context) (*claim, error) {
 			switch s.last {
 			case claimToCutOver:
 				return x.target.seize(ctx, migrationv1.Purpose_PURPOSE_CUTOVER, false)

@@ -57,7 +57,7 @@ func (m *migrator) alarm(ctx context.Context, side string, action pb.AlarmReques
 // raise activates the alarm f, which stops writes to a side. It waits for the outcome even if ctx ends,
 // because an abandoned request could be applied after the fence was lifted.
 func (m *migrator) raise(ctx context.Context, side string, f fence) error {
-	_, err := within(context.WithoutCancel(ctx), m, side, func(ctx context.Context) ([]fence, error) {
+	_, err := m.within(context.WithoutCancel(ctx), side, func(ctx context.Context) ([]fence, error) {
 		return m.alarm(ctx, side, pb.AlarmRequest_ACTIVATE, f)
 	})
 	return err
@@ -70,7 +70,7 @@ func (m *migrator) fences(ctx context.Context) ([]fence, error) {
 
 // targetFences returns all CORRUPT alarms of the target.
 func (m *migrator) targetFences(ctx context.Context) ([]fence, error) {
-	return within(ctx, m, "target", func(ctx context.Context) ([]fence, error) {
+	return m.within(ctx, "target", func(ctx context.Context) ([]fence, error) {
 		return m.alarm(ctx, "target", pb.AlarmRequest_GET, 0)
 	})
 }

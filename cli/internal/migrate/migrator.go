@@ -100,11 +100,11 @@ func (m *migrator) conn(side string) grpc.ClientConnInterface {
 var errSilent = errors.New("did not respond")
 
 // within runs a call to one side with the command's timeout, and names the side in its error.
-func within[T any](ctx context.Context, m *migrator, side string, call func(context.Context) (T, error)) (T, error) {
-	return withinLimit(ctx, m, m.timeout, side, call)
+func (m *migrator) within[T any](ctx context.Context, side string, call func(context.Context) (T, error)) (T, error) {
+	return m.withinLimit(ctx, m.timeout, side, call)
 }
 
-func withinLimit[T any](ctx context.Context, m *migrator, timeout time.Duration, side string,
+func (m *migrator) withinLimit[T any](ctx context.Context, timeout time.Duration, side string,
 	call func(context.Context) (T, error),
 ) (T, error) {
 	bounded, cancel := context.WithTimeout(ctx, timeout)
@@ -123,17 +123,17 @@ func withinLimit[T any](ctx context.Context, m *migrator, timeout time.Duration,
 }
 
 // ask is within for one unary call. action describes it in the log of its retries.
-func ask[Request, Response, Option any](ctx context.Context, m *migrator, side, action string,
+func (m *migrator) ask[Request, Response, Option any](ctx context.Context, side, action string,
 	method func(context.Context, Request, ...Option) (Response, error), request Request,
 ) (Response, error) {
-	return within(ctx, m, side, func(ctx context.Context) (Response, error) {
+	return m.within(ctx, side, func(ctx context.Context) (Response, error) {
 		return connect.Call(ctx, m.log, action, method, request)
 	})
 }
 
 // onSource is within for calls to the source that have no result.
 func (m *migrator) onSource(ctx context.Context, call func(context.Context) error) error {
-	_, err := within(ctx, m, "source", func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
+	_, err := m.within(ctx, "source", func(ctx context.Context) (struct{}, error) { return struct{}{}, call(ctx) })
 	return err
 }
 

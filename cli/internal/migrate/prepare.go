@@ -66,15 +66,15 @@ func (m *migrator) checkFlags(ctx context.Context, state *migrationv1.State) err
 
 // checkDirection refuses a source that is the target, or that is a standby itself.
 func (m *migrator) checkDirection(ctx context.Context) error {
-	source, err := within(ctx, m, "source", m.source.Head)
+	source, err := m.within(ctx, "source", m.source.Head)
 	if err != nil {
 		return err
 	}
-	imported, err := within(ctx, m, "source", m.source.ImportStatus)
+	imported, err := m.within(ctx, "source", m.source.ImportStatus)
 	if err != nil {
 		return err
 	}
-	target, err := within(ctx, m, "target", m.target.asSource().Head)
+	target, err := m.within(ctx, "target", m.target.asSource().Head)
 	if err != nil {
 		return err
 	}
@@ -93,11 +93,11 @@ func (m *migrator) checkDirection(ctx context.Context) error {
 // checkDistinct decides whether two sides with one cluster ID are one cluster. Equal peer URLs and tokens give two
 // clusters the same ID, but not the same generation.
 func (m *migrator) checkDistinct(ctx context.Context, sourceIsHoldfast bool) error {
-	source, err := within(ctx, m, "source", m.source.Generation)
+	source, err := m.within(ctx, "source", m.source.Generation)
 	if err != nil {
 		return err
 	}
-	target, err := within(ctx, m, "target", m.target.asSource().Generation)
+	target, err := m.within(ctx, "target", m.target.asSource().Generation)
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (m *migrator) checkDistinct(ctx context.Context, sourceIsHoldfast bool) err
 // checkOldPrimary returns an error unless the source is the cluster that the promoted standby followed, which may have
 // been restored. A site that was emptied to become the next standby can have the same address and cluster ID.
 func (m *migrator) checkOldPrimary(ctx context.Context, state *migrationv1.State) error {
-	source, err := within(ctx, m, "source", m.source.Head)
+	source, err := m.within(ctx, "source", m.source.Head)
 	if err := cmp.Or(err, checkSource(source, state)); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (m *migrator) checkOldPrimary(ctx context.Context, state *migrationv1.State
 	if !errors.Is(err, follow.ErrDiverged) {
 		return err
 	}
-	imported, err := within(ctx, m, "source", m.source.ImportStatus)
+	imported, err := m.within(ctx, "source", m.source.ImportStatus)
 	switch {
 	case importedSince(imported.GetState(), state):
 		return errors.New("--to has been promoted, and --from was emptied and has become a standby or a primary " +
@@ -140,7 +140,7 @@ func importedSince(own, promoted *migrationv1.State) bool {
 
 // checkPrimary refuses to begin a standby that could not replace its primary.
 func (m *migrator) checkPrimary(ctx context.Context) error {
-	fences, err := within(ctx, m, "source", m.fences)
+	fences, err := m.within(ctx, "source", m.fences)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (m *migrator) checkV2(ctx context.Context, cutover bool) error {
 		return nil
 	}
 	source := v2keys.Source{Client: m.source.Client, Log: m.log, Timeout: m.timeout}
-	urls, err := within(ctx, m, "source", func(ctx context.Context) ([]string, error) {
+	urls, err := m.within(ctx, "source", func(ctx context.Context) ([]string, error) {
 		return source.URLs(ctx, m.from.Endpoints)
 	})
 	if err != nil || len(urls) == 0 {
@@ -213,5 +213,5 @@ func (m *migrator) checkRoom(ctx context.Context) error {
 
 func (m *migrator) readQuota(ctx context.Context, side string) (*pb.StatusResponse, error) {
 	read := pb.NewMaintenanceClient(m.conn(side)).Status
-	return ask(ctx, m, side, "read the "+side+"'s quota", read, &pb.StatusRequest{})
+	return m.ask(ctx, side, "read the "+side+"'s quota", read, &pb.StatusRequest{})
 }

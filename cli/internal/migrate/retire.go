@@ -19,7 +19,7 @@ func (m *migrator) returnLeases(ctx context.Context) error {
 	if m.source.RefusesKeepAlives(ctx) {
 		return nil
 	}
-	leases, err := within(ctx, m, "target", m.target.leases)
+	leases, err := m.within(ctx, "target", m.target.leases)
 	if err != nil {
 		return err
 	}
@@ -50,19 +50,19 @@ func (m *migrator) returnLease(ctx context.Context, id int64) error {
 }
 
 func (m *migrator) sourceLease(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	return ask(ctx, m, "source", "look up a lease on the source", pb.NewLeaseClient(m.source.Client).LeaseTimeToLive, r)
+	return m.ask(ctx, "source", "look up a lease on the source", pb.NewLeaseClient(m.source.Client).LeaseTimeToLive, r)
 }
 
 // checkOnlyExpiry returns an error unless the target has what the source has, less some leases and
 // their keys. Leases that expire during the check do not make it fail.
 func (m *migrator) checkOnlyExpiry(ctx context.Context) error {
-	target, err := within(ctx, m, "target", m.target.status)
+	target, err := m.within(ctx, "target", m.target.status)
 	if err != nil {
 		return err
 	}
 	finished := target.GetState().GetFinished()
 	changed := fmt.Errorf("keys, leases or users have changed since the cutover at revision %d", finished.GetRevision())
-	written, err := within(ctx, m, "target", func(ctx context.Context) (bool, error) {
+	written, err := m.within(ctx, "target", func(ctx context.Context) (bool, error) {
 		return m.writtenSince(ctx, finished)
 	})
 	if err != nil {
@@ -76,7 +76,7 @@ func (m *migrator) checkOnlyExpiry(ctx context.Context) error {
 		return err
 	}
 	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Revision: finished.GetRevision()}
-	source, err := ask(ctx, m, "source", "count the source's keys", pb.NewKVClient(m.source.Client).Range, all)
+	source, err := m.ask(ctx, "source", "count the source's keys", pb.NewKVClient(m.source.Client).Range, all)
 	if err != nil {
 		return err
 	}
@@ -114,12 +114,12 @@ type endedCounts struct{ withKeys, keys atomic.Int64 }
 // endedLeases counts the leases that only the source has, and reports whether the target has one that
 // the source lacks.
 func (m *migrator) endedLeases(ctx context.Context) (ended *endedCounts, granted bool, _ error) {
-	unmatched, err := within(ctx, m, "target", m.target.leases)
+	unmatched, err := m.within(ctx, "target", m.target.leases)
 	if err != nil {
 		return nil, false, err
 	}
 	list := pb.NewLeaseClient(m.source.Client).LeaseLeases
-	source, err := ask(ctx, m, "source", "list the source's leases", list, &pb.LeaseLeasesRequest{})
+	source, err := m.ask(ctx, "source", "list the source's leases", list, &pb.LeaseLeasesRequest{})
 	if err != nil {
 		return nil, false, err
 	}

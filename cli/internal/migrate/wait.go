@@ -29,7 +29,7 @@ func (m *migrator) probe(ctx context.Context) (*pb.ResponseHeader, error) {
 	if m.source == nil {
 		return nil, fmt.Errorf("the primary %w, because --from is empty", errSilent)
 	}
-	return withinLimit(ctx, m, min(m.timeout, m.source.Client.Wait(probeTimeout)), "source", m.source.Head)
+	return m.withinLimit(ctx, min(m.timeout, m.source.Client.Wait(probeTimeout)), "source", m.source.Head)
 }
 
 // awaitLogin gives "standby run" a few seconds to copy a new password. The caller's next call reports any error.

@@ -80,22 +80,22 @@ func doubling(from float64, count int) []float64 {
 }
 
 func (m *Metrics) histogram(name, help string, buckets []float64) prometheus.Histogram {
-	return keep(m, prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}))
+	return m.keep(prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}))
 }
 
 func (m *Metrics) histograms(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
-	return keep(m, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
+	return m.keep(prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
 }
 
 func (m *Metrics) counter(name, help string) prometheus.Counter {
-	return keep(m, prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help}))
+	return m.keep(prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help}))
 }
 
 func (m *Metrics) gauge(name, help string) prometheus.Gauge {
-	return keep(m, prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
+	return m.keep(prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help}))
 }
 
-func keep[C prometheus.Collector](m *Metrics, c C) C {
+func (m *Metrics) keep[C prometheus.Collector](c C) C {
 	m.collectors = append(m.collectors, c)
 	return c
 }
@@ -159,7 +159,7 @@ func (m *Metrics) newRequestMetrics() {
 		m.requests[kind].vec, m.requests[kind].labels = requests, []string{backend.RequestKind(kind).String()}
 	}
 	m.promoted = m.counter("etcd_server_learner_promote_successes", "Learners promoted while this member was the leader.")
-	m.notPromoted = keep(m, prometheus.NewCounterVec(prometheus.CounterOpts{
+	m.notPromoted = m.keep(prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "etcd_server_learner_promote_failures", Help: "Promotions refused while this member was the leader.",
 	}, []string{"Reason"}))
 }

@@ -50,7 +50,7 @@ func (p *Prober) settleClaim(ctx context.Context, url string, own, theirs side) 
 func (c Client) claim(ctx context.Context, url string, claim *peerv1.Claim) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	_, _ = dial(c, []string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
+	_, _ = c.dial([]string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
 		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{Claim: claim})
 	})
 }

@@ -83,12 +83,14 @@ func (c Client) Within(ctx context.Context, wait timing.Wait) (context.Context, 
 }
 
 // invoke runs call with a Consensus client on a new connection.
-func invoke[T any](c Client, peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (T, error) {
-	return dial(c, peerURLs, func(conn grpc.ClientConnInterface) (T, error) { return call(consensusv1.NewConsensusClient(conn)) })
+func (c Client) invoke[T any](peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (T, error) {
+	return c.dial(peerURLs, func(conn grpc.ClientConnInterface) (T, error) {
+		return call(consensusv1.NewConsensusClient(conn))
+	})
 }
 
 // dial runs call on a new connection. Closing the connection ends any stream that call opened.
-func dial[T any](c Client, peerURLs []string, call func(grpc.ClientConnInterface) (T, error)) (none T, _ error) {
+func (c Client) dial[T any](peerURLs []string, call func(grpc.ClientConnInterface) (T, error)) (none T, _ error) {
 	if len(peerURLs) == 0 {
 		return none, errors.New("no peer URL is known for the member to call")
 	}
@@ -115,7 +117,7 @@ func AskAll[Target, Result any](targets []Target, ask func(Target) Result) []Res
 func (c Client) Ping(ctx context.Context, to member.Member) error {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	_, err := dial(c, c.URLsOf(to), func(conn grpc.ClientConnInterface) (*peerv1.IdentifyResponse, error) {
+	_, err := c.dial(c.URLsOf(to), func(conn grpc.ClientConnInterface) (*peerv1.IdentifyResponse, error) {
 		return peerv1.NewPeerClient(conn).Identify(ctx, &peerv1.IdentifyRequest{})
 	})
 	return err
@@ -125,14 +127,14 @@ func (c Client) Ping(ctx context.Context, to member.Member) error {
 func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.StorageState, error) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	return dial(c, c.URLsOf(of), func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
+	return c.dial(c.URLsOf(of), func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
 		return peerv1.NewStorageClient(conn).State(ctx, &peerv1.StorageStateRequest{})
 	})
 }
 
 // TableSums returns a member's checksums of its users, roles and leases, or nil for an earlier release.
 func (c Client) TableSums(ctx context.Context, of member.Member) (*statusv1.TableSums, error) {
-	description, err := dial(c, c.URLsOf(of), func(conn grpc.ClientConnInterface) (*statusv1.DescribeResponse, error) {
+	description, err := c.dial(c.URLsOf(of), func(conn grpc.ClientConnInterface) (*statusv1.DescribeResponse, error) {
 		return statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{TableSums: true})
 	})
 	if status.Code(err) == codes.Unimplemented {
@@ -145,7 +147,7 @@ func (c Client) TableSums(ctx context.Context, of member.Member) (*statusv1.Tabl
 func (c Client) Topology(ctx context.Context, peerURL string) (*consensusv1.Topology, error) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	return invoke(c, []string{peerURL}, func(client consensusv1.ConsensusClient) (*consensusv1.Topology, error) {
+	return c.invoke([]string{peerURL}, func(client consensusv1.ConsensusClient) (*consensusv1.Topology, error) {
 		stream, err := client.Join(ctx)
 		if err != nil {
 			return nil, err
@@ -174,13 +176,17 @@ func (c Client) Topologies(ctx context.Context, peerURLs []string) map[string]*c
 
 // SetMember asks the leader to record a member's name and client URLs.
 func (c Client) SetMember(ctx context.Context, leader member.Member, m *consensusv1.Member) error {
-	_, err := invoke(c, c.URLsOf(leader), func(client consensusv1.ConsensusClient) (any, error) { return client.SetMember(ctx, m) })
+	_, err := c.invoke(c.URLsOf(leader), func(client consensusv1.ConsensusClient) (any, error) {
+		return client.SetMember(ctx, m)
+	})
 	return err
 }
 
 // Forward passes a client's call to the leader and returns the answer unchanged.
 func (c Client) Forward(ctx context.Context, leader member.Member, call *consensusv1.Call) (*consensusv1.Answer, error) {
-	return invoke(c, c.URLsOf(leader), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) { return client.Single(ctx, call) })
+	return c.invoke(c.URLsOf(leader), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+		return client.Single(ctx, call)
+	})
 }
 
 // Call makes an etcd request to a member as a proxy does, and decodes the reply into response. The
@@ -191,7 +197,7 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 		return fmt.Errorf("encoding a call: %w", err)
 	}
 	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: access.Internal()}
-	answer, err := invoke(c, c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+	answer, err := c.invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {
 			return nil, err
@@ -208,7 +214,7 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 				return nil, status.Errorf(codes.FailedPrecondition, "its address is that of member %x", hello.GetMemberId())
 			}
 			if answers := batch.GetAnswers(); len(answers) > 0 {
-				return answers[0], status.Error(codes.Code(answers[0].GetCode()), answers[0].GetMessage()) // nil for OK
+				return answers[0], status.Error(codes.Code(answers[0].GetCode()), answers[0].GetMessage())
 			}
 		}
 	})

@@ -59,7 +59,7 @@ func (c Client) Inspect(ctx context.Context, peerURLs []string) automember.Repor
 }
 
 func (c Client) inspect(ctx context.Context, url string) automember.Report {
-	response, err := dial(c, []string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
+	response, err := c.dial([]string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
 		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{PeerUrls: c.PeerURLs})
 	})
 	if status.Code(err) == codes.Unimplemented {
@@ -79,7 +79,7 @@ func (c Client) inspect(ctx context.Context, url string) automember.Report {
 func (c Client) RoleOf(ctx context.Context, peerURLs []string, name string) (operatorsLearner *bool, _ error) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	response, err := dial(c, peerURLs, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
+	response, err := c.dial(peerURLs, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
 		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{PeerUrls: c.PeerURLs, Name: name})
 	})
 	switch {
@@ -123,7 +123,7 @@ func (c Client) refuses(ctx context.Context, url string) bool {
 func (c Client) Reconcile(ctx context.Context, leaderURLs []string, request *peerv1.ReconcileRequest) *peerv1.ReconcileResponse {
 	ctx, cancel := c.Within(ctx, reconcileTimeout)
 	defer cancel()
-	response, err := dial(c, leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
+	response, err := c.dial(leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
 		return peerv1.NewMembershipClient(conn).Reconcile(ctx, request)
 	})
 	switch {

@@ -45,7 +45,7 @@ func (c Client) Locate(ctx context.Context, self Identity) Sighting {
 	var queries sync.WaitGroup
 	for i, url := range self.Others {
 		queries.Go(func() {
-			replies[i], _ = dial(c, []string{url}, func(conn grpc.ClientConnInterface) (*peerv1.LocateResponse, error) { // nil on failure
+			replies[i], _ = c.dial([]string{url}, func(conn grpc.ClientConnInterface) (*peerv1.LocateResponse, error) {
 				return peerv1.NewLocatorClient(conn).Locate(ctx, &peerv1.LocateRequest{MemberId: self.MemberID})
 			})
 		})

@@ -210,7 +210,7 @@ func (e *Engine) post(ctx context.Context, call func()) bool {
 
 // query runs f on the engine goroutine and returns its result. ok is false if ctx is done or the
 // engine stops first.
-func query[T any](ctx context.Context, e *Engine, f func() T) (result T, ok bool) {
+func (e *Engine) query[T any](ctx context.Context, f func() T) (result T, ok bool) {
 	results := make(chan T, 1)
 	e.post(ctx, func() { results <- f() })
 	select {

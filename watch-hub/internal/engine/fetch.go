@@ -100,7 +100,7 @@ func (e *Engine) lookUp(ctx context.Context, lookup hub.LookUp) {
 // answer passes kvs, the values of a prefix of keys, to the core and waits for it to process them.
 // It returns the remaining keys that are still needed, or nil if ctx is done.
 func (e *Engine) answer(ctx context.Context, keys []*consensusv1.KeyAt, kvs [][]byte) []*consensusv1.KeyAt {
-	wanted, _ := query(ctx, e, func() []*consensusv1.KeyAt {
+	wanted, _ := e.query(ctx, func() []*consensusv1.KeyAt {
 		if len(kvs) > 0 {
 			e.core.Values(keys[:len(kvs)], kvs)
 		}
@@ -174,7 +174,7 @@ func (e *Engine) fill(ctx context.Context) {
 	backfill := &hub.Backfill{UpTo: need.UpTo}
 	e.tasks.Go(func() {
 		err := e.config.Nodes.History(ctx, need.After, need.UpTo, nil, func(m *feedv1.Message) error {
-			closed, ok := query(ctx, e, func() bool {
+			closed, ok := e.query(ctx, func() bool {
 				e.times.fetched(m)
 				e.core.Backfill(backfill, e.sawAuth(m))
 				e.trace(ctx, time.Now(), nil)

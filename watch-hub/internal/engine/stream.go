@@ -218,7 +218,7 @@ func (e *Engine) Drain(ctx context.Context) {
 	})
 	// Streams are closed through the same call queue, so poll by posting to it again.
 	for ctx.Err() == nil {
-		if open, ok := query(ctx, e, func() int { return len(e.streams) }); !ok || open == 0 {
+		if open, ok := e.query(ctx, func() int { return len(e.streams) }); !ok || open == 0 {
 			return
 		}
 		wait(ctx, tickEvery/10, e.stopped)

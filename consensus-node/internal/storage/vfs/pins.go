@@ -125,8 +125,8 @@ func (g pinnedFS) do(change func(string) error, name string) error {
 	return change(name)
 }
 
-func openPinned[T any](pins *Pins, open func(string) (T, error), name string) (none T, _ error) {
-	if err := pins.Check(); err != nil {
+func (g pinnedFS) open[T any](open func(string) (T, error), name string) (none T, _ error) {
+	if err := g.pins.Check(); err != nil {
 		return none, err
 	}
 	return open(name)
@@ -135,11 +135,11 @@ func openPinned[T any](pins *Pins, open func(string) (T, error), name string) (n
 func (g pinnedFS) MkdirAll(dir string) error        { return g.do(g.FS.MkdirAll, dir) }
 func (g pinnedFS) Remove(name string) error         { return g.do(g.FS.Remove, name) }
 func (g pinnedFS) SyncDir(dir string) error         { return g.do(g.FS.SyncDir, dir) }
-func (g pinnedFS) Create(name string) (File, error) { return openPinned(g.pins, g.FS.Create, name) }
+func (g pinnedFS) Create(name string) (File, error) { return g.open(g.FS.Create, name) }
 
-func (g pinnedFS) Open(name string) (File, error) { return openPinned(g.pins, g.FS.Open, name) }
+func (g pinnedFS) Open(name string) (File, error) { return g.open(g.FS.Open, name) }
 
-func (g pinnedFS) Lock(name string) (io.Closer, error) { return openPinned(g.pins, g.FS.Lock, name) }
+func (g pinnedFS) Lock(name string) (io.Closer, error) { return g.open(g.FS.Lock, name) }
 
 func (g pinnedFS) Rename(oldname, newname string) error {
 	return g.do(func(name string) error { return g.FS.Rename(name, newname) }, oldname)
