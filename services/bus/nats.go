@@ -136,7 +136,7 @@ func misreadCredentials(urls string) bool {
 		if _, after, ok := strings.Cut(one, "://"); ok {
 			one = after
 		}
-		if at := strings.LastIndexByte(one, '@'); at >= 0 && strings.ContainsAny(one[:at], "/?#") {
+		if credentials, _, ok := strings.CutLast(one, "@"); ok && strings.ContainsAny(credentials, "/?#") {
 			return true
 		}
 	}

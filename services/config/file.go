@@ -134,8 +134,8 @@ func emptyMeansUnset(flag *pflag.Flag) bool {
 
 func (r *fileReader) unknown(path string) {
 	hint := "keys are flag names; see --help"
-	if dot := strings.LastIndexByte(path, '.'); dot > 0 && len(r.keysOf(path[:dot])) > 0 {
-		hint = "the keys are " + strings.Join(r.keysOf(path[:dot]), ", ")
+	if parent, _, nested := strings.CutLast(path, "."); nested && parent != "" && len(r.keysOf(parent)) > 0 {
+		hint = "the keys are " + strings.Join(r.keysOf(parent), ", ")
 	}
 	r.problem("unknown key %s in the configuration file %s (%s)", path, r.name, hint)
 }

@@ -154,14 +154,11 @@ func parseURL(text string) (url.URL, error) {
 // expanding http://$(POD_IP):2380.
 func bracketed(text string) string {
 	scheme, rest, _ := strings.Cut(text, "://")
-	colon := strings.LastIndexByte(rest, ':')
-	if colon < 0 {
+	host, port, hasPort := strings.CutLast(rest, ":")
+	if ip, err := netip.ParseAddr(host); !hasPort || err != nil || ip.Is4() {
 		return text
 	}
-	if ip, err := netip.ParseAddr(rest[:colon]); err != nil || ip.Is4() {
-		return text
-	}
-	return scheme + "://[" + rest[:colon] + "]" + rest[colon:]
+	return scheme + "://[" + host + "]:" + port
 }
 
 // check applies the role's rules to a URL returned by parseURL.
