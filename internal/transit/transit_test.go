@@ -45,8 +45,7 @@ func (c *client) untilEvicted(each func()) time.Duration {
 	began := time.Now()
 	for !c.evicted.Load() && time.Since(began) < time.Minute {
 		each()
-		time.Sleep(CheckInterval)
-		synctest.Wait()
+		synctest.Sleep(CheckInterval)
 	}
 	return time.Since(began)
 }

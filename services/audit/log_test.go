@@ -91,8 +91,7 @@ func TestBlockedOutputBlocksNoCaller(t *testing.T) {
 		require.Contains(t, errors.String(), "blocked")
 
 		close(d.stuck)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.Equal(t, 1+lines-dropped, strings.Count(d.data.String(), "LeaseExpire"))
 	})
 }

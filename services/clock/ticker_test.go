@@ -52,8 +52,7 @@ func ticksTogether(t *testing.T, short, long time.Duration) {
 
 	first.Stop()
 	second.Stop()
-	time.Sleep(time.Second)
-	synctest.Wait()
+	synctest.Sleep(time.Second)
 	require.False(t, fired(first.C()))
 	require.False(t, fired(second.C()))
 }

@@ -175,8 +175,7 @@ func TestAnUnchangedTopologyKeepsTheNodeReachable(t *testing.T) {
 		nodes := &fakeNodes{}
 		nodes.add("a:1", report(1, 1, 1, 1, "a"))
 		c, _, _ := start(t, Config{Endpoints: []string{"http://a:1"}, Dial: nodes.dial})
-		time.Sleep(2 * announceEvery)
-		synctest.Wait()
+		synctest.Sleep(2 * announceEvery)
 		before, _ := c.State()
 		time.Sleep(time.Minute)
 		after, _ := c.State()

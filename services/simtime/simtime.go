@@ -15,9 +15,8 @@ import (
 
 // Test is synctest.Test with GOMAXPROCS set to 1 while it runs. Use it instead of synctest.Test.
 //
-// In Go 1.26 all timers of a bubble share one context of the race detector. If two threads fire timers
-// at once, they corrupt it and the test binary crashes (https://go.dev/issue/78156). The detector still finds
-// races on one thread, because it checks synchronization and not timing.
+// On one thread, the order of goroutines varies less, so a seed is more likely to repeat a failure. The race
+// detector still finds races, because it checks synchronization and not timing.
 //
 // The instants at which the tickers of services/clock fire come from the test's seed, not from when the process started.
 func Test(t *testing.T, f func(*testing.T)) {

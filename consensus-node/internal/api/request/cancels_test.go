@@ -235,8 +235,7 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 			d.submit(a.of(nil), call, &work{write: &journalv1.Command{Command: &journalv1.Command_Put{Put: call.GetRequest()}}})
 		}
 		long.Cancel(0)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		d.backend.Packer.Step(t.Context())
 		require.Equal(t, map[uint64]codes.Code{0: codes.ResourceExhausted, 1: codes.ResourceExhausted}, refused)
 		require.Equal(t, 1, log.entries, "the others")

@@ -26,8 +26,7 @@ func TestMeter(t *testing.T) {
 			synctest.Wait()
 			m.Saturated()
 			times.Store(&Times{times.Load().BusyS + busyS, times.Load().IdleS + idleS})
-			time.Sleep(checkInterval)
-			synctest.Wait()
+			synctest.Sleep(checkInterval)
 			return m.Saturated()
 		}
 		time.Sleep(time.Hour)

@@ -64,8 +64,7 @@ func TestLogIsConfirmedAfterAQuietStart(t *testing.T) {
 		require.NoError(t, m.crash())
 		_, before, _ := m.log.counts()
 		m.start(nil) // it hears heartbeats alone
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		_, confirms, _ := m.log.counts()
 		require.Equal(t, before+1, confirms)
 	})

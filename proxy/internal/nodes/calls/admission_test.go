@@ -49,8 +49,7 @@ func (c *crowded) free(capacity int) {
 	c.mu.Lock()
 	c.capacity += capacity
 	c.mu.Unlock()
-	time.Sleep(capacityPoll)
-	synctest.Wait()
+	synctest.Sleep(capacityPoll)
 }
 
 // write begins a write of a mebibyte that the node knows by its name.
@@ -159,8 +158,7 @@ func TestOneWriteAtATimeAsksAFullLeader(t *testing.T) {
 		for range writers {
 			ended = append(ended, write(t.Context(), c, "a"))
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		require.LessOrEqual(t, refuses-node.refuses.Swap(0), int64(writers+11))
 		began := time.Now()
 		for _, e := range ended {

@@ -47,8 +47,7 @@ func TestCallsAreCheckedWithoutALeader(t *testing.T) {
 
 		put, ended := &Call{Method: consensusv1.Method_METHOD_PUT, Class: routing.Write, Request: []byte("a")}, make(chan error, 1)
 		go func() { _, err := c.Do(t.Context(), put); ended <- err }()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		check := consensusv1.Method_METHOD_CHECK
 		require.Equal(t, []consensusv1.Method{check, check}, follower.got)
 		require.Empty(t, ended)

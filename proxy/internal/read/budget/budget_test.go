@@ -51,8 +51,7 @@ func (c *connection) claim(mibs int) fair.Claim {
 // pass sleeps for d, and then waits for the checks that are due at the same instant. They could otherwise run in
 // the middle of the test's next step.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 var onePart = make([]byte, mib)

@@ -54,8 +54,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 					if tc.reads {
 						sending.conn.Progress()
 					}
-					time.Sleep(transit.CheckInterval)
-					synctest.Wait()
+					synctest.Sleep(transit.CheckInterval)
 				}
 				require.Equal(t, tc.waited, time.Since(began))
 				require.Equal(t, tc.evicted, evicted.Load())

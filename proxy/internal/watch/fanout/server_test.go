@@ -118,11 +118,9 @@ func endsWithout(t *testing.T, watches int) {
 		for range watches {
 			c.requests <- createRequest(t, "b")
 		}
-		time.Sleep(requestTimeout - 1)
-		synctest.Wait()
+		synctest.Sleep(requestTimeout - 1)
 		require.Empty(t, ended, "a leader may still come")
-		time.Sleep(time.Nanosecond)
-		synctest.Wait()
+		synctest.Sleep(time.Nanosecond)
 		require.Len(t, ended, 1)
 		require.Equal(t, rpctypes.ErrGRPCTimeout, <-ended)
 		require.Len(t, c.sent, 1)
@@ -246,8 +244,7 @@ func TestProgressWithoutABarrier(t *testing.T) {
 		c.requests <- ask
 		require.EqualValues(t, 12, raiseRevision())
 		require.Equal(t, time.Duration(progressTimeout), time.Since(began))
-		time.Sleep(requestTimeout)
-		synctest.Wait()
+		synctest.Sleep(requestTimeout)
 		require.Empty(t, ended)
 
 		server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {

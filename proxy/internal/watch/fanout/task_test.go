@@ -109,8 +109,7 @@ func TestStuckWorkersAreLeft(t *testing.T) {
 		var runs atomic.Int64
 		quick.init(c, func() (more, ok bool) { runs.Add(1); return false, true })
 		quick.wake()
-		time.Sleep(2 * stuckAfter)
-		synctest.Wait()
+		synctest.Sleep(2 * stuckAfter)
 		require.EqualValues(t, 1, runs.Load(), "the others hold it up")
 		for n := range 10 {
 			quick.wake()
@@ -133,8 +132,7 @@ func TestStuckWorkersAreLeft(t *testing.T) {
 		for i := range stuck {
 			stuck[i].stop()
 		}
-		time.Sleep(2 * stuckAfter)
-		synctest.Wait()
+		synctest.Sleep(2 * stuckAfter)
 		require.Empty(t, c.workers)
 		require.False(t, c.checking, "no check is scheduled while the workers are idle")
 	})
