@@ -258,6 +258,9 @@ linters:
       # Tests of a core may measure their own duration.
       - linters: [forbidigo]
         path: _test\.go$
+      # S2 is part of the stored data and of the messages between members, so its successor cannot replace it.
+      - linters: [staticcheck]
+        text: "SA1019: .*S2 is superseded"
       # Tests may run programs, write world-readable files and ignore cleanup errors.
       - linters: [gosec, errcheck, noctx, unparam, spancheck]
         path: (_test\.go$|^tests/)

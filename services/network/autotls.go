@@ -51,7 +51,7 @@ func makePrivate(dir string) error {
 	if err != nil || info.Mode().Perm()&^private == 0 {
 		return err
 	}
-	return os.Chmod(dir, private)
+	return os.Chmod(dir, private) //nolint:gosec // a directory needs the execute bit
 }
 
 func serverNames(urls *config.URLs) []string {

@@ -323,11 +323,13 @@ func TestUnknownIsAFailure(t *testing.T) {
 	for i := range 60 {
 		ops = append(ops, Resolution{
 			Client: fmt.Sprint(i), Call: 0, Return: time.Second, Request: Request{Then: []Action{{Kind: Range, Key: "a"}}},
-			Response: Response{Revision: 1, Succeeded: true, Results: []Result{{}}}})
+			Response: Response{Revision: 1, Succeeded: true, Results: []Result{{}}},
+		})
 	}
 	ops = append(ops, Resolution{
 		Client: "wrong", Call: 0, Return: time.Second, Request: Request{Then: []Action{{Kind: Range, Key: "a"}}},
-		Response: Response{Revision: 1, Succeeded: true, Results: []Result{{Count: 1}}}})
+		Response: Response{Revision: 1, Succeeded: true, Results: []Result{{Count: 1}}},
+	})
 	violations := CheckLinearizable(&Resolved{Ops: ops}, 50*ms)
 	require.Len(t, violations, 1)
 	require.Contains(t, violations[0].Text, "UNKNOWN")

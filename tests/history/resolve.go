@@ -188,8 +188,10 @@ func (r *resolver) unowned() {
 			if l := r.leases[id]; l != nil {
 				by = l.endsBy()
 			}
-			r.own(c.Revision, Resolution{Guessed: true,
-				Client: fmt.Sprintf("lease %x", id), Request: request, Call: r.putAt(r.j.states[i], c), Response: Response{Revision: c.Revision}}, by)
+			r.own(c.Revision, Resolution{
+				Client: fmt.Sprintf("lease %x", id), Request: request, Call: r.putAt(r.j.states[i], c),
+				Response: Response{Revision: c.Revision}, Guessed: true,
+			}, by)
 			continue
 		}
 		r.f.add("nobody asked for what happened at %d: %v", c.Revision, c.Events)

@@ -23,7 +23,7 @@ type Keys struct {
 
 // NewKey returns the contents of a new key file.
 func NewKey() (string, error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // a hybrid key adds 1.5 KB to each segment
 	if err != nil {
 		return "", err
 	}

@@ -105,9 +105,9 @@ func (l *Log) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync bool) e
 	for _, e := range entries {
 		l.entry(e.GetIndex(), e.GetTerm())
 	}
-	if n := len(entries); n > 0 {
+	if len(entries) > 0 {
 		cur := &l.segments[len(l.segments)-1]
-		cur.lastIndex = max(cur.lastIndex, entries[n-1].GetIndex())
+		cur.lastIndex = max(cur.lastIndex, entries[len(entries)-1].GetIndex())
 	}
 	if hard != (hardState{}) {
 		l.hard = hard
