@@ -122,12 +122,13 @@ func New(config Config, listeners ...net.Listener) *Server {
 // newHTTPServer returns a server for config.HTTP on which no protocol is enabled.
 func newHTTPServer(config Config) *http.Server {
 	server := &http.Server{
-		Handler:           withTLSState(config.HTTP),
-		ConnContext:       rememberTLS,
-		Protocols:         new(http.Protocols),
-		ReadHeaderTimeout: httpHeaderWithin,
-		MaxHeaderBytes:    h2split.HeaderBytesMax,
-		ErrorLog:          slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
+		Handler:             withTLSState(config.HTTP),
+		ConnContext:         rememberTLS,
+		Protocols:           new(http.Protocols),
+		ReadHeaderTimeout:   httpHeaderWithin,
+		MaxHeaderBytes:      h2split.HeaderBytesMax,
+		MaxHeaderValueCount: h2split.HeaderFieldsMax,
+		ErrorLog:            slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
 	}
 	if also := config.HTTPConnContext; also != nil {
 		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return also(rememberTLS(ctx, c), c) }

@@ -22,7 +22,7 @@ const HTTPWindow = 1 << 30
 type Config struct {
 	// ServeHTTP is called at most once, from Read. It starts an HTTP/2 server on
 	// the connection. That server needs gRPC's stream window, a connection window of HTTPWindow, frames of
-	// FrameBytesMax, headers of HeaderBytesMax, and a handler that Handler has wrapped.
+	// FrameBytesMax, headers of HeaderBytesMax and HeaderFieldsMax, and a handler that Handler has wrapped.
 	ServeHTTP func(net.Conn)
 	// Idle reports each change of whether the connection has only carried HTTP requests, all of
 	// which have ended. It must not use the connection.

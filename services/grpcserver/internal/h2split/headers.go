@@ -12,6 +12,11 @@ import (
 const (
 	// HeaderBytesMax limits a request's decoded header, as in etcd. A larger one gets status 431.
 	HeaderBytesMax = 1 << 20
+	// HeaderFieldsMax is the number of fields that fit into HeaderBytesMax. With a lower limit, net/http would close
+	// the connection for a header that this package accepts.
+	HeaderFieldsMax = HeaderBytesMax / fieldOverheadBytes
+	// fieldOverheadBytes is what HTTP/2 adds to the size of each field (RFC 7541, section 4.1).
+	fieldOverheadBytes = 32
 	// blockBytesMax limits an encoded header block. A larger one closes the connection, because even a block that is
 	// refused must be decoded to keep the header table in step.
 	blockBytesMax = 4 * HeaderBytesMax
@@ -34,7 +39,11 @@ type headerDecoder struct {
 func newHeaderDecoder() *headerDecoder {
 	d := &headerDecoder{}
 	d.hpack = hpack.NewDecoder(headerTableBytes, func(field hpack.HeaderField) {
-		if d.bytes += field.Size(); d.bytes > HeaderBytesMax {
+		d.bytes += field.Size()
+		if field.Name == "trailer" { // net/http counts each name in this list as a field
+			d.bytes += fieldOverheadBytes * uint32(strings.Count(field.Value, ","))
+		}
+		if d.bytes > HeaderBytesMax {
 			d.hpack.SetEmitEnabled(false)
 			return
 		}
