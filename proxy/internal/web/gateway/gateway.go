@@ -85,7 +85,8 @@ func matchHeader(name string) (string, bool) {
 	if name == "Traceparent" || name == "Tracestate" {
 		return name, true
 	}
-	return runtime.DefaultHeaderMatcher(name)
+	// As in etcd, Grpc-Metadata-NAME sets NAME, such as the token. A gRPC client can set any metadata too.
+	return runtime.LegacyHeaderMatcher(name)
 }
 
 // errCommonName is etcd's text, which APISIX looks for.
