@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"sync"
 )
 
 // API is the etcd API version that Holdfast implements, as reported by Status and /version.
@@ -31,6 +32,11 @@ func Commit() string {
 	if GitSHA != "" {
 		return GitSHA
 	}
+	return recordedCommit()
+}
+
+// recordedCommit parses the build information only once, because each health check reports the commit.
+var recordedCommit = sync.OnceValue(func() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
 			if s.Key == "vcs.revision" {
@@ -39,7 +45,7 @@ func Commit() string {
 		}
 	}
 	return "unknown"
-}
+})
 
 // Text returns the output of --version: the Holdfast version followed by lines like etcd's. Installers
 // parse the line "etcd Version".
