@@ -37,7 +37,7 @@ var allocationBounds = []struct {
 	standalone, split allocations
 }{
 	{"put", putCaller, allocations{223, 22_100}, allocations{235, 25_900}},
-	{"get", getCaller, allocations{186, 14_300}, allocations{193, 15_800}},
+	{"get", getCaller, allocations{183, 14_700}, allocations{190, 16_200}},
 	{"transaction", updateCaller, allocations{248, 24_700}, allocations{260, 28_900}},
 	{"put with 10 events", watchedPutCaller, allocations{447, 48_600}, allocations{466, 53_300}},
 	{"keepalive", keepAliveCaller, allocations{66, 4000}, allocations{66, 4100}},
