@@ -87,6 +87,7 @@ func TestBadSettings(t *testing.T) {
 	empty := write(t, nil)
 	for text, want := range map[string][]string{
 		"":                                      {"sign-method is missing"},
+		"sign-method=ML-DSA-44":                 {"not supported"},
 		"sign-method=none":                      {"not supported"},
 		"sign-method=RS256":                     {"priv-key or pub-key"},
 		"sign-method=HS256,pub-key=" + other:    {"needs priv-key"},

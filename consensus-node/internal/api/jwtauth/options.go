@@ -3,6 +3,7 @@ package jwtauth
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 
 // ttlDefault is etcd's lifetime of a JWT.
 const ttlDefault = 5 * time.Minute
+
+// supportedMethod matches the methods whose keys this package can read. Package jwt knows more.
+var supportedMethod = regexp.MustCompile(`^(EdDSA|(RS|PS|ES|HS)(256|384|512))$`)
 
 // Options are the settings that follow "jwt" in --auth-token.
 type Options struct {
@@ -51,7 +55,7 @@ func ParseOptions(text string) (Options, error) {
 func (o *Options) set(name, value string) (err error) {
 	switch name {
 	case "sign-method":
-		if o.method = jwt.GetSigningMethod(value); o.method == nil || o.method == jwt.SigningMethodNone {
+		if o.method = jwt.GetSigningMethod(value); !supportedMethod.MatchString(value) {
 			return fmt.Errorf("sign-method %q is not supported; use EdDSA, or RS, PS, ES or HS followed by 256, 384 or 512", value)
 		}
 	case "priv-key":
