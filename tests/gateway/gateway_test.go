@@ -122,6 +122,7 @@ func TestRoutes(t *testing.T) {
 		streams(c)
 		locks(c)
 		badRequests(c)
+		unusualHeaders(c)
 		maintenance(c)
 		users(c)
 	}, framework.Standalone, framework.Split)
@@ -143,6 +144,22 @@ func keysAndLeases(c *client) {
 		c.post(prefix+"revoke", `{"ID":7}`)
 		c.post(prefix+"revoke", `{"ID":7}`)
 	}
+}
+
+// unusualHeaders sends headers that later versions of grpc-gateway treat differently from the one in etcd.
+func unusualHeaders(c *client) {
+	for _, header := range []http.Header{
+		{"Grpc-Timeout": {"0S"}},
+		{"Grpc-Timeout": {"00n"}},
+		{"Grpc-Timeout": {"10S"}},
+		{"Grpc-Timeout": {"0"}},
+		{"Grpc-Timeout": {"0x"}},
+		{"X-Http-Method-Override": {"POST"}, "Content-Type": {"application/x-www-form-urlencoded; charset=UTF-8"}},
+	} {
+		c.header = header
+		c.post("/v3/kv/range", `{"key":"aA=="}`)
+	}
+	c.header = http.Header{}
 }
 
 func streams(c *client) {

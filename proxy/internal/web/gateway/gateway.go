@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -55,7 +56,10 @@ type gateway struct {
 func New(ctx context.Context, config Config, next http.Handler) (http.Handler, error) {
 	g := &gateway{config: config, codec: newCodec(config.RequestBytesMax)}
 	g.routes = runtime.NewServeMux(
-		runtime.WithMarshalerOption(runtime.MIMEWildcard, g.codec), runtime.WithErrorHandler(writeError), runtime.WithIncomingHeaderMatcher(matchHeader))
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, g.codec), runtime.WithErrorHandler(writeError),
+		runtime.WithIncomingHeaderMatcher(matchHeader),
+		runtime.WithDisableHTTPMethodOverride(), // it would consume the JSON as a form, and make an empty request
+	)
 	conn := exchangeConn{config.Conn}
 	err := errors.Join(
 		gw.RegisterKVHandlerClient(ctx, g.routes, pb.NewKVClient(conn)),
@@ -80,6 +84,9 @@ func New(ctx context.Context, config Config, next http.Handler) (http.Handler, e
 	}), err
 }
 
+// zeroTimeout matches the values of Grpc-Timeout that mean no timeout in etcd, but have expired for grpc-gateway.
+var zeroTimeout = regexp.MustCompile(`^0+[HMSmun]$`)
+
 // matchHeader passes the trace context on, beside grpc-gateway's usual headers.
 func matchHeader(name string) (string, bool) {
 	if name == "Traceparent" || name == "Tracestate" {
@@ -93,6 +100,9 @@ func matchHeader(name string) (string, bool) {
 const errCommonName = "CommonName of client sending a request against gateway will be ignored and not used as expected"
 
 func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
+	if zeroTimeout.MatchString(r.Header.Get("Grpc-Timeout")) {
+		r.Header.Del("Grpc-Timeout")
+	}
 	client := &peer.Peer{Addr: remoteAddr(r.RemoteAddr), LocalAddr: connectionOf(r).local}
 	if r.TLS != nil {
 		// This is for the audit log. The user comes from LocalAddr, which has none.
