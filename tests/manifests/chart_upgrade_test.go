@@ -18,7 +18,7 @@ import (
 
 // emptyNamespace returns a site at which lookup works.
 func emptyNamespace() site {
-	return site{objects: []runtime.Object{&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}}}}
+	return site{objects: []runtime.Object{&corev1.ServiceAccount{Name: "default"}}}
 }
 
 // running returns a site with a release's objects, in which each StatefulSet has some unready pods.

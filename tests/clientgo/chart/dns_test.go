@@ -104,7 +104,7 @@ func (d *dnsRelay) answer(ctx context.Context, query []byte) ([]byte, error) {
 		return d.forward(ctx, query)
 	}
 	response := dnsmessage.Message{
-		Header:    dnsmessage.Header{ID: header.ID, Response: true, Authoritative: true},
+		ID: header.ID, Response: true, Authoritative: true,
 		Questions: []dnsmessage.Question{question},
 	}
 	addresses, err := resolve.(resolver)()

@@ -72,7 +72,7 @@ func (r *release) createNamespace(t *testing.T) {
 	meta := metav1.ObjectMeta{Name: r.name, Labels: map[string]string{"pod-security.kubernetes.io/enforce": "restricted"}}
 	_, err := r.Client.CoreV1().Namespaces().Create(r.ctx, &corev1.Namespace{ObjectMeta: meta}, metav1.CreateOptions{})
 	must(t, err)
-	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "store"}}
+	account := &corev1.ServiceAccount{Name: "store"}
 	_, err = r.Client.CoreV1().ServiceAccounts(r.name).Create(r.ctx, account, metav1.CreateOptions{})
 	must(t, err)
 	r.putSecret(t, "root", map[string][]byte{"password": []byte(rootPassword)})
@@ -105,7 +105,7 @@ func (r *release) issueCertificates(t *testing.T) {
 
 func (r *release) putSecret(t *testing.T, name string, data map[string][]byte) {
 	t.Helper()
-	secrets, secret := r.Client.CoreV1().Secrets(r.name), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: data}
+	secrets, secret := r.Client.CoreV1().Secrets(r.name), &corev1.Secret{Name: name, Data: data}
 	_, err := secrets.Create(r.ctx, secret, metav1.CreateOptions{})
 	if apierrors.IsAlreadyExists(err) {
 		_, err = secrets.Update(r.ctx, secret, metav1.UpdateOptions{})

@@ -72,7 +72,7 @@ func (r *release) lastRevision() int64 {
 func (r *release) createClaim(t *testing.T, name string) (dir string) {
 	t.Helper()
 	_, err := r.Client.CoreV1().PersistentVolumeClaims(r.name).Create(r.ctx, &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources:   corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{"storage": resource.MustParse("1Gi")}},

@@ -50,7 +50,7 @@ func (c *cluster) localVolume(claim *corev1.PersistentVolumeClaim) *corev1.Persi
 		{Key: corev1.LabelHostname, Operator: corev1.NodeSelectorOpIn, Values: []string{c.node.Name}},
 	}}
 	return &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: "pvc-" + string(claim.UID)},
+		Name: "pvc-" + string(claim.UID),
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:    claim.Spec.Resources.Requests,
 			AccessModes: claim.Spec.AccessModes,

@@ -17,7 +17,7 @@ import (
 )
 
 func main() {
-	config := &rest.Config{ContentConfig: rest.ContentConfig{ContentType: runtime.ContentTypeProtobuf}}
+	config := &rest.Config{ContentType: runtime.ContentTypeProtobuf}
 	flag.StringVar(&config.Host, "server", "", "URL of the API server")
 	flag.StringVar(&config.CAFile, "cacert", "", "file with the CA of the API server's certificate")
 	flag.StringVar(&config.CertFile, "cert", "", "file with the client certificate")

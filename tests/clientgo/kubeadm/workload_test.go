@@ -30,7 +30,7 @@ func (c *cluster) fill(t *testing.T) {
 			data := make([]byte, objectBytes)
 			rand.Read(data)
 			_, err := configMaps.Create(t.Context(), &corev1.ConfigMap{
-				ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("fill-", i)},
+				Name:       fmt.Sprint("fill-", i),
 				BinaryData: map[string][]byte{"data": data},
 			}, metav1.CreateOptions{})
 			return err

@@ -59,7 +59,7 @@ func (c *cluster) whileWriting(t *testing.T, nodes []*realnode.Node, action func
 func (w *writes) create(ctx context.Context, client kubernetes.Interface) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{GenerateName: "write-"}}
+	object := &corev1.ConfigMap{GenerateName: "write-"}
 	created, err := client.CoreV1().ConfigMaps("default").Create(ctx, object, metav1.CreateOptions{})
 	if err != nil {
 		return err

@@ -29,12 +29,10 @@ func (k Kubelets) register(ctx context.Context, i int) (*corev1.Node, error) {
 	s, pool := fake.New(k.Seed, "node", i), Pools[i%len(Pools)]
 	name, zone := fmt.Sprintf("%s-%s", pool, s.Hex(10)), "eu-west-1"+fake.Pick(s, "a", "b", "c")
 	node, err := k.Client.CoreV1().Nodes().Create(ctx, &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: name, Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
-			Labels: map[string]string{
-				PoolLabel: pool, corev1.LabelHostname: name, corev1.LabelOSStable: "linux", corev1.LabelArchStable: "amd64",
-				corev1.LabelTopologyRegion: "eu-west-1", corev1.LabelTopologyZone: zone, corev1.LabelInstanceTypeStable: pool + ".4xlarge",
-			},
+		Name: name, Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
+		Labels: map[string]string{
+			PoolLabel: pool, corev1.LabelHostname: name, corev1.LabelOSStable: "linux", corev1.LabelArchStable: "amd64",
+			corev1.LabelTopologyRegion: "eu-west-1", corev1.LabelTopologyZone: zone, corev1.LabelInstanceTypeStable: pool + ".4xlarge",
 		},
 		Spec: corev1.NodeSpec{ProviderID: "example:///" + zone + "/i-" + s.Hex(16), PodCIDR: fmt.Sprintf("10.%d.%d.0/24", 128+i/256, i%256)},
 	}, metav1.CreateOptions{})
@@ -85,8 +83,8 @@ func (k Kubelets) nodeStatus(s fake.Source, name string) corev1.NodeStatus {
 func (k Kubelets) heartbeat(ctx context.Context, node *corev1.Node) {
 	leases := k.Client.CoordinationV1().Leases(corev1.NamespaceNodeLease)
 	lease := &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: node.Name, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID}}},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &node.Name, LeaseDurationSeconds: new(int32(40))},
+		Name: node.Name, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID}},
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &node.Name, LeaseDurationSeconds: new(int32(40))},
 	}
 	wait.JitterUntilWithContext(ctx, func(ctx context.Context) {
 		lease.Spec.RenewTime = new(metav1.NowMicro())

@@ -132,7 +132,7 @@ func (k Kubelets) report(ctx context.Context, pod *corev1.Pod, at stage) error {
 		for _, e := range events {
 			now := metav1.Now()
 			_, err := k.Client.CoreV1().Events(pod.Namespace).Create(ctx, &corev1.Event{
-				ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("%s.%x", pod.Name, now.UnixNano())},
+				Name: fmt.Sprintf("%s.%x", pod.Name, now.UnixNano()),
 				InvolvedObject: corev1.ObjectReference{
 					APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID,
 					ResourceVersion: pod.ResourceVersion, FieldPath: "spec.containers{" + c.Name + "}",

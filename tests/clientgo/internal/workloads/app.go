@@ -60,7 +60,7 @@ func (a App) source(topic ...any) fake.Source { return fake.New(a.seed, topic...
 
 // RollOut installs a release, counted from 0, and waits until it is complete.
 func (a App) RollOut(ctx context.Context, client kubernetes.Interface, release int) error {
-	_, err := client.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: a.namespace}}, metav1.CreateOptions{})
+	_, err := client.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{Name: a.namespace}, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}

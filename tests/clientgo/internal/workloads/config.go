@@ -27,8 +27,8 @@ func (a App) configure(ctx context.Context, client kubernetes.Interface, release
 	if a.Manager == "helm" { // it stores each release compressed, in base64
 		s := a.source("release", release)
 		record := &corev1.Secret{
-			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("sh.helm.release.v1.%s.v%d", a.name, release+1), Labels: map[string]string{"owner": "helm"}},
-			Type:       "helm.sh/release.v1", Data: map[string][]byte{"release": base64.StdEncoding.AppendEncode(nil, s.Bytes(s.Between(4<<10, 40<<10)))},
+			Name: fmt.Sprintf("sh.helm.release.v1.%s.v%d", a.name, release+1), Labels: map[string]string{"owner": "helm"},
+			Type: "helm.sh/release.v1", Data: map[string][]byte{"release": base64.StdEncoding.AppendEncode(nil, s.Bytes(s.Between(4<<10, 40<<10)))},
 		}
 		if _, err := core.Secrets(a.namespace).Create(ctx, record, metav1.CreateOptions{}); err != nil {
 			return err

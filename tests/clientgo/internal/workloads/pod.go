@@ -43,7 +43,7 @@ func (a App) volumes(s fake.Source) (volumes []corev1.Volume) {
 		volumes = append(volumes, corev1.Volume{Name: fmt.Sprint(s.Words(1, ""), "-", i), VolumeSource: fake.Pick(s,
 			corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}},
 			corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: a.name}},
-			corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: a.name}}},
+			corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{Name: a.name}},
 		)})
 	}
 	return volumes
@@ -66,7 +66,7 @@ func (a App) container(s fake.Source, name, version string, volumes []corev1.Vol
 		case 0:
 			variable.ValueFrom = &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: fake.Pick(s, "metadata.name", "status.podIP", "spec.nodeName")}}
 		case 1:
-			variable.ValueFrom = &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: a.name}, Key: "password"}}
+			variable.ValueFrom = &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{Name: a.name, Key: "password"}}
 		default:
 			variable.Value = s.Setting()
 		}
