@@ -571,7 +571,7 @@ node-installed:
 
 ## test-chart: Install and operate the Helm chart on a real Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
-test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f bin/source-bde1a334
+test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f bin/source-6f842678
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 2 -timeout 60m ./chart -run 'TestChart/$(STEPS)'
@@ -622,11 +622,11 @@ test-s3: bin/holdfast
 
 ## test-systemd: Install, restart and upgrade the packages under systemd, and replace Debian's etcd; needs Docker, root and debootstrap
 .PHONY: test-systemd
-test-systemd: bin/released-bde1a334.deb
+test-systemd: bin/released-6f842678.deb
 	@$(MAKE) --no-print-directory dist VERSION= PLATFORMS="linux/$$(go env GOARCH)"
 	@deploy/images/debian.sh systemd systemd dbus etcd-server etcd-client
 	go test -count=1 -v -vet=off -timeout 30m -tags systemd ./tests/systemd -image holdfast-offline/systemd -earlier '$(CURDIR)/$<'
-bin/released-bde1a334.deb: bin/source-bde1a334
+bin/released-6f842678.deb: bin/source-6f842678
 	@tools/cached.sh $@ "$$(git hash-object tools/released-deb.sh)" tools/released-deb.sh $<
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
