@@ -32,9 +32,9 @@ type probe struct {
 	name     string
 	endpoint bool
 	client   workload.Client
-	// guest is a connection as that user. It and crossChecks are set for an endpoint if followers can commit early.
-	guest       *grpc.ClientConn
-	crossChecks chan crossCheck
+	// guest is a connection as that user. It and tallies are set for an endpoint if followers can commit early.
+	guest   *grpc.ClientConn
+	tallies map[crossCheck]*tally
 
 	read, written, delivered, answered time.Duration // the last successes
 	// latency is the real time that the latest write took. usual is the least of the first few, under usualLeader.
@@ -102,9 +102,7 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	p.repeat("require-leader", func(ctx context.Context) error { return p.requireLeader(ctx, plain) })
 	p.repeat("snapshot", func(ctx context.Context) error { return p.checkSnapshot(ctx, admin, file) })
 	if m.early {
-		p.guest = r.ConnAs(t, guest, url)
-		p.startCrossChecks()
-		p.repeat("revoke", p.revokeLease)
+		p.startCrossChecks(r.ConnAs(t, guest, url))
 	}
 	if !r.authEnabled {
 		return
@@ -114,7 +112,8 @@ func (m *monitor) addProbe(t *testing.T, name string, endpoint bool) {
 	}
 	for _, user := range []string{"", guest} {
 		conn := r.ConnAs(t, user, url)
-		p.repeat("intruder", func(ctx context.Context) error { return p.intrude(ctx, conn, user) })
+		p.repeat("intruder's read", func(ctx context.Context) error { return p.readForbidden(ctx, conn, user) })
+		p.repeat("intruder's watch", func(ctx context.Context) error { return p.watchForbidden(ctx, conn, user) })
 	}
 }
 
@@ -307,29 +306,39 @@ func watchAll(ctx context.Context, conn *grpc.ClientConn, start int64, deliver f
 	}
 }
 
-// intrude reads and watches all keys as a user that may read none of them.
-func (p *probe) intrude(ctx context.Context, conn *grpc.ClientConn, user string) error {
+// readForbidden reads all keys as a user that may read none of them.
+func (p *probe) readForbidden(ctx context.Context, conn *grpc.ClientConn, user string) error {
+	defer p.sleep(probeEvery)
+	ctx, cancel := context.WithTimeout(ctx, workload.OpTimeout)
+	defer cancel()
+	begun := p.time()
+	got, _ := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 1})
+	for _, kv := range got.GetKvs() {
+		p.judgeRevealed("read", user, begun, kv)
+	}
+	return nil // errors are expected
+}
+
+// watchForbidden watches all keys as a user that may read none of them, until the watch ends.
+func (p *probe) watchForbidden(ctx context.Context, conn *grpc.ClientConn, user string) error {
 	defer p.sleep(probeEvery)
 	begun := p.time()
-	received := func(call string, kv *mvccpb.KeyValue) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if begun > p.authSince {
-			p.report(fmt.Sprintf("%s reveals a key to the %s of user %q: %s", p.name, call, user, kv.Key))
-		} else if call == "watch" && p.now-recent > p.authSince && kv.ModRevision > p.authAfter {
-			p.report(fmt.Sprintf("%s keeps serving a watch of user %q from before auth was enabled: %s", p.name, user, kv.Key))
-		}
-	}
-	bounded, cancel := context.WithTimeout(ctx, workload.OpTimeout)
-	defer cancel()
-	got, _ := pb.NewKVClient(conn).Range(bounded, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 1})
-	for _, kv := range got.GetKvs() {
-		received("read", kv)
-	}
 	_ = watchAll(ctx, conn, 0, func(events []*mvccpb.Event) {
 		for _, e := range events {
-			received("watch", e.Kv)
+			p.judgeRevealed("watch", user, begun, e.Kv)
 		}
 	})
 	return nil // errors are expected
+}
+
+// judgeRevealed reports a key that a user without permission has received, unless auth was off when its call began.
+// A watch from that time may only deliver earlier changes, or later ones for a moment.
+func (p *probe) judgeRevealed(call, user string, begun time.Duration, kv *mvccpb.KeyValue) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if begun > p.authSince {
+		p.report(fmt.Sprintf("%s reveals a key to the %s of user %q: %s", p.name, call, user, kv.Key))
+	} else if call == "watch" && p.now-recent > p.authSince && kv.ModRevision > p.authAfter {
+		p.report(fmt.Sprintf("%s keeps serving a watch of user %q from before auth was enabled: %s", p.name, user, kv.Key))
+	}
 }

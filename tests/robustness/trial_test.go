@@ -47,6 +47,8 @@ type trial struct {
 	reporting sync.Mutex
 	current   string          // the name of the latest scenario
 	reported  map[string]bool // during that scenario
+	// staged is set by a test of the checks themselves. Violations then only appear in reported.
+	staged bool
 }
 
 func startTrial(t *testing.T, kind string, c config, seed uint64) *trial {
@@ -94,6 +96,7 @@ func (x *trial) startClients(t *testing.T) {
 		x.monitor.addProbe(t, name, x.standalone() || kindOf(name) == "proxy")
 	}
 	x.monitor.observe(recent)
+	x.monitor.awaitCrossChecks(0)
 }
 
 // checkHistory stops the clients, and checks their record and the backup, unless that has been done.
@@ -105,8 +108,10 @@ func (x *trial) checkHistory(t *testing.T) {
 	if x.config.on("simulated") { // real processes would take minutes
 		x.checkStatus(t)
 	}
+	x.monitor.awaitCrossChecks(x.monitor.time())
 	x.ended = true
 	x.monitor.stop()
+	x.monitor.logCrossChecks(t)
 	t.Logf("the monitor counted %v of %v", (x.monitor.counted * x.scale).Round(tick), x.Now().Round(tick))
 	x.finish(t, x.stopWriters, x.stopReaders)
 	x.backup.verify(t, x.outage.system)
@@ -122,6 +127,10 @@ func (x *trial) violation(t *testing.T, text string) {
 		return
 	}
 	x.reported[summary] = true
+	if x.staged {
+		t.Logf("%s staged violation in %s: %s", timestamp(), x.current, text)
+		return
+	}
 	if x.oracle() && etcdDiffers(x.current, summary) {
 		t.Logf("KNOWN WEAKNESS of etcd in %s: %s", x.current, text)
 		return
