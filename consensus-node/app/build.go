@@ -189,7 +189,7 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
 		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, DegradedChanged: n.registry.Changed,
 		Priority:       n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
-		OnSnapshotStep: n.cfg.onSnapshot, OffersSaveTime: n.offersSaveTime,
+		OnSnapshotStep: n.cfg.onSnapshot, OffersSaveTime: n.offersSaveTime, StallChanged: n.registry.Changed,
 	})
 	if _, ok := errors.AsType[*raftnode.StartError](err); ok {
 		return failure.Wrap(failure.Storage, "the data directory "+n.cfg.DataDir+" cannot be used", err)

@@ -131,7 +131,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), View: view.Leases.Cluster(),
-		Busy: s.registry.busy.Load(), Unhealthy: s.backend.Raft.Fault() != nil,
+		Busy: s.registry.busy.Load(), Unhealthy: s.backend.Raft.Fault() != nil, Stalled: s.backend.Raft.Stalled(),
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
 		Fenced:          view.Alarms.Fenced(),

@@ -82,6 +82,8 @@ type Config struct {
 	CPU func() time.Duration
 	// DegradedChanged, if set, is called when the result of Node.Degraded has changed. It must not block.
 	DegradedChanged func()
+	// StallChanged, if set, is called within a tick after the result of Node.Stalled has changed. It must not block.
+	StallChanged func()
 
 	// Snapshot, Entries and HardState are the log's content at startup (zero for a new log). Entries
 	// must follow Snapshot.Index without a gap.
@@ -129,6 +131,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.DegradedChanged == nil {
 		c.DegradedChanged = func() {}
+	}
+	if c.StallChanged == nil {
+		c.StallChanged = func() {}
 	}
 	c.ConfState = cmp.Or(c.ConfState, &raftpb.ConfState{})
 	return c

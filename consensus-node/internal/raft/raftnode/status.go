@@ -43,6 +43,7 @@ type status struct {
 	learner         atomic.Bool
 	offering        atomic.Bool
 	degraded        atomic.Pointer[map[uint64]string]
+	stall           stall
 
 	mu      sync.Mutex
 	now     Leadership

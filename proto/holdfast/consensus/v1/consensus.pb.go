@@ -2247,7 +2247,10 @@ type Topology struct {
 	// started. They show which addresses the operator meant for this cluster. Older nodes omit them.
 	InitialPeerUrls []string `protobuf:"bytes,26,rep,name=initial_peer_urls,json=initialPeerUrls,proto3" json:"initial_peer_urls,omitempty"`
 	// The node has applied the fence of a migration or a promotion. Older nodes omit it.
-	Fenced        bool `protobuf:"varint,27,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	Fenced bool `protobuf:"varint,27,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	// The node leads and has applied all committed entries, but has been unable to commit the next one for two election
+	// timeouts. Linearizable reads may wait until it can. Older nodes omit it.
+	Stalled       bool `protobuf:"varint,28,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2446,6 +2449,13 @@ func (x *Topology) GetInitialPeerUrls() []string {
 func (x *Topology) GetFenced() bool {
 	if x != nil {
 		return x.Fenced
+	}
+	return false
+}
+
+func (x *Topology) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
 	}
 	return false
 }
@@ -3940,7 +3950,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
 	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xbf\a\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xd9\a\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3968,7 +3978,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\rround_trip_ms\x18\x18 \x01(\rR\vroundTripMs\x12\x1c\n" +
 	"\tunchanged\x18\x19 \x01(\bR\tunchanged\x12*\n" +
 	"\x11initial_peer_urls\x18\x1a \x03(\tR\x0finitialPeerUrls\x12\x16\n" +
-	"\x06fenced\x18\x1b \x01(\bR\x06fenced\x1a;\n" +
+	"\x06fenced\x18\x1b \x01(\bR\x06fenced\x12\x18\n" +
+	"\astalled\x18\x1c \x01(\bR\astalled\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
