@@ -141,6 +141,10 @@ func (b *Backend) LedTerm() uint64 {
 	return 0
 }
 
+// CanCatchUp reports whether it is worth waiting for a read index, for a call that can do without one. It is not
+// without a leader, nor at a stalled leader, which has applied all that it knows to be committed.
+func (b *Backend) CanCatchUp() bool { return b.Raft.Status().Leader != 0 && !b.Raft.Stalled() }
+
 // Timing returns Limits.Timing with the round trip to the leader.
 func (b *Backend) Timing() timing.Model {
 	return b.Limits.Timing.Max(timing.Model{RoundTrip: b.RoundTrip(b.Raft.Status().Leader)})
@@ -169,7 +173,7 @@ func (b *Backend) ViewFor(ctx context.Context, call *consensusv1.Call, linear bo
 		return b.Node.Linearize(bounded)
 	}
 	view, err := b.Node.AtRevision(bounded, call.GetMinRevision())
-	if err != nil || asked <= view.KV.Revision() || b.Raft.Status().Leader == 0 {
+	if err != nil || asked <= view.KV.Revision() || !b.CanCatchUp() {
 		return view, err
 	}
 	newer, err := b.Node.Linearize(bounded)

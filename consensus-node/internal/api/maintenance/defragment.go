@@ -82,7 +82,7 @@ func (s *Service) finishCompaction(ctx context.Context) error {
 		defer cancel()
 		return wait(ctx)
 	}
-	if s.backend.Raft.Status().Leader != 0 {
+	if s.backend.CanCatchUp() {
 		_ = briefly(s.backend.Node.Readable)
 	}
 	_, revision := s.backend.Node.Revisions()

@@ -70,8 +70,8 @@ func (s *Service) hashResponse(head int64, hash mvcc.KVHash) *pb.HashKVResponse 
 }
 
 // catchUp waits until this member has applied the revision that the client has seen, and then briefly until
-// it has applied all acknowledged writes. If this member does not have the given revision yet and there is a
-// leader, the second wait may take the call's whole timeout. A call from another member gets only the brief wait,
+// it has applied all acknowledged writes. If this member does not have the given revision yet and can
+// catch up, the second wait may take the call's whole timeout. A call from another member gets only the brief wait,
 // because the caller may be that leader, which has restarted and checks its data before it runs Raft.
 func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision int64) error {
 	bounded, cancel := context.WithTimeout(ctx, s.backend.Timeout(call))
@@ -82,7 +82,7 @@ func (s *Service) catchUp(ctx context.Context, call *consensusv1.Call, revision 
 	}
 	known := revision <= view.KV.Revision()
 	view.Release()
-	if known || s.backend.Raft.Status().Leader == 0 || call.GetCredentials().GetInternal() {
+	if known || !s.backend.CanCatchUp() || call.GetCredentials().GetInternal() {
 		bounded, cancel = context.WithTimeout(bounded, s.backend.Limits.CatchUpTimeout)
 		defer cancel()
 	}

@@ -125,8 +125,8 @@ func (s *Service) spaceIsShort(snapshotBytes int64) bool {
 // awaitAcknowledged waits for the revision that the client has seen, and then for all writes
 // acknowledged before the call, which a follower may not have applied yet. If the second wait times out, a
 // linearizable call goes to another member. Any other may get the local state, because backups matter most when a
-// cluster is unhealthy. That wait takes at most half of the call's timeout, and less without a leader, to leave
-// time for the first message.
+// cluster is unhealthy. That wait takes at most half of the call's timeout, to leave time for the first message.
+// It is brief if the local state will do and the member cannot catch up.
 func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) error {
 	view, err := s.backend.ViewFor(ctx, call, false, 0)
 	if err != nil {
@@ -134,7 +134,7 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	}
 	view.Release()
 	wait := s.backend.Timeout(call) / 2
-	if s.backend.Raft.Status().Leader == 0 {
+	if !s.backend.CanCatchUp() && !call.GetLinearizable() {
 		wait = min(wait, s.backend.Limits.CatchUpTimeout)
 	}
 	bounded, cancel := context.WithTimeout(ctx, wait)

@@ -25,7 +25,7 @@ const (
 )
 
 // decide is the permission check that every call passes before it has any effect. The error is the refusal, unless
-// the verdict is allow. A refusal is final if state is upToDate, or if there is no leader to catch up with.
+// the verdict is allow. A refusal is final if state is upToDate, or if this member cannot catch up.
 func (d *Dispatcher) decide(state *apply.View, call *consensusv1.Call, upToDate bool) (verdict, authorize.Identity, error) {
 	check := d.checker.CheckLocal
 	if upToDate {
@@ -34,7 +34,7 @@ func (d *Dispatcher) decide(state *apply.View, call *consensusv1.Call, upToDate 
 	switch id, err := check(state, call); {
 	case err == nil:
 		return allow, id, nil
-	case upToDate, d.backend.Raft.Status().Leader == 0:
+	case upToDate, !d.backend.CanCatchUp():
 		return deny, id, err
 	default:
 		return catchUp, id, err

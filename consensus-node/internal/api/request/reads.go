@@ -239,7 +239,7 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		go d.runLong(r.arrival.long.begin(r.call.GetId(), r))
 		return
 	}
-	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && r.wait == waitRevision && d.backend.Raft.Status().Leader != 0 {
+	if errors.Is(err, rpctypes.ErrGRPCFutureRev) && r.wait == waitRevision && d.backend.CanCatchUp() {
 		go d.runAlone(r, waitReadIndex, err)
 		return
 	}

@@ -99,7 +99,7 @@ func (c *Client) begin(ctx context.Context, call *Call) attempts {
 	}
 	return attempts{
 		client: c, call: call, ctx: ctx, record: stage.From(ctx), began: now, over: now.Add(timeout), idle: now,
-		query: routing.Query{Class: call.Class, Work: call.Work, Turn: rand.Uint32()},
+		query: routing.Query{Class: call.Class, Work: call.Work, Unconfirmed: call.local, Turn: rand.Uint32()},
 	}
 }
 

@@ -42,6 +42,8 @@ func (w Work) ReadsKeys() bool { return w >= Key }
 type Query struct {
 	Class Class
 	Work  Work
+	// Unconfirmed marks a read that has given up waiting for a quorum, and takes one member's state instead.
+	Unconfirmed bool
 	// Hint is a member to try first: the leader that a refusing node has named, which is newer information
 	// than the table's.
 	Hint uint64

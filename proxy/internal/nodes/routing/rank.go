@@ -135,9 +135,10 @@ func (t *Table) reason(n *Node, q *Query) Reason {
 		return excluded
 	case n.ID == q.Hint:
 		return Hinted
-	case q.Class == Write && leads:
-		return Leader
-	case q.Class == Write:
+	case t.needsLeader(q):
+		if leads {
+			return Leader
+		}
 		return excluded
 	case q.Work == Snapshot && n.Endpoint == t.Own: // the client has addressed this member
 		return Local
@@ -148,6 +149,15 @@ func (t *Table) reason(n *Node, q *Query) Reason {
 		return reason
 	}
 	return t.otherVoter(n, q)
+}
+
+// needsLeader reports whether only the leader may serve a call. During a stall the disks of the other members may hang,
+// so their state can be of any age, and they may be unable to commit their database for a snapshot.
+func (t *Table) needsLeader(q *Query) bool {
+	if q.Unconfirmed || q.Work == Snapshot && t.LeaderStalled {
+		return slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.ID == t.Leader && n.Up && !n.Unhealthy })
+	}
+	return q.Class == Write
 }
 
 func (t *Table) learnerReason(n *Node, q *Query) Reason {

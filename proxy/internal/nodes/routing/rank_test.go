@@ -38,7 +38,7 @@ func TestRank(t *testing.T) {
 
 func parseTable(t *testing.T, d *datadriven.TestData) *Table {
 	t.Helper()
-	table := &Table{Leader: 1, LeaderBusy: d.HasArg("busy")}
+	table := &Table{Leader: 1, LeaderBusy: d.HasArg("busy"), LeaderStalled: d.HasArg("stalled")}
 	d.MaybeScanArgs(t, "own", &table.Own)
 	d.MaybeScanArgs(t, "zone", &table.Zone)
 	d.MaybeScanArgs(t, "leader", &table.Leader)
@@ -71,7 +71,7 @@ func parseQuery(t *testing.T, words []string) *Query {
 	class := slices.Index([]string{"write", "linearizable", "serializable", "member"}, words[0])
 	work := slices.Index([]string{"control", "barrier", "key", "range", "snapshot"}, words[1])
 	require.NotContains(t, []int{class, work}, -1)
-	q := &Query{Class: Class(class), Work: Work(work)}
+	q := &Query{Class: Class(class), Work: Work(work), Unconfirmed: slices.Contains(words, "unconfirmed")}
 	q.Hint, _ = strconv.ParseUint(option(words, "hint"), 10, 64)
 	for endpoint := range strings.FieldsFuncSeq(option(words, "failed"), func(r rune) bool { return r == ',' }) {
 		q.Fail(endpoint)

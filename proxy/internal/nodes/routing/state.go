@@ -19,7 +19,7 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	if t.HasLeader() {
 		next.LeaderlessSince, next.LastLeader = now, t.Leader
 	}
-	next.Fenced = false
+	next.Fenced, next.LeaderStalled = false, false
 	for _, report := range state.Reports {
 		next.View = NewerView(next.View, report.GetView())
 		next.Fenced = next.Fenced || report.GetFenced()
@@ -35,6 +35,7 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 			Unhealthy: report.GetUnhealthy(), Degraded: member.Degraded, Applied: report.GetApplied(),
 		})
 		next.LeaderBusy = next.LeaderBusy || member.ID == state.Leader && report.GetBusy()
+		next.LeaderStalled = next.LeaderStalled || member.ID == state.Leader && knowsLeader && report.GetStalled()
 	}
 	return &next
 }

@@ -20,6 +20,8 @@ type Table struct {
 	LastLeader uint64
 	// LeaderBusy is set while the leader has no spare CPU.
 	LeaderBusy bool
+	// LeaderStalled is set while the leader reports that it cannot commit.
+	LeaderStalled bool
 	// Timing has the longest of the proxy's own settings and those that the nodes report.
 	Timing timing.Model
 	// Own is the endpoint of the node in the proxy's process. It is empty if the proxy runs as a
