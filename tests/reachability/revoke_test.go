@@ -50,14 +50,20 @@ func TestTheOwnerLeavesDuringARevoke(t *testing.T) {
 		_, err = holder.KeepAliveOnce(ctx, id) // clears the checkpoint of the move, so the next one needs no write
 		require.NoError(t, err)
 		r.cut(relay.Held, "nats", "lease2")
-		r.network.Set(relay.Passed, relay.Link{From: "proxy1", To: r.leader}) // the responses are still held
-		time.Sleep(passage)
-		found, err := holder.Get(ctx, "lock")
-		require.NoError(t, err)
-		if found.Count == 0 {
-			_, err = holder.KeepAliveOnce(ctx, id)
-			require.ErrorIs(t, err, rpctypes.ErrLeaseNotFound, "the lease was renewed after its key had gone")
+		// The leader gets the revoke. The proxy hears only the response to that attempt, because it pauses before the
+		// next. After a success it would block the new owner too, which would hide a missing block.
+		responses := relay.Link{From: r.leader, To: "proxy1"}
+		r.network.Set(relay.Passed, relay.Link{From: "proxy1", To: r.leader})
+		time.AfterFunc(passage, func() { r.network.Set(relay.Passed, responses) })
+		time.AfterFunc(2*passage, func() { r.network.Set(relay.Held, responses) })
+		for gone := false; !gone; time.Sleep(time.Millisecond) { // simulated; ctx limits the wait
+			found, err := holder.Get(ctx, "lock")
+			require.NoError(t, err)
+			gone = found.Count == 0
 		}
+		require.Empty(t, revoked, "the test needs a key that goes before the proxy hears of it")
+		_, err = holder.KeepAliveOnce(ctx, id)
+		require.ErrorIs(t, err, rpctypes.ErrLeaseNotFound, "the lease was renewed after its key had gone")
 
 		r.network.Heal()
 		require.NoError(t, <-revoked)
