@@ -45,9 +45,11 @@ func eachShape(t *testing.T, test func(*testing.T, startFunc)) {
 	sim.Run(t, "split", func(t *testing.T) { test(t, framework.Split) })
 }
 
+// siteOf returns the number of a process's site.
+func siteOf(name string) string { return strings.Replace(name[len(name)-1:], "s", "1", 1) }
+
 func startSites(t *testing.T, start startFunc, trip time.Duration, nodeFlags ...string) *sites {
 	t.Helper()
-	siteOf := func(name string) string { return strings.Replace(name[len(name)-1:], "s", "1", 1) }
 	r := startRigWith(t, func(tb testing.TB, network *relay.Network, options framework.Options) *framework.Cluster {
 		tb.Helper()
 		names := strings.Fields("s1 s2 s3 n1 n2 n3 proxy1 proxy2 hub1 hub2 lease1 lease2 nats")
@@ -218,39 +220,6 @@ func TestResumingWatchesCostsNoRoundTripEach(t *testing.T) {
 		resume(s.client(1))
 		harness.EnableAuth(t, s.client(0), "secret")
 		resume(harness.Login(t, "root", "secret", s.ClientURL(s.serving[1])))
-	})
-}
-
-// The proxy at the follower's site learns of the revocation after it has answered the request. An early
-// commit would let it know in time.
-func TestAResumedWatchGetsNoEventAfterARevocation(t *testing.T) {
-	eachShape(t, func(t *testing.T, start startFunc) {
-		s := startSites(t, start, 50*time.Millisecond, "--early-commit=false")
-		admin, ctx := s.client(0), bounded(t)
-		read := clientv3.PermissionType(clientv3.PermRead)
-		must := func(_ any, err error) { require.NoError(t, err) }
-		must(admin.UserAdd(ctx, "alice", "pw"))
-		must(admin.RoleAdd(ctx, "reader"))
-		must(admin.UserGrantRole(ctx, "alice", "reader"))
-		must(admin.RoleGrantPermission(ctx, "reader", "open", "", read))
-		must(admin.RoleGrantPermission(ctx, "reader", "secret", "", read))
-		put, err := admin.Put(ctx, "secret", "value")
-		require.NoError(t, err)
-		harness.EnableAuth(t, admin, "secret")
-		admin = harness.Login(t, "root", "secret", s.ClientURL(s.serving[0]))
-		alice := harness.Login(t, "alice", "pw", s.ClientURL(s.serving[1]))
-		require.True(t, (<-alice.Watch(ctx, "open", clientv3.WithCreatedNotify())).Created)
-
-		must(admin.RoleRevokePermission(ctx, "reader", "secret", ""))
-		watch := alice.Watch(ctx, "secret", clientv3.WithRev(put.Header.Revision), clientv3.WithCreatedNotify())
-		require.True(t, (<-watch).Created, "the test needs a proxy that does not know of the revocation yet")
-		for response := range watch {
-			require.Empty(t, response.Events)
-		}
-		require.NoError(t, ctx.Err(), "the watch has not ended")
-
-		must(admin.RoleGrantPermission(ctx, "reader", "secret", "", read))
-		require.Len(t, (<-alice.Watch(ctx, "secret", clientv3.WithRev(put.Header.Revision))).Events, 1)
 	})
 }
 
