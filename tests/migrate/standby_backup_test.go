@@ -1,7 +1,10 @@
 package migrate
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -57,8 +60,21 @@ func handOverBucket(t *testing.T, m *migration, force bool) {
 	requireRestores(t, bucket, revision, "--timeline=2")
 }
 
+// objectsIn returns the paths of a bucket's snapshots and segments. There must be some of each.
+func objectsIn(t *testing.T, bucket string) (paths []string) {
+	t.Helper()
+	for _, pattern := range []string{"snapshots/*.snap", "segments/*/*.seg"} {
+		found, err := filepath.Glob(filepath.Join(bucket, pattern))
+		require.NoError(t, err)
+		require.NotEmpty(t, found, pattern)
+		paths = append(paths, found...)
+	}
+	return paths
+}
+
 // takeBucketBack stops the primary's backup until that of its standby has taken the bucket, and starts it again.
-func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *process), flags ...string) {
+// Just before that, it calls meanwhile with the paths of the objects that the primary's backup had written.
+func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *process, old []string), flags ...string) {
 	t.Helper()
 	bucket := t.TempDir()
 	m.source.put(t, "shared", "", 0)
@@ -66,9 +82,10 @@ func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *proce
 	first.Await(t, "stored a snapshot")
 	standbyRun := m.runStandby(t)
 	standby := backUpInto(t, bucket, m.target, flags...)
+	old := objectsIn(t, bucket)
 	first.stop(t)
 	standby.Await(t, "stored a snapshot")
-	meanwhile(standbyRun)
+	meanwhile(standbyRun, old)
 
 	primary := backUpInto(t, bucket, m.source)
 	primary.Await(t, "stored a snapshot")
@@ -84,21 +101,26 @@ func takeBucketBack(t *testing.T, m *migration, meanwhile func(standbyRun *proce
 func TestThePrimarysBackupGetsTheBucketBackFromAStandby(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, "idle", func(t *testing.T) {
-		takeBucketBack(t, between(member(t), member(t)), func(*process) {})
+		takeBucketBack(t, between(member(t), member(t)), func(*process, []string) {})
 	})
 	sim.Run(t, "the standby is stale, and retention has deleted the primary's timeline", func(t *testing.T) {
 		m := between(member(t), member(t))
-		takeBucketBack(t, m, func(standbyRun *process) {
+		takeBucketBack(t, m, func(standbyRun *process, old []string) {
 			standbyRun.stop(t)
 			m.source.deletePrefix(t, "shared")
 			m.source.put(t, "key", "1", 0)
 			m.source.compact(t, m.source.put(t, "key", "2", 0))
-			time.Sleep(3 * takeover)
+			for _, path := range old {
+				await(t, "retention to delete "+path, func() bool {
+					_, err := os.Stat(path)
+					return errors.Is(err, fs.ErrNotExist)
+				})
+			}
 		}, "--retention=1s")
 	})
 	t.Run("etcd", func(t *testing.T) {
 		t.Parallel()
-		takeBucketBack(t, between(startEtcd(t, framework.Options{}), member(t)), func(*process) {})
+		takeBucketBack(t, between(startEtcd(t, framework.Options{}), member(t)), func(*process, []string) {})
 	})
 }
 
