@@ -4,21 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"log"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/offline"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
@@ -44,21 +40,21 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 	if d.Meta.Index < d.State.Snapshot.Index {
 		return nil // a snapshot was lost: the start will fail, and the log must stay unchanged
 	}
-	offline, err := d.offline()
+	machine, err := offline.Open(d.Store)
 	if err != nil {
-		return err
+		return d.dir.openError("database", err)
 	}
-	defer offline.Close()
+	defer machine.Close()
 	commit := max(d.State.HardState.GetCommit(), d.Meta.Index)
 	if last := d.Log.LastIndex(); commit > last {
 		return failure.New(failure.Storage, fmt.Sprintf(
 			"--force-new-cluster: entry %d is committed, and the raft log in %s ends at %d: use the data of another member", commit, d.dir.Path, last))
 	}
-	if commit, err = d.applyCommitted(offline, commit); err != nil {
+	if commit, err = d.applyCommitted(machine, commit); err != nil {
 		return failure.Wrap(failure.Storage, "the log in "+d.dir.Path+" cannot be applied", err)
 	}
-	before := offline.State().Generation()
-	forced, err := d.forcedEntries(offline, commit)
+	before := machine.State().Generation()
+	forced, err := d.forcedEntries(machine, commit)
 	if err != nil {
 		return err
 	}
@@ -68,13 +64,14 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 		return d.dir.openError("raft log", err)
 	}
 	d.State.Entries = append(d.State.Entries, forced...)
-	if err := offline.Apply(forced); err != nil {
+	if err := machine.Apply(forced); err != nil {
 		return failure.Wrap(failure.Storage, "a new cluster cannot be created from "+d.dir.Path, err)
 	}
-	if before != 0 && before != offline.State().Generation() { // the record only helps to recognize a fork, so a failure is ignored
+	if before != 0 && before != machine.State().Generation() {
+		// The record only helps to recognize a fork, so a failure is ignored.
 		_ = os.WriteFile(d.dir.forcedFromPath(), strconv.AppendUint(nil, before, 10), 0o600)
 	}
-	return d.reopenStore(options, offline)
+	return d.reopenStore(options, machine)
 }
 
 // forcedFromPath is the file with the generation that --force-new-cluster last replaced, in decimal.
@@ -118,19 +115,19 @@ func (d Dir) recordForce(force bool) error {
 // Entries after commit also count as committed while this member is the only voter: its own log is
 // the quorum then, and the commit index is written later than the acknowledged entries. So do those
 // that a follower may have acknowledged before the leader committed them.
-func (d *Disk) applyCommitted(offline *node.Node, commit uint64) (uint64, error) {
+func (d *Disk) applyCommitted(machine *node.Node, commit uint64) (uint64, error) {
 	base := d.State.Snapshot.Index
 	commit += uint64(upToLastTicket(d.State.Entries[commit-base:]))
-	if err := offline.Apply(d.State.Entries[:commit-base]); err != nil {
+	if err := machine.Apply(d.State.Entries[:commit-base]); err != nil {
 		return 0, err
 	}
 	for ; commit < d.Log.LastIndex(); commit++ {
-		self, _ := offline.Members().Get(d.MemberID)
-		voters, _ := offline.Members().Voters()
+		self, _ := machine.Members().Get(d.MemberID)
+		voters, _ := machine.Members().Voters()
 		if voters != 1 || self.ID == 0 || self.Learner {
 			break
 		}
-		if err := offline.Apply(d.State.Entries[commit-base : commit-base+1]); err != nil {
+		if err := machine.Apply(d.State.Entries[commit-base : commit-base+1]); err != nil {
 			return 0, err
 		}
 	}
@@ -154,8 +151,8 @@ func upToLastTicket(entries []*raftpb.Entry) (count int) {
 }
 
 // reopenStore flushes and reopens the database, so that the start continues like any restart.
-func (d *Disk) reopenStore(options store.Options, offline *node.Node) error {
-	offline.Close()
+func (d *Disk) reopenStore(options store.Options, machine *node.Node) error {
+	machine.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*CloseTimeout)
 	defer cancel()
 	if err := d.Store.Close(ctx); err != nil {
@@ -165,8 +162,8 @@ func (d *Disk) reopenStore(options store.Options, offline *node.Node) error {
 }
 
 // forcedEntries returns the entries that make this member the only one.
-func (d *Disk) forcedEntries(offline *node.Node, commit uint64) ([]*raftpb.Entry, error) {
-	id, list, before := d.MemberID, offline.Members(), offline.State().Leases.Cluster()
+func (d *Disk) forcedEntries(machine *node.Node, commit uint64) ([]*raftpb.Entry, error) {
+	id, list, before := d.MemberID, machine.Members(), machine.State().Leases.Cluster()
 	self, ok := list.Get(id)
 	switch {
 	case list.IsRemoved(id):
@@ -222,56 +219,4 @@ func (f *forcing) add(typ raftpb.EntryType, data []byte, err error) {
 	f.index++
 	f.err = errors.Join(f.err, err)
 	f.entries = append(f.entries, &raftpb.Entry{Type: typ.Enum(), Index: new(f.index), Term: new(f.term), Data: data})
-}
-
-// offline returns the directory's state machine without Raft, clients or feed.
-func (d *Disk) offline() (*node.Node, error) {
-	machine, err := d.Restore()
-	if err != nil {
-		return nil, err
-	}
-	members, err := newMembership(d.Meta)
-	if err != nil {
-		return nil, err
-	}
-	ring := outbox.NewRing(node.RingState(machine.View()), 0)
-	return node.New(node.Config{Machine: machine, Store: node.Database(d.Store), Raft: members, Ring: ring, Waiting: noWaiters{}})
-}
-
-// noWaiters is a node.Waiting without callers.
-type noWaiters struct{}
-
-func (noWaiters) Waits(uint64) bool     { return false }
-func (noWaiters) Resolve(apply.Outcome) {}
-func (noWaiters) Applied(uint64)        {}
-func (noWaiters) Jumped(uint64)         {}
-
-// membership is an offline Raft node that only tracks the configuration.
-type membership struct{ raw *raft.RawNode }
-
-func newMembership(meta store.Meta) (*membership, error) {
-	storage := raft.NewMemoryStorage()
-	if meta.Index > 0 {
-		err := storage.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-			Index: new(meta.Index), Term: new(meta.Term), ConfState: meta.ConfState,
-		}})
-		if err != nil {
-			return nil, fmt.Errorf("reading the membership: %w", err)
-		}
-	}
-	raw, err := raft.NewRawNode(&raft.Config{
-		ID: 1, ElectionTick: 10, HeartbeatTick: 1, Storage: storage, MaxInflightMsgs: 1, MaxSizePerMsg: 1, Applied: meta.Index,
-		Logger: &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)},
-	})
-	return &membership{raw: raw}, err
-}
-
-// ReadIndex implements node.Raft. It is never called.
-func (*membership) ReadIndex(context.Context) (uint64, error) {
-	return 0, errors.New("an offline node cannot serve linearizable reads")
-}
-
-// ApplyConfChange implements node.Raft.
-func (m *membership) ApplyConfChange(cc raftpb.ConfChangeI) (*raftpb.ConfState, error) {
-	return raftnode.ApplyConfChange(m.raw, cc)
 }
