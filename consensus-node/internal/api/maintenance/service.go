@@ -34,12 +34,17 @@ type Service struct {
 	// hashing admits one hash at a time, since each uses a CPU for a full scan of the database. A caller must
 	// hold no read snapshot while it waits, because that would keep freed pages from being reused.
 	hashing *semaphore.Weighted
+	// replaying admits one replay of the log for a snapshot at a time, since each builds another index of all keys.
+	replaying *semaphore.Weighted
 }
 
 // New returns a Service. claimCopy reserves disk space for a copy of the database until release is
 // called, or fails if the copy would fill the disk.
 func New(b *backend.Backend, quotaBytes int64, claimCopy func(bytes int64) (release func(), err error)) *Service {
-	return &Service{backend: b, quotaBytes: quotaBytes, claimCopy: claimCopy, hashing: semaphore.NewWeighted(1)}
+	return &Service{
+		backend: b, quotaBytes: quotaBytes, claimCopy: claimCopy,
+		hashing: semaphore.NewWeighted(1), replaying: semaphore.NewWeighted(1),
+	}
 }
 
 // Status describes this member. It also works without a leader. minIndex is as in Backend.RecentView.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
@@ -41,12 +42,15 @@ const stallCheckInterval = time.Minute
 // neither included nor blocked. It needs the memory of one chunk, and disk space for the pages that are
 // rewritten meanwhile. Holdfast's own buckets are included; etcd and etcdutl ignore them.
 //
+// A snapshot that no quorum confirms also has the writes in the member's log; see withLog.
+//
 // The database is verified while it is sent. If it is damaged, the stream fails before the SHA-256.
 func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send backend.SendFunc) error {
 	if _, err := backend.Decode[pb.SnapshotRequest](call); err != nil {
 		return err
 	}
-	if err := s.awaitAcknowledged(ctx, call); err != nil {
+	confirmed, err := s.awaitAcknowledged(ctx, call)
+	if err != nil {
 		return err
 	}
 	snapshot, err := s.backend.Store.DBSnapshot(ctx)
@@ -59,6 +63,18 @@ func (s *Service) Snapshot(ctx context.Context, call *consensusv1.Call, send bac
 	if err := check.waitUpTo(min(verifyAheadMax, s.backend.Timeout(call)/4)); err != nil {
 		return err
 	}
+	if confirmed {
+		return s.sendSnapshot(ctx, snapshot, check, send)
+	}
+	return s.withLog(ctx, snapshot, send, func(whole *store.DBSnapshot) error {
+		return s.sendSnapshot(ctx, whole, check, send)
+	})
+}
+
+// sendSnapshot sends a snapshot, and then its SHA-256 if the verification succeeds.
+func (s *Service) sendSnapshot(
+	ctx context.Context, snapshot *store.DBSnapshot, check *verification, send backend.SendFunc,
+) (err error) {
 	s.backend.Logger.InfoContext(ctx, "sending database snapshot", "total_bytes", snapshot.Size, "index", snapshot.Index)
 	w := &snapshotWriter{
 		send: func(message proto.Message, revision int64) error {
@@ -127,10 +143,10 @@ func (s *Service) spaceIsShort(snapshotBytes int64) bool {
 // linearizable call goes to another member. Any other may get the local state, because backups matter most when a
 // cluster is unhealthy. That wait takes at most half of the call's timeout, to leave time for the first message.
 // It is brief if the local state will do and the member cannot catch up.
-func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) error {
+func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call) (confirmed bool, _ error) {
 	view, err := s.backend.ViewFor(ctx, call, false, 0)
 	if err != nil {
-		return err
+		return false, err
 	}
 	view.Release()
 	wait := s.backend.Timeout(call) / 2
@@ -142,38 +158,14 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	err = s.backend.Node.Readable(bounded)
 	switch fault := s.backend.Raft.Fault(); {
 	case err == nil:
-		return nil
-	case errors.Is(fault, space.ErrLow) && s.backend.Raft.Status().Leader != 0:
-		return status.Errorf(codes.ResourceExhausted, "holdfast: this member's data is out of date, save the snapshot from another member: %v", fault)
+		return true, nil
+	case errors.Is(fault, space.ErrLow) && s.backend.CanCatchUp():
+		return false, status.Errorf(codes.ResourceExhausted,
+			"holdfast: this member's data is out of date, save the snapshot from another member: %v", fault)
 	case call.GetLinearizable():
-		return rpctypes.ErrGRPCTimeout
+		return false, rpctypes.ErrGRPCTimeout
 	}
-	return s.allowUnconfirmed(ctx)
-}
-
-// Clients do not retry these errors, so their users see them.
-var (
-	errNoData = status.Error(codes.FailedPrecondition,
-		"holdfast: this member has never had the cluster's data: save the snapshot from another member")
-	errLeftOut = status.Error(codes.FailedPrecondition, backend.LeftOutProblem+": save the snapshot from another member. "+
-		"To save this member's data anyway, stop it and copy member/snap/db from its data directory; "+
-		`"holdfast snapshot restore" accepts that file with --skip-hash-check`)
-)
-
-// allowUnconfirmed decides whether to send a state that no leader has confirmed. A backup job must not replace
-// good files with it while other members may have better data.
-func (s *Service) allowUnconfirmed(ctx context.Context) error {
-	b := s.backend
-	if state := b.Node.State(); state == nil || state.GenerationPending() && state.KV.Revision() <= 1 ||
-		!b.Node.Lists(b.MemberID) {
-		return errNoData
-	}
-	b.Absence.Refresh(ctx) // the others may have just been started or stopped
-	if b.Absence.LeftOut() {
-		return errLeftOut
-	}
-	b.Logger.WarnContext(ctx, "no leader has confirmed this member's state: the snapshot may lack the latest writes")
-	return nil
+	return false, s.allowUnconfirmed(ctx)
 }
 
 // snapshotWriter splits a database snapshot into messages.

@@ -21,7 +21,7 @@
 //   - A Reader is an immutable view of all changes, committed or not. Opening and using one takes
 //     no lock that the writer holds.
 //   - A DBSnapshot is the whole database as of one bbolt transaction, with that transaction's
-//     index, term and ConfState.
+//     index, term and ConfState. Clone makes a temporary Store from it, which can be changed.
 //   - Defragment rewrites the file without its free pages while the Store stays in use, and
 //     replaces the old file atomically. A crash leaves one of the two files intact.
 //   - A failed commit or fsync is fatal: OnFailure is called once, and every later write returns

@@ -86,7 +86,8 @@ func Open(path string, opts Options) (*Store, error) {
 		changed: make(chan struct{}), kick: make(chan struct{}, 1), stopped: make(chan struct{}),
 		copying: make(chan struct{}, 1),
 	}
-	if err := errors.Join(removeStale(path+copySuffix), removeStale(path+indexSuffix)); err != nil {
+	err = errors.Join(removeStale(path+copySuffix), removeStale(path+indexSuffix), removeStale(path+cloneSuffix))
+	if err != nil {
 		f.release()
 		return nil, fmt.Errorf("open database %s: %w", path, err)
 	}
