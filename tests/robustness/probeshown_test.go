@@ -229,7 +229,7 @@ func (p *probe) revokePermission(ctx context.Context, admin *clientv3.Client) er
 			if !revoking.Load() {
 				return errors.New("the watch lost its permission before the revocation")
 			}
-			p.locked(func() { at.showPermissionLoss(key, begun) })
+			p.locked(func() { at.showPermissionLoss(key, begun) }) //nolint:contextcheck // the reads outlive this check
 			return nil
 		})
 	})
