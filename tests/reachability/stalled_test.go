@@ -101,7 +101,7 @@ func (want acknowledged) watchCalls(
 		"a new watch": func(ctx context.Context) error {
 			lasting, cancel := context.WithCancel(t.Context())
 			defer context.AfterFunc(ctx, cancel)()
-			watch := client.Watch(lasting, "k", clientv3.WithCreatedNotify())
+			watch := client.Watch(lasting, "k", clientv3.WithCreatedNotify()) //nolint:contextcheck // it outlives ctx
 			if created := <-watch; created.Created {
 				assert.Equal(t, want.revision, created.Header.Revision)
 				opened <- watch
@@ -207,14 +207,14 @@ func TestAStallWithAuth(t *testing.T) {
 		// The leader does not try to catch up before it refuses a call.
 		within, future := testctx.Factory(answerMax), want.revision+10
 		err := harness.SaveSnapshot(within(t), guest.ActiveConnection(), filepath.Join(t.TempDir(), "saved.db"))
-		assert.ErrorIs(t, err, rpctypes.ErrGRPCPermissionDenied)
+		require.ErrorIs(t, err, rpctypes.ErrGRPCPermissionDenied)
 		_, err = guest.Get(within(t), "k", clientv3.WithSerializable())
-		assert.ErrorIs(t, err, rpctypes.ErrPermissionDenied)
+		require.ErrorIs(t, err, rpctypes.ErrPermissionDenied)
 		_, err = roots[0].Get(within(t), "k", clientv3.WithSerializable(), clientv3.WithRev(future))
-		assert.ErrorIs(t, err, rpctypes.ErrFutureRev)
+		require.ErrorIs(t, err, rpctypes.ErrFutureRev)
 		maintenance := pb.NewMaintenanceClient(roots[0].ActiveConnection())
 		_, err = maintenance.HashKV(within(t), &pb.HashKVRequest{Revision: future})
-		assert.ErrorIs(t, err, rpctypes.ErrGRPCFutureRev)
+		require.ErrorIs(t, err, rpctypes.ErrGRPCFutureRev)
 	})
 }
 

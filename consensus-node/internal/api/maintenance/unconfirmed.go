@@ -89,9 +89,9 @@ func (s *Service) replay(
 	if err != nil {
 		return nil, err
 	}
-	machine, err := offline.Open(clone)
+	machine, err := offline.Open(clone) //nolint:contextcheck // the state machine cannot be interrupted
 	if err == nil {
-		err = offline.Replay(machine, entries, commit)
+		err = offline.Replay(machine, entries, commit) //nolint:contextcheck // as above
 		machine.Close()
 	}
 	if err != nil {
