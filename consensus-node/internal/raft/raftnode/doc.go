@@ -5,7 +5,8 @@
 //
 //   - [Applier.Apply] receives every committed entry once per process start, in order, on one goroutine, and
 //     only after the entry is durable in this node's log.
-//   - No vote or append acknowledgement leaves this node before the log write behind it is durable.
+//   - No vote request, vote or append acknowledgement leaves this node before the log write behind it
+//     is durable. So a member leads at most once in a term, even across crashes.
 //   - [Node.Propose] returns an error only if the entry was definitely not proposed. On success the
 //     entry is in a leader's log but may still be lost; its outcome arrives through the Applier, if
 //     at all.

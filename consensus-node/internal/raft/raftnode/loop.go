@@ -23,6 +23,7 @@ type loop struct {
 	term, commit, leader uint64
 	state                raft.StateType
 	lastIndex            uint64 // exact whenever no Ready is pending
+	ownVote              uint64 // last term in which this process has synced a vote for itself
 	barrier              uint64 // first index of this leader's term; 0 if not the leader
 	everywhere           uint64 // highest committed index known to be on every member
 	voters               []uint64
@@ -237,7 +238,9 @@ func (l *loop) tick() {
 		l.conditions.tick()
 		l.priorities.tick()
 		l.reads.release()
-		l.raw.Tick()
+		if !l.awaitsOwnVote() { // the election begins when the requests leave
+			l.raw.Tick()
+		}
 		l.countHeartbeat()
 		l.succession.tick(l)
 	}
@@ -259,6 +262,9 @@ func (l *loop) stepLocal(msgs []*raftpb.Message) {
 		l.offers.noteSync(l, m)
 		_ = l.raw.Step(m) // a stale response is not an error
 		switch {
+		case m.GetType() == raftpb.MsgVoteResp:
+			l.ownVote = m.GetTerm()
+			l.observe()
 		case m.GetType() == raftpb.MsgStorageApplyResp:
 			l.campaignAlone()
 			l.called.answer(l)
@@ -308,13 +314,6 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 	}
 }
 
-// campaignAlone makes a sole voter the leader without waiting for an election timeout.
-func (l *loop) campaignAlone() {
-	if l.alone() && l.voters[0] == l.n.cfg.ID && l.leader == 0 && l.state == raft.StateFollower {
-		_ = l.raw.Campaign() // refused while membership changes are unapplied; retried after apply
-	}
-}
-
 func (l *loop) alone() bool { return len(l.voters) == 1 && !l.joint }
 
 // flush dispatches Raft's output until there is no more or a work queue is full.
@@ -323,7 +322,7 @@ func (l *loop) flush() {
 		rd := l.raw.Ready()
 		l.noteReady(&rd)
 		l.outliers.timeCommit(len(rd.Entries) > 0)
-		l.dispatch(rd.Messages)
+		l.dispatch(holdVoteRequests(rd.Messages))
 		l.observe()
 		l.transfers.settle() // after observe, so that waiters see the new Status
 		l.reads.answer(rd.ReadStates)

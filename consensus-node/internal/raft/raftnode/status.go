@@ -105,6 +105,9 @@ func (l *loop) observe() {
 	s := &l.n.status
 	s.commit.Store(l.commit)
 	now := Leadership{Leader: l.leader, Term: l.term, State: l.state}
+	if l.awaitsOwnVote() { // services would take the new term for the end of a leader that still works
+		now.Term--
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now == s.now {
