@@ -13,22 +13,22 @@ search() {
 	./pan -m1000000 -w26 -n || true # the report has the verdict
 }
 
-# holds TERMS ENTRIES
+# holds TERMS ENTRIES [MACRO]
 holds() {
 	local report
-	report=$(search -DTERMS="$1" -DENTRIES="$2")
+	report=$(search -DTERMS="$1" -DENTRIES="$2" ${3:+"-D$3"})
 	if ! grep -q 'errors: 0$' <<<"$report" || grep -Eq 'not completed|too small|out of memory' <<<"$report"; then
 		echo "$report"
 		echo "FAILED: with $1 terms and $2 entries, the model has a violation or was not searched completely" >&2
 		exit 1
 	fi
-	echo "ok: $1 terms and $2 entries, no violation in $(awk '/states, stored/ {print $1}' <<<"$report") states"
+	echo "ok: $1 terms and $2 entries${3:+ with $3}, no violation in $(awk '/states, stored/ {print $1}' <<<"$report") states"
 }
 
-# fails CONDITION TERMS ENTRIES
+# fails CONDITION TERMS ENTRIES [MACRO]
 fails() {
 	local report
-	report=$(search -DWITHOUT_"$1" -DTERMS="$2" -DENTRIES="$3")
+	report=$(search -DWITHOUT_"$1" -DTERMS="$2" -DENTRIES="$3" ${4:+"-D$4"})
 	if ! grep -q '^pan:1: assertion violated' <<<"$report"; then
 		echo "$report"
 		echo "FAILED: no counterexample without $1" >&2
@@ -37,11 +37,15 @@ fails() {
 	echo "ok: a counterexample without $1"
 }
 
+fails CANDIDATES_SYNC 1 1
+fails VOTERS_SYNC 2 1
 fails LEADERS_SYNC 2 2
 fails FOLLOWERS_SYNC 2 2
-fails OWN_TERM 4 1
-fails FIRST_COMMIT 4 2
-fails QUORUM 2 2
+fails OWN_TERM 4 1 WHOLE_ELECTIONS
+fails FIRST_COMMIT 4 2 WHOLE_ELECTIONS
+fails QUORUM 2 2 WHOLE_ELECTIONS
 fails READS_COVER_OFFERS 2 2
-holds 4 2
-holds 3 3
+holds 2 2
+holds 3 1
+holds 4 2 WHOLE_ELECTIONS
+holds 3 3 WHOLE_ELECTIONS

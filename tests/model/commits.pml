@@ -1,11 +1,17 @@
 /*
  * Raft with early commits, for Spin. consensus-node/internal/raft/raftnode/DESIGN.md has the rules
- * and the bounds. The assertions say that no entry that a member has applied is ever replaced, and
- * that no read lacks an entry that a member had applied when the read began.
+ * and the bounds. The assertions say that a term has at most one leader, which leads it once; that
+ * a new leader has every applied entry of earlier terms; that no entry that a member has applied is
+ * ever replaced; and that no read lacks an entry that a member had applied when the read began.
  *
  * An entry is represented by its term. The network is the record of what has been sent in each term.
  * A member may receive any of it at any time, repeatedly or never, which covers loss and reordering.
  * Members offer and apply as early as they may, which is the worst case for both assertions.
+ *
+ * A campaign, each vote, each sync and the victory are separate steps, and a crash loses the term
+ * and the vote with the rest of what is not synced. Pre-votes and rejections are left out, because
+ * they only keep things from happening. WHOLE_ELECTIONS makes an election one step and syncs each
+ * new term at once, which leaves few enough states for more terms and entries.
  *
  * Each WITHOUT_ macro removes one condition, and must lead to a violation.
  */
@@ -27,9 +33,11 @@
 /* entry[i] is the term of the entry at index i, and 0 beyond the end. Index 0 is not used. */
 typedef Log { byte entry[ENTRIES + 1]; byte length };
 
+#define NOBODY 255
+
 typedef Member {
-	byte term;
-	bit leads;
+	byte term, vote = NOBODY, syncedTerm, syncedVote = NOBODY;
+	bit campaigns, leads;
 	Log log;     /* in memory */
 	Log disk;    /* as of the last sync */
 	byte commit; /* a crash loses it */
@@ -37,7 +45,8 @@ typedef Member {
 
 /* What has been sent in one term. */
 typedef Sent {
-	byte leader;
+	byte votes[VOTERS];         /* for each candidate, a bit for each voter */
+	byte leader = NOBODY;
 	Log log;                    /* by the leader, as appends */
 	byte offered;               /* by the leader: the highest index, which stands for the lower ones too */
 	byte acknowledged[MEMBERS]; /* by each member, for as long as the leader can receive it */
@@ -45,8 +54,9 @@ typedef Sent {
 
 Member member[MEMBERS];
 Sent sent[TERMS + 1];
-byte elections;
-Log shown; /* every entry that some member may have applied */
+byte newestTerm;
+Log shown;                 /* every entry that some member may have applied */
+byte shownIn[ENTRIES + 1]; /* the lowest term in which each was applied */
 
 hidden byte i, j, count;
 
@@ -76,6 +86,7 @@ inline copy(to, from) {
 }
 
 inline stepDown(m) {
+	member[m].campaigns = 0;
 	if
 	:: member[m].leads ->
 		member[m].leads = 0;
@@ -84,13 +95,17 @@ inline stepDown(m) {
 	fi
 }
 
+#define leadsIn(t) (sent[t].leader != NOBODY && member[sent[t].leader].leads && member[sent[t].leader].term == t)
+#define mayWin(m, t) (member[m].syncedTerm < t || member[m].campaigns && member[m].term == t)
+
 /* Forgets the messages that every receiver would refuse. That only makes the search smaller. */
 inline forgetOldTerms() {
 	for (j : 1 .. TERMS) {
+		for (i : 0 .. VOTERS - 1) { sent[j].votes[i] = (mayWin(i, j) -> sent[j].votes[i] : 0) }
 		count = 0;
-		for (i : 0 .. MEMBERS - 1) { count = count + (i != sent[j].leader && member[i].term <= j) }
+		for (i : 0 .. MEMBERS - 1) { count = count + (i != sent[j].leader && member[i].syncedTerm <= j) }
 		if
-		:: count == 0 && !(member[sent[j].leader].leads && member[sent[j].leader].term == j) ->
+		:: count == 0 && !leadsIn(j) ->
 			copy(sent[j].log, sent[0].log);
 			sent[j].offered = 0
 		:: else
@@ -98,35 +113,97 @@ inline forgetOldTerms() {
 	}
 }
 
-/* A vote is synced, together with everything before it. */
-inline vote(m) {
-	stepDown(m);
-	member[m].term = elections;
-	copy(member[m].disk, member[m].log)
+/* Member m has heard of term t. */
+inline follow(m, t) {
+	if
+	:: t > member[m].term -> stepDown(m); member[m].term = t; member[m].vote = NOBODY
+	:: else
+	fi
+}
+
+inline sendVote(m) {
+	if
+	:: member[m].vote != NOBODY ->
+		sent[member[m].term].votes[member[m].vote] = sent[member[m].term].votes[member[m].vote] | 1 << m
+	:: else
+	fi
+}
+
+/* One sync stores the term, the vote and the log. The vote then leaves, even one for the member itself. */
+inline store(m) {
+	member[m].syncedTerm = member[m].term;
+	member[m].syncedVote = member[m].vote;
+	copy(member[m].disk, member[m].log);
+	sendVote(m)
 }
 
 /* The entries up to index n are applied. */
 inline applyUpTo(n) {
 	for (i : 1 .. n) {
 		assert(i > shown.length || shown.entry[i] == self.log.entry[i]);
+#ifndef WHOLE_ELECTIONS /* there, no member wins an old term */
+		shownIn[i] = (i > shown.length || self.term < shownIn[i] -> self.term : shownIn[i]);
+#endif
 		shown.entry[i] = self.log.entry[i]
 	}
 	shown.length = max(shown.length, n)
 }
 
-/* The member wins the next term with the vote of one other. By symmetry, member 0 wins the first. */
-inline elect(other) {
+/* By symmetry, member 0 begins. */
+#define mayCampaign (id < VOTERS && (newestTerm > 0 || id == 0))
+
+inline campaign(t) {
+	follow(id, t);
+	self.vote = id;
+	self.campaigns = 1;
+	newestTerm = max(newestTerm, self.term)
+}
+
+#ifdef WITHOUT_CANDIDATES_SYNC
+#define asks(c) member[c].campaigns
+#else
+#define asks(c) (member[c].campaigns && member[c].syncedTerm == member[c].term)
+#endif
+
+#define upToDate(c, m) \
+	(lastTerm(c) > lastTerm(m) || lastTerm(c) == lastTerm(m) && member[c].log.length >= member[m].log.length)
+#define free(m, c) \
+	(member[m].term < member[c].term || \
+	member[m].term == member[c].term && (member[m].vote == NOBODY || member[m].vote == c))
+
+/* Member m grants the request of candidate c. A candidate's log does not change, so its request need not be stored. */
+inline grant(m, c) {
+	b = member[c].term;
+	follow(m, b);
+	member[m].vote = c;
+#ifdef WITHOUT_VOTERS_SYNC
+	sendVote(m)
+#endif
+}
+
+/* Any two votes win. As in the Raft library, the candidate's own need not be among them. */
+#define elected (self.campaigns && (own.votes[id] & (own.votes[id] - 1)) != 0)
+
+inline lead() {
+	assert(own.leader == NOBODY);
+	for (i : 1 .. shown.length) { assert(shownIn[i] > self.term || self.log.entry[i] == shown.entry[i]) }
+	self.campaigns = 0;
+	self.leads = 1;
+	own.leader = id;
+	copy(own.log, self.log)
+}
+
+/* The member wins the next term with the vote of one other. No later step depends on who voted. */
+inline electAtOnce(other) {
 	if
-	:: other != id && (elections > 0 || id == 0 && other == 1) &&
-		(lastTerm(id) > lastTerm(other) ||
-		lastTerm(id) == lastTerm(other) && self.log.length >= member[other].log.length) ->
-		elections++;
-		vote(id);
-		vote(other);
-		self.leads = 1;
-		own.leader = id;
-		copy(own.log, self.log);
-		for (i : 1 .. shown.length) { assert(self.log.entry[i] == shown.entry[i]) }
+	:: other != id && (newestTerm > 0 || other == 1) && upToDate(id, other) ->
+		b = newestTerm + 1;
+		campaign(b);
+		self.vote = NOBODY;
+		store(id);
+		follow(other, b);
+		store(other);
+		lead();
 		forgetOldTerms()
 	:: else
 	fi
@@ -144,11 +221,12 @@ inline propose() {
 /* The member receives the log of term t up to index n. */
 inline append(t, n) {
 	if
-	:: t > 0 && sent[t].leader != id ->
-		if
-		:: t > self.term -> stepDown(id); self.term = t
-		:: else
-		fi;
+	:: sent[t].leader != NOBODY && sent[t].leader != id ->
+		follow(id, t);
+		self.campaigns = 0;
+#ifdef WHOLE_ELECTIONS
+		self.syncedTerm = t;
+#endif
 		if
 		:: self.log.entry[n] != sent[t].log.entry[n] ->
 			for (i : 1 .. ENTRIES) {
@@ -188,13 +266,23 @@ inline apply() {
 
 /* After a sync, a member acknowledges the entries of its term, and a leader offers them. */
 inline sync() {
-	copy(self.disk, self.log);
+	store(id);
 	if
-	:: member[own.leader].leads && member[own.leader].term == self.term && lastTerm(id) == self.term ->
+	:: leadsIn(self.term) && lastTerm(id) == self.term ->
 		own.acknowledged[id] = self.log.length
 	:: else
 	fi;
-	own.offered = (mayOffer -> self.log.length : own.offered)
+	own.offered = (mayOffer -> self.log.length : own.offered);
+	forgetOldTerms()
+}
+
+inline crash() {
+	stepDown(id);
+	self.term = self.syncedTerm;
+	self.vote = self.syncedVote;
+	copy(self.log, self.disk);
+	self.commit = 0;
+	forgetOldTerms()
 }
 
 /* Raft's own rule: a majority has acknowledged an entry of the leader's term. */
@@ -228,11 +316,27 @@ active [MEMBERS] proctype node() {
 	byte id = _pid, a, b;
 end:
 	do
-	:: atomic { id < VOTERS && elections < TERMS -> select(a : 0 .. VOTERS - 1); d_step { elect(a); a = 0 } }
+#ifdef WHOLE_ELECTIONS
+	:: atomic { mayCampaign && newestTerm < TERMS -> select(a : 0 .. VOTERS - 1); d_step { electAtOnce(a); a = 0; b = 0 } }
+#else
+	:: d_step { mayCampaign && self.term < TERMS -> a = self.term + 1; campaign(a); forgetOldTerms(); a = 0 }
+	:: atomic {
+		id < VOTERS ->
+		select(a : 0 .. VOTERS - 1);
+		d_step {
+			if
+			:: a != id && asks(a) && free(id, a) && upToDate(a, id) -> grant(id, a); forgetOldTerms()
+			:: else
+			fi;
+			a = 0; b = 0
+		}
+	}
+	:: d_step { id < VOTERS && elected -> lead(); forgetOldTerms(); skip }
+#endif
 	:: d_step { self.leads && self.log.length < ENTRIES -> propose(); skip }
 	:: atomic {
-		elections > 0 ->
-		select(a : self.term .. elections); select(b : 0 .. sent[a].log.length);
+		newestTerm > 0 ->
+		select(a : self.term .. newestTerm); select(b : 0 .. sent[a].log.length);
 		d_step { append(a, b); a = 0; b = 0 }
 	}
 	:: atomic {
@@ -242,6 +346,6 @@ end:
 	:: d_step { self.term > 0 -> sync(); apply(); skip }
 	:: atomic { self.leads -> select(a : 1 .. ENTRIES); d_step { commitByMajority(a); a = 0 } }
 	:: d_step { self.leads && committedInTerm -> read(); skip }
-	:: d_step { stepDown(id); copy(self.log, self.disk); self.commit = 0; forgetOldTerms(); skip } /* a crash */
+	:: d_step { crash(); skip }
 	od
 }
