@@ -187,9 +187,9 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
 		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
-		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, DegradedChanged: n.registry.Changed,
+		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, HealthChanged: n.registry.Changed,
 		Priority:       n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
-		OnSnapshotStep: n.cfg.onSnapshot, OffersSaveTime: n.offersSaveTime, StallChanged: n.registry.Changed,
+		OnSnapshotStep: n.cfg.onSnapshot, OffersSaveTime: n.offersSaveTime,
 	})
 	if _, ok := errors.AsType[*raftnode.StartError](err); ok {
 		return failure.Wrap(failure.Storage, "the data directory "+n.cfg.DataDir+" cannot be used", err)

@@ -1,5 +1,10 @@
 package health
 
+import "errors"
+
+// ErrWritesStalled is why a process is unhealthy while its leader is stalled.
+var ErrWritesStalled = errors.New("the leader cannot commit writes: check the disks of the voters")
+
 // MemberFaultPrefix starts the entry in a Status response's errors that reports a fault of the
 // responding member's own storage. The cause follows it.
 const MemberFaultPrefix = "holdfast: member is unhealthy: "

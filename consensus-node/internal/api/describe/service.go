@@ -95,6 +95,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	response.Conflict, _ = s.Backend.Conflict()
 	alarms := s.Backend.Alarms(view, pb.AlarmType_NONE)
 	response.Causes = causesOf(cmp.Or(s.Backend.Raft.Fault(), s.Backend.Joining()), alarms)
+	response.Causes.WritesStalled = s.Backend.Raft.WritesStalled()
 	for _, alarm := range alarms {
 		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
 	}

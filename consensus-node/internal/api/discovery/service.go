@@ -135,6 +135,7 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
 		Fenced:          view.Alarms.Fenced(),
+		WritesStalled:   s.backend.Raft.WritesStalled(),
 		HeartbeatMs:     uint32(model.Heartbeat.Milliseconds()), ElectionMs: uint32(model.Election.Milliseconds()),
 	}
 	if raft.Leader == 0 {

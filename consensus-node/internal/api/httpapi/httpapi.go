@@ -25,6 +25,9 @@ func Healthy(ctx context.Context, b *backend.Backend) error {
 	if conflict, outnumbered := b.Conflict(); outnumbered {
 		return errors.New(conflict)
 	}
+	if b.Raft.WritesStalled() {
+		return health.ErrWritesStalled
+	}
 	err := b.Node.Readable(ctx) // first, because a join may finish meanwhile
 	return cmp.Or(b.Joining(), err)
 }

@@ -30,6 +30,8 @@ type Local struct {
 	CPU time.Duration
 	// Faulty is set if it must not lead because of a storage fault.
 	Faulty bool
+	// Hung is set if its log has stopped, and the others can work without it.
+	Hung bool
 	// Priority is its preference for leading, and Yielding is set while it does not want to lead.
 	Priority int64
 	Yielding bool
@@ -141,7 +143,7 @@ func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, re
 		case local.Neutral || len(d.voters) < votersLeast:
 			v.suspicion = suspicion{}
 		case v == d.self:
-			d.judgeSelf(now, local.Commit)
+			d.judgeSelf(now, local)
 		default:
 			d.judgePeer(now, v)
 		}
@@ -177,7 +179,7 @@ func (d *Detector) measure(now time.Duration, local Local) *peerv1.LatencyReport
 	return &peerv1.LatencyReport{
 		SentNs: int64(now), SyncNs: int64(local.Sync.Took), SyncAgeNs: int64(local.Sync.Age),
 		StallNs: int64(typical(d.stalls)), BusyPercent: uint32(min(max(busy, 0), 100)),
-		Faulty: local.Faulty, Isolated: local.Neutral || d.isolated(now),
+		Faulty:    local.Faulty,
 		Distances: d.distances(now), Priority: local.Priority, Yielding: local.Yielding,
 	}
 }

@@ -64,33 +64,32 @@ func (d *Detector) shared(now time.Duration, v *voter) bool {
 	return certain && suspecting >= d.quorum()
 }
 
-// judgeSelf stands in for the others while too few of them can judge this member, because they run a release
-// that sends no reports or do not reach each other. The reference is then the commit latency: followers commit
-// without the leader's disk.
-func (d *Detector) judgeSelf(now time.Duration, commit Latency) {
-	judges, s := 0, &d.self.suspicion
-	for _, v := range d.voters {
-		if v != d.self && d.current(now, v) && !v.report.GetIsolated() {
-			judges++
-		}
-	}
-	if judges >= d.quorum() || !s.confirmed && commit.Age > staleRounds*d.interval {
+// judgeSelf marks this member as degraded while its log hangs. That needs no witnesses, of which a broken link may
+// leave too few.
+func (d *Detector) judgeSelf(now time.Duration, local Local) {
+	s := &d.self.suspicion
+	if !local.Hung {
 		s.fast()
 		return
 	}
-	d.compare(now, d.self, time.Duration(d.self.report.GetStallNs()), commit.Took)
-	if !s.confirmed && s.score >= scoreCertain {
+	s.score = scoreCertain
+	s.slow(now, Verdict{Member: d.self.id, Cause: Disk, Delay: local.Sync.Took})
+	if !s.confirmed {
 		s.confirm(now)
 	}
 }
 
-// isolated reports whether this member hears too few working voters to compare one with a quorum of the rest.
-func (d *Detector) isolated(now time.Duration) bool {
-	heard := 0
+// QuorumIsFaster reports whether a quorum of the other voters, not counting the one with the ID except, may have much
+// faster logs than this member, whose write has waited for the given time. A voter counts unless it reports a sync of
+// half that length, so one that this member does not hear counts too.
+func (d *Detector) QuorumIsFaster(now, waited time.Duration, except uint64) bool {
+	faster := 0
 	for _, v := range d.voters {
-		if v != d.self && d.current(now, v) && !v.report.GetFaulty() {
-			heard++
+		recent := d.current(now, v) && time.Duration(v.report.GetSyncAgeNs()) <= waited
+		slow := recent && time.Duration(v.report.GetSyncNs()) > waited/2
+		if v != d.self && v.id != except && !slow {
+			faster++
 		}
 	}
-	return heard < d.quorum()
+	return faster >= d.quorum()
 }

@@ -45,6 +45,14 @@ func (t *Timer) End(now time.Duration) {
 // Cancel ends the operation without recording it.
 func (t *Timer) Cancel() { t.running = false }
 
+// Waiting returns how long the operation in progress has taken so far, or 0 if there is none.
+func (t *Timer) Waiting(now time.Duration) time.Duration {
+	if !t.running {
+		return 0
+	}
+	return max(0, now-t.began)
+}
+
 // Latency is how long an operation takes, as measured Age ago.
 type Latency struct{ Took, Age time.Duration }
 

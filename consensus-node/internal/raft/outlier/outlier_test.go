@@ -28,6 +28,7 @@ type condition struct {
 	commit       time.Duration // its commit latency as a leader
 
 	stopped, deaf, faulty bool
+	hung                  bool // its Raft loop has found that its log hangs
 	older                 bool // its release does not rest
 }
 
@@ -100,6 +101,7 @@ func TestTranscripts(t *testing.T) {
 func conditionOf(t *testing.T, d *datadriven.TestData) condition {
 	t.Helper()
 	c := condition{stopped: d.HasArg("stopped"), deaf: d.HasArg("deaf"), faulty: d.HasArg("faulty"), older: d.HasArg("older")}
+	c.hung = d.HasArg("hung")
 	for name, field := range map[string]any{
 		"sync": &c.sync, "one-in": &c.oneIn, "writes": &c.writes, "runs": &c.runs, "period": &c.period,
 		"distance": &c.distance, "loses-one-in": &c.losesOneIn, "busy": &c.busy, "commit": &c.commit,
@@ -164,6 +166,7 @@ func (c *cluster) step(m *member) {
 		return in.due <= c.now
 	})
 	local := outlier.Local{Sync: m.log.Latency(now), Commit: outlier.Latency{Age: now}, Work: uint64(m.syncs), CPU: m.cpu, Faulty: m.faulty}
+	local.Hung = m.hung
 	if m.commit > 0 {
 		local.Commit = outlier.Latency{Took: m.commit}
 	}

@@ -24,13 +24,14 @@ type Condition struct {
 }
 
 // A follower reports its Condition in the Index of its heartbeat responses, and a leader announces
-// restricted writes in the LogTerm of its heartbeats. Raft uses neither field there, and members of a
-// release that does not know these flags ignore them and send zero.
+// restricted or stalled writes in the LogTerm of its heartbeats. Raft uses neither field there. Members
+// ignore a flag that they do not know.
 const (
 	flagFaulty   = 1 << 0
 	flagLowSpace = 1 << 1
 
 	flagRestricted = 1 << 0
+	flagStalled    = 1 << 1
 )
 
 const (
@@ -111,6 +112,7 @@ func (c *conditions) admits(m *raftpb.Message) bool {
 	case raftpb.MsgHeartbeat:
 		if m.GetTerm() >= c.l.term {
 			c.leaderRestricted = m.GetLogTerm()&flagRestricted != 0
+			c.n.status.stall.reported = m.GetLogTerm()&flagStalled != 0
 		}
 	case raftpb.MsgHeartbeatResp:
 		if c.l.state == raft.StateLeader && m.GetTerm() == c.l.term {
@@ -186,6 +188,9 @@ func (c *conditions) releases(m *raftpb.Message) bool {
 		if c.n.WritesRestricted() {
 			m.LogTerm = new(uint64(flagRestricted))
 		}
+		if c.n.WritesStalled() {
+			m.LogTerm = new(m.GetLogTerm() | flagStalled)
+		}
 	case raftpb.MsgHeartbeatResp:
 		if c.paused() {
 			m.Index = new(uint64(flagFaulty | flagLowSpace))
@@ -220,7 +225,12 @@ func (c *conditions) tick() {
 }
 
 // unfit reports whether this member should leave leadership to another.
-func (c *conditions) unfit() bool { return c.n.Fault() != nil || c.l.outliers.degraded(c.n.cfg.ID) }
+func (c *conditions) unfit() bool { return c.broken() || c.l.outliers.degraded(c.n.cfg.ID) }
+
+// broken reports whether this member could not work at all as the leader.
+func (c *conditions) broken() bool {
+	return c.n.Fault() != nil || c.l.hangs.hung || c.l.hangs.blocked()
+}
 
 // forgetPeers clears the peers' reports and the write restriction when this node is not the leader.
 func (c *conditions) forgetPeers() {
@@ -265,18 +275,24 @@ func (c *conditions) updateRestriction() {
 	}
 }
 
-// stepDown makes a faulty or degraded leader hand over to a voter that has reported itself healthy and is
+// stepDown makes an unfit leader hand over to a voter that has reported itself healthy and is
 // caught up. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
 func (c *conditions) stepDown() {
 	if !c.unfit() || c.leadTicks < c.nextHandOver || c.l.raw.BasicStatus().LeadTransferee != 0 {
 		return
 	}
 	// A degraded successor is better only than a leader that cannot work at all.
-	fault := c.n.Fault()
-	desperate := fault != nil || c.l.outliers.hung()
+	fault, broken := c.n.Fault(), c.broken()
+	// If entries take long to apply everywhere, the others have a backlog too.
+	onlyBlocked := fault == nil && !c.l.hangs.hung && c.l.hangs.blocked()
 	to, _ := c.l.successors.choose(c.l.voters, func(v successor.Voter) bool {
-		_, reported := c.reports[v.ID]
-		return reported && !v.Behind && (desperate || !c.l.outliers.degraded(v.ID))
+		if _, reported := c.reports[v.ID]; !reported || v.Behind {
+			return false
+		}
+		if onlyBlocked && c.l.outliers.standing(v.ID).Yielding {
+			return false
+		}
+		return broken || !c.l.outliers.degraded(v.ID)
 	})
 	if to == 0 {
 		return

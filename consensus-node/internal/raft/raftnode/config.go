@@ -80,10 +80,9 @@ type Config struct {
 	Priority int64
 	// CPU returns the CPU time of the process, divided by the number of CPUs that it may use. Nil means 0.
 	CPU func() time.Duration
-	// DegradedChanged, if set, is called when the result of Node.Degraded has changed. It must not block.
-	DegradedChanged func()
-	// StallChanged, if set, is called within a tick after the result of Node.Stalled has changed. It must not block.
-	StallChanged func()
+	// HealthChanged, if set, is called when the result of Node.Degraded, Node.Stalled or Node.WritesStalled has changed.
+	// It must not block.
+	HealthChanged func()
 
 	// Snapshot, Entries and HardState are the log's content at startup (zero for a new log). Entries
 	// must follow Snapshot.Index without a gap.
@@ -129,11 +128,8 @@ func (c Config) withDefaults() Config {
 	if c.OffersSaveTime == nil {
 		c.OffersSaveTime = func([]uint64) bool { return false }
 	}
-	if c.DegradedChanged == nil {
-		c.DegradedChanged = func() {}
-	}
-	if c.StallChanged == nil {
-		c.StallChanged = func() {}
+	if c.HealthChanged == nil {
+		c.HealthChanged = func() {}
 	}
 	c.ConfState = cmp.Or(c.ConfState, &raftpb.ConfState{})
 	return c

@@ -40,6 +40,7 @@ type loop struct {
 	delayedCommits delayedCommits
 	offers         offers
 	conditions     conditions
+	hangs          hangs
 	obeyed         obeyed
 	succession     succession
 	called         called
@@ -59,6 +60,7 @@ func (l *loop) init(n *Node) {
 		n: n, l: l, byMember: map[uint64]*raftpb.Message{}, beaten: map[uint64]uint64{}, eager: map[uint64]bool{},
 	}
 	l.conditions = conditions{n: n, l: l, reports: map[uint64]report{}}
+	l.hangs = hangs{n: n, l: l}
 	l.successors = successors{n: n, l: l}
 	l.priorities = priorities{n: n, l: l, probations: map[uint64]*successor.Probation{}}
 	l.outliers.init(l)
@@ -233,6 +235,8 @@ func (l *loop) storageBusy() bool {
 }
 
 func (l *loop) tick() {
+	l.hangs.tick()
+	l.n.status.stall.tick(l)
 	if !l.storageBusy() { // skip Raft's tick behind a hung disk: heartbeats would pile up, and the others should elect a leader
 		l.successors.tick()
 		l.conditions.tick()
@@ -285,7 +289,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 		l.outliers.receive(m)
 		return
 	}
-	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) {
+	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) || !l.hangs.admits(m) {
 		return
 	}
 	l.timedEntries.observe(m)
@@ -395,7 +399,7 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 			l.n.appendQ <- work // does not block: flush checked storageBusy
 		case m.GetTo() == raft.LocalApplyThread:
 			l.n.applyQ <- applyWork{msg: m, timedEntries: l.timedEntries.take(m.GetEntries())}
-		case !l.conditions.releases(m):
+		case !l.conditions.releases(m), !l.hangs.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			l.sends.start(m)
 		case m.GetType() == raftpb.MsgHeartbeat && superseded(m, msgs[i+1:]):

@@ -45,9 +45,7 @@ type outliers struct {
 func (o *outliers) init(l *loop) {
 	cfg := &l.n.cfg
 	*o = outliers{n: l.n, l: l, detector: outlier.New(cfg.ID, cfg.Tick), log: &timedLog{log: cfg.Log, now: cfg.Now}}
-	if cfg.AvoidDegraded {
-		cfg.Log = o.log
-	}
+	cfg.Log = o.log
 }
 
 // Degraded returns the voters that are much slower than the others, with the cause of each. The caller must
@@ -84,7 +82,7 @@ func (o *outliers) tick() {
 func (o *outliers) local(now time.Duration) outlier.Local {
 	return outlier.Local{
 		Sync: o.log.latency(now), Commit: o.commits.Latency(now), Read: o.l.reads.latency(now),
-		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: o.n.Fault() != nil,
+		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: o.n.Fault() != nil, Hung: o.l.hangs.hung,
 		Priority: o.n.cfg.Priority, Yielding: o.l.priorities.yielding(), Neutral: !o.n.cfg.AvoidDegraded,
 	}
 }
@@ -152,12 +150,6 @@ func (o *outliers) standing(id uint64) outlier.Standing {
 	return o.detector.Standing(o.n.cfg.Now(), id)
 }
 
-// hung reports whether this member is degraded and its log has all but stopped.
-func (o *outliers) hung() bool {
-	cfg := &o.n.cfg
-	return o.degraded(cfg.ID) && o.log.latency(cfg.Now()).Took > 2*time.Duration(cfg.ElectionTicks)*cfg.Tick
-}
-
 // update takes the current verdicts, and logs and publishes a change.
 func (o *outliers) update(now time.Duration) {
 	if !o.n.cfg.AvoidDegraded {
@@ -183,7 +175,7 @@ func (o *outliers) update(now time.Duration) {
 		}
 	}
 	o.n.status.degraded.Store(&causes)
-	o.n.cfg.DegradedChanged()
+	o.n.cfg.HealthChanged()
 	o.l.conditions.stepDown()
 }
 

@@ -50,11 +50,6 @@ func TestFollowersReplaceADegradedLeaderThatCannotHandOver(t *testing.T) {
 	withSlowLeader(t, nil, lost, func(t *testing.T, c *cluster, old *member) { require.NotEqual(t, old.id, c.leader().id) })
 }
 
-func TestASlowLeaderGivesWayToMembersThatSendNoReports(t *testing.T) {
-	lost := func(m *raftpb.Message) bool { return m.GetType() == msgReport }
-	withSlowLeader(t, nil, lost, func(t *testing.T, c *cluster, old *member) { require.NotEqual(t, old.id, c.leader().id) })
-}
-
 func TestASlowLeaderStaysWithoutAvoidDegraded(t *testing.T) {
 	withSlowLeader(t, func(c *Config) { c.AvoidDegraded = false }, nil, func(t *testing.T, c *cluster, old *member) {
 		require.Equal(t, old.id, c.leader().id)

@@ -290,7 +290,6 @@ func (f flight) abandoned() bool { return f.readers.Load() == 0 }
 // tick retries after half an election timeout without a response, and drops the rounds that have no readers left. The
 // earlier attempts still count, because a far leader may need longer than that for each.
 func (r *readRounds) tick() {
-	r.n.status.stall.tick(r.l)
 	r.uncommitted = slices.DeleteFunc(r.uncommitted, flight.abandoned)
 	if len(r.flights) == 0 {
 		return

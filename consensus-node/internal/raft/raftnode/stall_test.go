@@ -18,7 +18,7 @@ func (c *stepped) tickLeader(elections int) {
 func TestAStallLastsFromTwoElectionTimeoutsToTheNextCommit(t *testing.T) {
 	c := newOffering(t, voters(1, 2, 3))
 	leader, changes := c.member(1).n, 0
-	leader.cfg.StallChanged = func() { changes++ }
+	leader.cfg.HealthChanged = func() { changes++ }
 	c.member(2).diskHangs, c.member(3).diskHangs = true, true
 	c.tickLeader(3)
 	require.False(t, leader.Stalled(), "no entry waits")

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -147,9 +148,37 @@ func (s *Stepper) installed() bool {
 	}
 }
 
+// BeginAppend makes the node measure a log write as in progress until the next Append.
+func (s *Stepper) BeginAppend() { s.n.loop.outliers.log.begin(0) }
+
+// SendEarly delivers the selected responses of the queued log writes without waiting for those writes. That breaks the
+// node's guarantees, and shows whether a simulation would notice.
+func (s *Stepper) SendEarly(selected func(*raftpb.Message) bool) {
+	if s.full() {
+		return
+	}
+	var early []*raftpb.Message
+	for range len(s.n.appendQ) {
+		w := <-s.n.appendQ
+		if w.msg != nil {
+			w.msg.Responses = slices.DeleteFunc(w.msg.GetResponses(), func(m *raftpb.Message) bool {
+				if selected(m) {
+					early = append(early, m)
+				}
+				return selected(m)
+			})
+		}
+		s.n.appendQ <- w
+	}
+	s.append.deliver(early)
+}
+
 // Append writes all queued append work and delivers its responses. It stops early at a snapshot,
 // which Apply must install first.
-func (s *Stepper) Append() error { return s.ended(CauseLog, s.appendAll()) }
+func (s *Stepper) Append() error {
+	defer s.n.loop.outliers.log.end(false) // of BeginAppend, if the work needs no write
+	return s.ended(CauseLog, s.appendAll())
+}
 
 func (s *Stepper) appendAll() error {
 	if s.install != nil {

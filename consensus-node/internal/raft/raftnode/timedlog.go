@@ -68,3 +68,9 @@ func (t *timedLog) latency(now time.Duration) outlier.Latency {
 	defer t.mu.Unlock()
 	return t.timer.Latency(now)
 }
+
+func (t *timedLog) waiting(now time.Duration) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.timer.Waiting(now)
+}

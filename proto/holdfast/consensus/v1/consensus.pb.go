@@ -1937,7 +1937,9 @@ type Causes struct {
 	// The names of the watch-hubs that the proxy cannot reach.
 	UnreachableHubs []string `protobuf:"bytes,12,rep,name=unreachable_hubs,json=unreachableHubs,proto3" json:"unreachable_hubs,omitempty"`
 	// Proxies reach the lease-service only through the nodes.
-	Relayed       bool `protobuf:"varint,13,opt,name=relayed,proto3" json:"relayed,omitempty"`
+	Relayed bool `protobuf:"varint,13,opt,name=relayed,proto3" json:"relayed,omitempty"`
+	// The member knows that the leader has been unable to commit for 2 T.
+	WritesStalled bool `protobuf:"varint,14,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2059,6 +2061,13 @@ func (x *Causes) GetUnreachableHubs() []string {
 func (x *Causes) GetRelayed() bool {
 	if x != nil {
 		return x.Relayed
+	}
+	return false
+}
+
+func (x *Causes) GetWritesStalled() bool {
+	if x != nil {
+		return x.WritesStalled
 	}
 	return false
 }
@@ -2248,9 +2257,11 @@ type Topology struct {
 	InitialPeerUrls []string `protobuf:"bytes,26,rep,name=initial_peer_urls,json=initialPeerUrls,proto3" json:"initial_peer_urls,omitempty"`
 	// The node has applied the fence of a migration or a promotion. Older nodes omit it.
 	Fenced bool `protobuf:"varint,27,opt,name=fenced,proto3" json:"fenced,omitempty"`
-	// The node leads and has applied all committed entries, but has been unable to commit the next one for two election
-	// timeouts. Linearizable reads may wait until it can. Older nodes omit it.
-	Stalled       bool `protobuf:"varint,28,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// The node leads, its writes are stalled, and it has applied all committed entries. Linearizable reads may wait until
+	// the stall ends.
+	Stalled bool `protobuf:"varint,28,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// The leader has been unable to commit for 2 T.
+	WritesStalled bool `protobuf:"varint,29,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2456,6 +2467,13 @@ func (x *Topology) GetFenced() bool {
 func (x *Topology) GetStalled() bool {
 	if x != nil {
 		return x.Stalled
+	}
+	return false
+}
+
+func (x *Topology) GetWritesStalled() bool {
+	if x != nil {
+		return x.WritesStalled
 	}
 	return false
 }
@@ -3921,7 +3939,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\n" +
 	"\n" +
-	"\b_watches\"\x93\x03\n" +
+	"\b_watches\"\xba\x03\n" +
 	"\x06Causes\x12\x1b\n" +
 	"\tno_leader\x18\x01 \x01(\bR\bnoLeader\x12\x18\n" +
 	"\astalled\x18\x02 \x01(\bR\astalled\x12\x1a\n" +
@@ -3936,7 +3954,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	" \x01(\bR\x06cutOff\x12\x15\n" +
 	"\x06no_hub\x18\v \x01(\bR\x05noHub\x12)\n" +
 	"\x10unreachable_hubs\x18\f \x03(\tR\x0funreachableHubs\x12\x18\n" +
-	"\arelayed\x18\r \x01(\bR\arelayed\"\xbe\x01\n" +
+	"\arelayed\x18\r \x01(\bR\arelayed\x12%\n" +
+	"\x0ewrites_stalled\x18\x0e \x01(\bR\rwritesStalled\"\xbe\x01\n" +
 	"\fMemoryBudget\x12\x1d\n" +
 	"\n" +
 	"size_bytes\x18\x01 \x01(\x03R\tsizeBytes\x12Q\n" +
@@ -3950,7 +3969,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
 	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xd9\a\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\x80\b\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3979,7 +3998,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tunchanged\x18\x19 \x01(\bR\tunchanged\x12*\n" +
 	"\x11initial_peer_urls\x18\x1a \x03(\tR\x0finitialPeerUrls\x12\x16\n" +
 	"\x06fenced\x18\x1b \x01(\bR\x06fenced\x12\x18\n" +
-	"\astalled\x18\x1c \x01(\bR\astalled\x1a;\n" +
+	"\astalled\x18\x1c \x01(\bR\astalled\x12%\n" +
+	"\x0ewrites_stalled\x18\x1d \x01(\bR\rwritesStalled\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +

@@ -786,7 +786,7 @@ type LatencyReport struct {
 	Faulty bool `protobuf:"varint,7,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	// Empty in a healthy cluster.
 	Suspicions []*Suspicion `protobuf:"bytes,8,rep,name=suspicions,proto3" json:"suspicions,omitempty"`
-	// The sender hears too few voters to judge any of them.
+	// Unused.
 	Isolated bool `protobuf:"varint,9,opt,name=isolated,proto3" json:"isolated,omitempty"`
 	// One for each other voter. Empty if the sender's release knows neither this field nor those below.
 	Distances []*Distance `protobuf:"bytes,10,rep,name=distances,proto3" json:"distances,omitempty"`

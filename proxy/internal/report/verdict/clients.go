@@ -110,6 +110,9 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 		return finding(failed, c.freeSpace(fullest)+" Then run `holdfast ctl alarm disarm`.", WritesRefused+"the quota is full%s", use)
 	case len(low) > 0 && len(voters)-len(low) < c.quorum():
 		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", WritesRefused+"disk space is low on %s", low.names())
+	case leader.Causes.GetWritesStalled():
+		return finding(failed, "Check the voters' disks. Writes resume by themselves once a majority can sync.",
+			"Writes fail: the leader, %s, cannot commit them", label(leader.Instance))
 	}
 	return nil
 }

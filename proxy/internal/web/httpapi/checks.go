@@ -66,7 +66,7 @@ func (a *API) checkCorruption(ctx context.Context) error {
 }
 
 // checkLinearizable also fails for a member with a storage fault, although the leader answers its reads, and if
-// writes cannot reach the leader.
+// writes cannot succeed.
 func (a *API) checkLinearizable(ctx context.Context) error {
 	if a.config.Topology.Table().Own != "" {
 		member, _ := a.member(ctx) // without a Status the read below fails
@@ -76,7 +76,7 @@ func (a *API) checkLinearizable(ctx context.Context) error {
 	}
 	if err := a.read(ctx, false); err != nil {
 		state, _ := a.config.Topology.State()
-		return cmp.Or(state.Conflict(), state.LeaderErr(), err)
+		return cmp.Or(state.Conflict(), writesErr(state), err)
 	}
 	return a.checkLeader(ctx)
 }

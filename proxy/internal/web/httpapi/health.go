@@ -124,7 +124,7 @@ func (a *API) topologyFailure(serializable bool) string {
 // readFailure returns the reason for a read that fails with err.
 func (a *API) readFailure(err error) string {
 	state, _ := a.config.Topology.State()
-	if cause := cmp.Or(state.Err(), state.Conflict(), state.LeaderErr()); cause != nil {
+	if cause := cmp.Or(state.Err(), state.Conflict(), writesErr(state)); cause != nil {
 		return cause.Error()
 	}
 	return "RANGE ERROR:" + status.Convert(err).Message()

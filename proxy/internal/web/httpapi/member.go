@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -79,20 +80,28 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 	return err
 }
 
-// checkLeader returns an error if the proxy cannot send writes to the leader. A read does not show that, because
-// the local node can serve it. After an election, the proxy may need a moment to connect.
+// checkLeader returns the result of writesErr. A read does not show that, because it needs no disk and the local node
+// can serve it. After an election, the proxy may need a moment to connect.
 func (a *API) checkLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.config.Topology.Timing().Of(connectTimeout))
 	defer cancel()
-	state, _ := await.Until(ctx, a.config.Topology.State, func(s *cluster.State) bool { return s.LeaderErr() == nil })
+	state, _ := await.Until(ctx, a.config.Topology.State, func(s *cluster.State) bool { return writesErr(s) == nil })
+	return writesErr(state)
+}
+
+// writesErr returns an error if the proxy cannot send writes to the leader, or the leader cannot commit them.
+func writesErr(state *cluster.State) error {
+	if state.Reports[state.Member(state.Leader).Address].GetWritesStalled() {
+		return health.ErrWritesStalled
+	}
 	return state.LeaderErr()
 }
 
-// unanswered reports whether linearizable reads are known to get no response at present.
+// unanswered reports whether writes or linearizable reads are known to get no response at present.
 func (a *API) unanswered() bool {
 	state, _ := a.config.Topology.State()
 	condition, _ := a.config.Freshness.Condition()
-	return state.LeaderErr() != nil || condition == freshness.NoRoute || condition == freshness.NoQuorum
+	return writesErr(state) != nil || condition == freshness.NoRoute || condition == freshness.NoQuorum
 }
 
 // member returns the Status of the member that the checks are about: the one in this process, or else

@@ -1,0 +1,82 @@
+package raftnode
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/services/timing"
+)
+
+const (
+	// hungAfter is how long one log write may take before the member gets out of the others' way.
+	hungAfter = 2 * timing.T
+	// blockedAfter is how long a member may apply nothing although entries are committed. One entry can take seconds.
+	blockedAfter = 4 * timing.T
+)
+
+// hangs notices that this member's storage has stopped. Raft does not, because heartbeats need no disk. DESIGN.md has
+// the rules. The loop owns it.
+//
+// It counts ticks instead of reading the clock, so a pause of the whole process does not count.
+type hangs struct {
+	n *Node
+	l *loop
+
+	// writing counts the ticks for which the current log write has run, and applying those for which a committed entry
+	// has waited without any being applied.
+	writing, applying int
+	applied           uint64 // at the last tick
+
+	// hung is set if the log write has taken too long, and a quorum could work without this member. silent is set if
+	// that quorum does not need the leader either.
+	hung, silent bool
+}
+
+func (h *hangs) tick() {
+	l, now := h.l, h.n.cfg.Now()
+	applied := h.n.status.applied.Load()
+	countWhile(&h.applying, applied == h.applied && applied < l.commit)
+	h.applied = applied
+
+	waited := l.outliers.log.waiting(now)
+	countWhile(&h.writing, waited >= h.n.cfg.Tick)
+	hung := h.n.cfg.lasted(h.writing, hungAfter) && l.outliers.detector.QuorumIsFaster(now, waited, 0)
+	if hung && !h.hung {
+		h.n.cfg.Logger.Warn("a write to the Raft log hangs, so this member leaves leadership to the others: check its disk",
+			"waited", waited.Round(time.Millisecond).String())
+	}
+	h.hung = hung
+	h.silent = hung && l.outliers.detector.QuorumIsFaster(now, waited, l.leader)
+}
+
+// blocked reports whether this member has stopped applying committed entries, as it does if its database hangs.
+func (h *hangs) blocked() bool { return h.n.cfg.lasted(h.applying, blockedAfter) }
+
+// admits reports whether Raft may see a peer's message.
+func (h *hangs) admits(m *raftpb.Message) bool { return !h.hung || m.GetType() != raftpb.MsgTimeoutNow }
+
+// releases reports whether a message for a peer may be sent. A silent member looks dead to the others' Raft, except
+// that it can still hand over and ask for read indexes.
+func (h *hangs) releases(m *raftpb.Message) bool {
+	switch m.GetType() { //nolint:exhaustive // the others keep no member in office
+	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgApp, raftpb.MsgPreVote:
+		return !h.silent
+	}
+	return true
+}
+
+// countWhile adds a tick to a counter while a condition holds, and otherwise resets it.
+func countWhile(ticks *int, holds bool) {
+	if holds {
+		*ticks++
+	} else {
+		*ticks = 0
+	}
+}
+
+// lasted reports whether a number of ticks is at least as long as a wait.
+func (c *Config) lasted(ticks int, wait timing.Wait) bool {
+	model := timing.Model{Heartbeat: c.Tick, Election: time.Duration(c.ElectionTicks) * c.Tick}
+	return time.Duration(ticks)*c.Tick >= model.Of(wait)
+}
