@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -26,19 +25,24 @@ type checker struct {
 	w       *world
 	log     []*raftpb.Entry
 	batches []uint64 // batchSum of each entry, 0 before it is known
-	oracle  *apply.Machine
-	db      *memory
-	members map[uint64]bool // as of the last entry
+	// appliedIn has the term of the member that first applied each entry.
+	appliedIn []uint64
+	oracle    *apply.Machine
+	db        *memory
+	members   map[uint64]bool // as of the last entry
 
 	outcomes  map[uint64]apply.Outcome // of each command in the log
 	at        map[uint64]uint64        // command to index
 	calls     map[uint64]uint64        // client's call to the one command that carried it out
 	refusals  map[uint64]bool          // commands that were said not to be proposed
-	leaders   map[uint64]uint64        // by term
+	leaders   map[uint64]process       // by term
+	written   map[position]content     // all entries that any log has had
 	hard      map[uint64]hard          // by member, the last known to be durable
 	hashes    map[[2]int64]uint32      // HashKV by revision and compact revision
 	questions map[string]uint64        // ids of reads, by the run of their member
 	healedAt  uint64
+	// newestAcknowledged is the highest number of a write that has succeeded.
+	newestAcknowledged uint64
 	// changedAt is the index of the last membership change.
 	changedAt uint64
 }
@@ -47,7 +51,8 @@ func newChecker(w *world) *checker {
 	return &checker{
 		w: w, oracle: apply.New(), db: newMemory(func() {}), members: map[uint64]bool{},
 		outcomes: map[uint64]apply.Outcome{}, at: map[uint64]uint64{}, calls: map[uint64]uint64{}, refusals: map[uint64]bool{},
-		leaders: map[uint64]uint64{}, hard: map[uint64]hard{}, hashes: map[[2]int64]uint32{}, questions: map[string]uint64{},
+		leaders: map[uint64]process{}, written: map[position]content{}, hard: map[uint64]hard{},
+		hashes: map[[2]int64]uint32{}, questions: map[string]uint64{},
 	}
 }
 
@@ -57,6 +62,9 @@ func (c *checker) last() uint64 { return uint64(len(c.log)) }
 func (c *checker) committed(m *machine, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		index := e.GetIndex()
+		if synced := c.hard[m.id].last; index > synced {
+			c.violate(syncedBeforeShown, "%v applies entry %d, and has synced only %d", m, index, synced)
+		}
 		switch {
 		case index > c.last()+1:
 			c.w.fail("%v applies entry %d, and nobody has applied %d", m, index, c.last()+1)
@@ -65,7 +73,8 @@ func (c *checker) committed(m *machine, entries []*raftpb.Entry) {
 		default:
 			first := c.log[index-1]
 			if first.GetTerm() != e.GetTerm() || first.GetType() != e.GetType() || !bytes.Equal(first.GetData(), e.GetData()) {
-				c.w.fail("%v applies another entry %d (term %d) than was applied before (term %d)", m, index, e.GetTerm(), first.GetTerm())
+				c.violate(stateMachineSafety, "%v applies another entry %d (term %d) than was applied before (term %d)",
+					m, index, e.GetTerm(), first.GetTerm())
 			}
 		}
 	}
@@ -74,6 +83,7 @@ func (c *checker) committed(m *machine, entries []*raftpb.Entry) {
 // extend takes a newly committed entry in.
 func (c *checker) extend(m *machine, e *raftpb.Entry) {
 	c.log, c.batches = append(c.log, e), append(c.batches, 0)
+	c.appliedIn = append(c.appliedIn, m.raft.Term())
 	if e.GetType() != raftpb.EntryNormal {
 		c.extendConf(e)
 		return
@@ -200,29 +210,6 @@ func (c *checker) opened(m *machine, s *wal.State, applied uint64) {
 	}
 }
 
-// durable records that a member's hard state was synced.
-func (c *checker) durable(m *machine, h hard) { c.hard[m.id] = h }
-
-// sends checks what a member promises others: a vote or an acknowledgement leaves only once it is durable.
-func (c *checker) sends(m *machine, msg *raftpb.Message) {
-	if msg.GetReject() {
-		return
-	}
-	c.asks(m, msg)
-	switch h := c.hard[m.id]; msg.GetType() { //nolint:exhaustive // the others promise nothing
-	case raftpb.MsgVoteResp:
-		// With a later term durable it can vote no more in this one.
-		if h.term < msg.GetTerm() || h.term == msg.GetTerm() && h.vote != msg.GetTo() {
-			c.w.fail("%v votes for %d in term %d, and durable is its vote for %d in term %d", m, msg.GetTo(), msg.GetTerm(), h.vote, h.term)
-		}
-	case raftpb.MsgAppResp:
-		// The leader of a later term may have replaced the entry under the same sync: as if the acknowledgement had been slow on its way.
-		if h.term < msg.GetTerm() || h.term == msg.GetTerm() && h.last < msg.GetIndex() {
-			c.w.fail("%v acknowledges entry %d in term %d, and durable is entry %d in term %d", m, msg.GetIndex(), msg.GetTerm(), h.last, h.term)
-		}
-	}
-}
-
 // asks checks that no question of an earlier run is asked under the same id again: an answer to the old one would pass for one to the new.
 func (c *checker) asks(m *machine, msg *raftpb.Message) {
 	id := msg.GetContext() // of a heartbeat
@@ -237,22 +224,6 @@ func (c *checker) asks(m *machine, msg *raftpb.Message) {
 		c.w.fail("%v asks for a read index under the id %x, which its run before used", m, id)
 	}
 	c.questions[string(id)] = m.run
-}
-
-// leads checks that there is one leader a term.
-func (c *checker) leads(m *machine) {
-	status := m.raft.Status()
-	if status.State != raft.StateLeader {
-		return
-	}
-	switch other := c.leaders[status.Term]; other {
-	case m.id:
-	case 0:
-		c.leaders[status.Term] = m.id
-		c.w.note(m, evLead, status.Term, 0, 0)
-	default:
-		c.w.fail("%v and member %d both lead in term %d", m, other, status.Term)
-	}
 }
 
 // refused checks a write that was reported as definitely not applied, now or later.
@@ -295,6 +266,7 @@ func (c *checker) acknowledged(op *operation, got apply.Outcome) uint64 {
 		got.Response != nil && !proto.Equal(got.Response, want.Response):
 		c.w.fail("call %d is answered with %+v instead of %+v", op.number, got, want)
 	}
+	c.newestAcknowledged = max(c.newestAcknowledged, op.number)
 	return index
 }
 

@@ -34,12 +34,21 @@ type timedWorld struct {
 // withTimedWorld starts a cluster with a leader, runs the test, and checks that the members end up equal.
 func withTimedWorld(t *testing.T, seed uint64, test func(w *timedWorld)) {
 	t.Helper()
+	withTunedWorld(t, seed, asDrawn, test)
+}
+
+// withTunedWorld is withTimedWorld with other settings.
+func withTunedWorld(t *testing.T, seed uint64, tune func(*Faults), test func(w *timedWorld)) {
+	t.Helper()
 	defer randomness(seed, false)()
 	w := &timedWorld{world: &world{}, pause: 50 * time.Millisecond}
-	w.init(seed, Faults{
+	faults := Faults{
 		AvoidDegraded: true, Moment: 200 * time.Microsecond, DelayMax: 2, DownMax: 1, Voters: 3 + 2*int(seed%2), ElectionTicks: 10,
 		SnapshotCount: 1000, CatchUpEntries: 1000, SegmentBytes: 32 << 10, Queue: 1024, Clients: 3,
-	}, none, inMemory)
+		RequestTimeout: 20 * tickMoments, Reports: true,
+	}
+	tune(&faults)
+	w.init(seed, faults, none, inMemory)
 	for _, m := range w.members {
 		m.tick, m.nextTick = w.moments(tickTime), w.rng.Uint64N(w.moments(tickTime))
 	}
@@ -74,7 +83,7 @@ func (w *timedWorld) leader() *machine {
 	if last == 0 {
 		return nil
 	}
-	return w.member(w.check.leaders[last])
+	return w.member(w.check.leaders[last].member)
 }
 
 func TestAnIllLeaderIsReplacedOnce(t *testing.T) {
@@ -165,7 +174,7 @@ func TestIllnessAmongOtherFaults(t *testing.T) {
 	eachSeed(t, 100, func(seed uint64) {
 		r := simulate(seed, none, func(f *Faults) {
 			f.AvoidDegraded, f.Illness, f.Voters, f.DelayMax = true, 10, max(f.Voters, 3), min(f.DelayMax, 10)
-			f.Priority = int64(seed%3) - 1
+			f.Reports, f.Priority = true, int64(seed%3)-1
 		}, inMemory)
 		require.Empty(t, r.failure, r.tail)
 	})

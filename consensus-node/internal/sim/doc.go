@@ -54,6 +54,10 @@
 //   - skew: a process's ticks become shorter or longer.
 //   - illness: a machine has slow syncs, a starved CPU or a lossy network. degraded_test.go mixes this
 //     with the other faults, and checks on a finer clock when leadership moves and when it stays.
+//   - hang: a disk finishes no log write and no database commit for a while. liveness_test.go
+//     combines failing disks with cut links, and checks that a working majority serves.
+//   - aim: a disk hangs or a process ends at a step of an election, a transfer, a snapshot or a
+//     change of members. Further such faults are then likely for a moment.
 //   - kill (of any node, or of a non-leader): the process exits and its writes survive, synced or
 //     not.
 //   - power cut: each write since the last sync is kept, lost or torn. Like kill, it happens
@@ -91,9 +95,10 @@
 //   - All members apply the same entries, store identical bytes for each, have equal HashKV at equal
 //     revision and compact revision, and end with the same rows.
 //   - No entry is applied twice or skipped, including across crashes and snapshots.
-//   - Each term has at most one leader. A member sends a vote or acknowledgement only after making
-//     it durable. A durable term, vote and commit index survive any crash. Committed entries are
-//     never replaced in a log.
+//   - Raft's five safety properties hold; see safety_test.go. A term has at most one leader process,
+//     and entries with equal index and term are equal on all disks.
+//   - A member asks for a vote, votes, acknowledges and applies only after the sync. A durable term,
+//     vote and commit index survive any crash.
 //   - A process exits or refuses to start only because of an injected fault.
 //   - After the faults stop, all members catch up and every client completes a write within 40
 //     election timeouts.
@@ -109,5 +114,5 @@
 // # Testing the checker
 //
 // TestMutations breaks one rule at a time and requires the simulation to detect each within a
-// limited number of seeds.
+// limited number of seeds. Some mutations must be detected by one particular check.
 package sim

@@ -22,6 +22,10 @@ type Faults struct {
 	Kill, PowerCut, Cut, All, Fringe int
 	// Receipt is the probability that a process ends at one of the crash points that follow the arrival of a snapshot.
 	Receipt float64
+	// Hang makes one disk hang. Aim is the probability of a hung disk or a crash at each step of an election, a transfer,
+	// a snapshot or a change of members.
+	Hang int
+	Aim  float64
 	// DownMax bounds how long a machine is down.
 	DownMax uint64
 	// SyncFail and WriteFail make calls of the log's disk fail, Full fills it up, StoreFail makes a commit of the database fail, Flip
@@ -29,12 +33,14 @@ type Faults struct {
 	SyncFail, WriteFail, Full, StoreFail, Flip int
 	// Transfer moves leadership, Members changes the membership, Stop ends a process in good order.
 	Transfer, Members, Stop int
-	// Priority times its ID is a member's leader priority. It needs AvoidDegraded.
+	// Priority times its ID is a member's leader priority. It needs Reports.
 	Priority int64
 	// Illness makes one machine slow. The nodes react if AvoidDegraded is set, and measure a moment as Moment.
 	Illness       int
 	AvoidDegraded bool
-	Moment        time.Duration
+	// Reports makes the nodes send latency reports, as real ones always do. They take most of the steps of a run.
+	Reports bool
+	Moment  time.Duration
 
 	// Voters is the size of the first cluster.
 	Voters int
@@ -44,11 +50,15 @@ type Faults struct {
 	CommitDelay                                time.Duration
 	SegmentBytes                               int64
 	Queue                                      int
+	// RequestTimeout is how long a write waits for its outcome.
+	RequestTimeout uint64
 	// Clients is how many work at the same time; Anywhere is the share of their calls that go to any member, not to who leads.
 	Clients  int
 	Anywhere float64
 	// EarlyCommit makes leaders send offers.
 	EarlyCommit bool
+	// Only, if set, turns off the checks of the other properties.
+	Only property
 }
 
 // some is the swarm: of all kinds of faults each run has a random part, since too many at once hide each other.
@@ -77,12 +87,15 @@ func randomFaults(r *rand.Rand) Faults {
 		Voters:        oneOf(r, 1, 2, 3, 3, 3, 3, 4, 5),
 		ElectionTicks: oneOf(r, 3, 5, 10),
 		SnapshotCount: oneOf[uint64](r, 1, 5, 20, 1000), CatchUpEntries: oneOf[uint64](r, 1, 3, 10),
-		LogBytesMax:  oneOf[uint64](r, 2<<10, 16<<10, 1<<20),
-		SegmentBytes: oneOf[int64](r, 2<<10, 8<<10, 32<<10),
-		Queue:        oneOf(r, 4, 6, 64),
-		Clients:      1 + r.IntN(5),
-		CommitDelay:  oneOf[time.Duration](r, 0, time.Millisecond), // until the next tick
-		Receipt:      oneOf(r, 0, 0, 0.3),
-		EarlyCommit:  oneOf(r, false, true, true),
+		LogBytesMax:    oneOf[uint64](r, 2<<10, 16<<10, 1<<20),
+		SegmentBytes:   oneOf[int64](r, 2<<10, 8<<10, 32<<10),
+		Queue:          oneOf(r, 4, 6, 64),
+		Clients:        1 + r.IntN(5),
+		CommitDelay:    oneOf[time.Duration](r, 0, time.Millisecond), // until the next tick
+		Receipt:        oneOf(r, 0, 0, 0.3),
+		EarlyCommit:    oneOf(r, false, true, true),
+		RequestTimeout: 20 * tickMoments,
+		Hang:           some(r, 4),
+		Aim:            oneOf(r, 0, 0, 0.03, 0.15),
 	}
 }

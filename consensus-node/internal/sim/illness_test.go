@@ -10,6 +10,8 @@ type illness struct {
 	// sync is added to one log write in every oneIn.
 	sync  time.Duration
 	oneIn int
+	// blocked keeps it from applying entries, as a database does that cannot commit.
+	blocked bool
 	// The process runs only for a part of each period.
 	runs, period time.Duration
 	// loss is the share of its packets that TCP has to retransmit, and distance is added to all of them.
@@ -47,7 +49,7 @@ func (m *machine) clockOffset() time.Duration { return time.Duration(m.id) * tim
 
 // reportDue returns when the process sends its next latency reports.
 func (m *machine) reportDue() uint64 {
-	if due, ok := m.stepper.ReportDue(); ok && m.w.faults.AvoidDegraded {
+	if due, ok := m.stepper.ReportDue(); ok && m.w.faults.Reports {
 		return m.w.moments(max(0, due-m.clockOffset()))
 	}
 	return math.MaxUint64
@@ -65,12 +67,13 @@ func (m *machine) nextTimed() uint64 {
 func (m *machine) appendSlowly() (bool, error) {
 	w := m.w
 	if m.write.ends == 0 {
-		if m.ill.sync == 0 || w.rng.IntN(m.ill.oneIn) > 0 {
+		if !m.hangs() && (m.ill.sync == 0 || w.rng.IntN(m.ill.oneIn) > 0) {
 			return true, m.stepper.Append()
 		}
-		m.write = slowWrite{began: w.now, ends: w.now + w.moments(m.ill.sync)}
+		m.write = slowWrite{began: w.now, ends: w.now + max(1, w.moments(m.ill.sync))}
+		m.stepper.BeginAppend()
 	}
-	if w.now < m.write.ends {
+	if w.now < m.write.ends || m.hangs() {
 		return false, nil
 	}
 	m.write.ending = true

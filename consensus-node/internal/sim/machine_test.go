@@ -54,6 +54,8 @@ type machine struct {
 	stored      uint64 // the last index that was stored
 	nextCommit  uint64 // of the database
 	doomIn      int    // crash points until the end, if doomed
+	endsAt      uint64 // when the process ends, or 0
+	hangsUntil  uint64 // when its disk works again
 	doomed      bool
 	doomPower   bool
 	faulty      bool   // a fault of the disk may end the process
@@ -144,7 +146,7 @@ func (m *machine) open() error {
 	}
 	m.w.check.opened(m, state, meta.Index)
 	m.log = &memberLog{m: m, log: log}
-	m.log.note(state)
+	m.log.opened(state)
 	machine, err := node.RestoreMachine(m.db)
 	if err != nil {
 		return err
@@ -165,7 +167,10 @@ func (m *machine) open() error {
 		return err
 	}
 	ring := outbox.NewRing(node.RingState(view), 1<<16)
-	m.packer = propose.New(propose.Config{Raft: proposer{m}, FirstID: m.id<<48 ^ m.run<<32, Timeout: proposalTimeout, Now: m.clock})
+	m.packer = propose.New(propose.Config{
+		Raft: proposer{m}, FirstID: m.id<<48 ^ m.run<<32, Now: m.clock,
+		Timeout: time.Duration(w.faults.RequestTimeout) * time.Second,
+	})
 	if m.node, err = node.New(node.Config{Machine: machine, Store: m.db, Raft: m.raft, Ring: ring, Waiting: m.packer}); err != nil {
 		return err
 	}
@@ -175,6 +180,7 @@ func (m *machine) open() error {
 	return err
 }
 
+// clock is the packer's clock, on which a moment is a second.
 func (m *machine) clock() time.Duration { return time.Duration(m.w.now) * time.Second }
 
 // SendSnapshot implements raftnode.Transport. The simulation sends a stepper's snapshots itself.
@@ -196,7 +202,7 @@ func (m *machine) crash(power bool) {
 		return
 	}
 	w := m.w
-	m.up = false
+	m.up, m.endsAt, m.hangsUntil, m.write = false, 0, 0, slowWrite{}
 	w.note(m, evCrash, boolNumber(power), 0, 0)
 	if n := m.node; n != nil {
 		m.node = nil
@@ -290,6 +296,9 @@ func (m *machine) Apply(entries []*raftpb.Entry) error {
 	}
 	m.w.note(m, evApply, entries[0].GetIndex(), entries[len(entries)-1].GetIndex(), 0)
 	m.w.check.committed(m, entries)
+	if changesMembers(entries) && entries[0].GetIndex() > uint64(m.w.faults.Voters) {
+		m.w.aim(m)
+	}
 	if err := m.node.Apply(entries); err != nil {
 		return err
 	}
@@ -322,73 +331,5 @@ func (m *machine) Durable() uint64 {
 	}
 	return m.node.Durable()
 }
-
-// memberLog is the log with its crash points, and remembers what was synced.
-type memberLog struct {
-	m                  *machine
-	log                *wal.Log
-	term, vote, commit uint64 // as last written
-}
-
-// hard is a hard state, and the last index of the log.
-type hard struct{ term, vote, commit, last uint64 }
-
-func (l *memberLog) note(s *wal.State) {
-	l.term, l.vote, l.commit = s.HardState.GetTerm(), s.HardState.GetVote(), s.HardState.GetCommit()
-	l.synced()
-}
-
-func (l *memberLog) synced() {
-	l.m.w.check.durable(l.m, hard{l.term, l.vote, l.commit, l.log.LastIndex()})
-}
-
-// Append implements raftnode.Log.
-func (l *memberLog) Append(entries []*raftpb.Entry, hs *raftpb.HardState, sync bool) error {
-	m := l.m
-	if err := m.point(); err != nil {
-		return err
-	}
-	m.w.note(m, evAppend, l.log.LastIndex(), hs.GetCommit(), boolNumber(sync))
-	if hs.GetCommit() != 0 && hs.GetCommit() < l.commit {
-		m.w.fail("member %d: the commit index falls from %d to %d", m.id, l.commit, hs.GetCommit())
-	}
-	really := sync && m.w.mutation != answerBeforeSync && (m.w.mutation != voteBeforeSync || len(entries) > 0)
-	if err := l.log.Append(entries, hs, really); err != nil {
-		return err
-	}
-	if !raft.IsEmptyHardState(hs) {
-		l.term, l.vote, l.commit = hs.GetTerm(), hs.GetVote(), hs.GetCommit()
-	}
-	if really {
-		l.synced()
-	}
-	m.quiet, m.confirmed = m.w.now, false
-	return m.point()
-}
-
-// RecordSnapshot implements raftnode.Log.
-func (l *memberLog) RecordSnapshot(s wal.SnapshotRecord) error {
-	if err := l.m.point(); err != nil {
-		return err
-	}
-	l.m.w.note(l.m, evSnapshotRecord, s.Index, s.Term, 0)
-	if err := l.log.RecordSnapshot(s); err != nil {
-		return err
-	}
-	l.synced()
-	l.m.quiet, l.m.confirmed = l.m.w.now, false
-	return l.m.point()
-}
-
-// Release implements raftnode.Log.
-func (l *memberLog) Release(index uint64) error {
-	if err := l.m.point(); err != nil {
-		return err
-	}
-	return l.log.Release(index)
-}
-
-// Confirm implements raftnode.Log.
-func (l *memberLog) Confirm() error { return l.log.Confirm() }
 
 func (m *machine) String() string { return fmt.Sprintf("member %d", m.id) }

@@ -47,6 +47,7 @@ func (w *world) fault() {
 		{f.Members, w.changeMembers},
 		{f.Stop, w.stop},
 		{f.Illness, w.fallIll},
+		{f.Hang, func() { w.hang(w.anyMember()) }},
 	}
 	total := 0
 	for _, c := range choices {

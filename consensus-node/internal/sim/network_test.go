@@ -56,6 +56,7 @@ func (n *network) send(from *machine, msg *raftpb.Message) {
 	to := msg.GetTo()
 	w.note(from, evSend, to, uint64(msg.GetType()), msg.GetIndex())
 	w.check.sends(from, msg)
+	w.aimAt(from, msg)
 	if w.healed {
 		n.put(&packet{from: from.id, to: to, msg: msg}, 1)
 		return

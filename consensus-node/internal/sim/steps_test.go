@@ -30,6 +30,10 @@ func (m *machine) step() bool {
 		m.start()
 		return true
 	}
+	if m.endsAt != 0 && w.now >= m.endsAt {
+		m.crash(w.rng.IntN(2) == 0)
+		return true
+	}
 	if m.starve(); w.now < m.pausedUntil {
 		return false
 	}
@@ -41,6 +45,7 @@ func (m *machine) step() bool {
 			return true
 		}
 		if did {
+			m.sendEarly()
 			m.outgoing = append(m.outgoing, m.stepper.Sendings()...)
 			w.check.leads(m)
 			return true
@@ -65,6 +70,12 @@ func (m *machine) next() uint64 {
 		return m.pausedUntil
 	}
 	next = min(next, m.nextTick, m.nextTimed())
+	if m.endsAt != 0 {
+		next = min(next, m.endsAt)
+	}
+	if m.hangs() {
+		return min(next, m.hangsUntil)
+	}
 	if m.db.pending() > 0 {
 		next = min(next, m.nextCommit)
 	}
@@ -90,6 +101,7 @@ func (m *machine) stepDeliver() (bool, error) {
 	}
 	m.w.note(m, evDeliver, p.from, uint64(p.msg.GetType()), p.msg.GetIndex())
 	m.packable = true
+	m.w.aimAt(m, p.msg)
 	return true, m.stepper.Deliver(p.msg)
 }
 
@@ -123,7 +135,7 @@ func (m *machine) stepAppend() (bool, error) {
 }
 
 func (m *machine) stepApply() (bool, error) {
-	if !m.stepper.CanApply() {
+	if !m.stepper.CanApply() || m.ill.blocked {
 		return false, nil
 	}
 	m.packable, m.work = true, true
@@ -163,7 +175,7 @@ func (m *machine) stepNode() (bool, error) {
 
 func (m *machine) stepCommit() (bool, error) {
 	n := m.db.pending()
-	if n == 0 || m.w.now < m.nextCommit {
+	if n == 0 || m.w.now < m.nextCommit || m.hangs() {
 		return false, nil
 	}
 	if err := m.point(); err != nil {
@@ -180,7 +192,7 @@ func (m *machine) stepCommit() (bool, error) {
 
 // stepSnapshots opens and sends the next snapshot that raft has requested.
 func (m *machine) stepSnapshots() (bool, error) {
-	if len(m.outgoing) == 0 {
+	if len(m.outgoing) == 0 || m.hangs() {
 		return false, nil
 	}
 	s := &sending{m.outgoing[0], m, m.run}
@@ -194,6 +206,7 @@ func (m *machine) stepSnapshots() (bool, error) {
 	if err := errors.Join(err, snap.Close()); err != nil {
 		return true, err
 	}
+	m.w.aim(m)
 	m.w.note(m, evSnapshot, s.To(), msg.GetSnapshot().GetMetadata().GetIndex(), 0)
 	f := &m.w.faults
 	if !m.w.healed && (m.w.net.cut[[2]uint64{m.id, s.To()}] || m.w.rng.Float64() < f.Drop) {
@@ -223,6 +236,7 @@ func (m *machine) receive(p *packet) error {
 		m.w.net.answer(p.sending, m.id, errLost)
 		return err
 	}
+	m.w.aim(m)
 	answer, err := m.stepper.Receive(p.msg, path)
 	m.receipts = append(m.receipts, &receipt{answer, path, p.sending})
 	return err
@@ -271,7 +285,7 @@ func (m *machine) stepRefused() (bool, error) {
 }
 
 func (m *machine) stepConfirm() (bool, error) {
-	if m.confirmed || m.w.now < m.quiet+confirmAfter {
+	if m.confirmed || m.hangs() || m.write.ends != 0 || m.w.now < m.quiet+confirmAfter {
 		return false, nil
 	}
 	m.confirmed = true

@@ -45,12 +45,14 @@ const (
 	evMember   // kind, member
 	evPrepare  // a segment of the log
 	evFlip     // offset
+	evAim
 	evHeal
 )
 
 var kindNames = [...]string{
 	"", "tick", "deliver", "send", "lose", "append", "mark", "answer", "apply", "batch", "commit", "install", "ask", "propose", "snapshot", "receive",
-	"compact", "start", "refuse", "crash", "point", "fault", "invoke", "return", "read", "lead", "member", "prepare", "flip", "heal",
+	"compact", "start", "refuse", "crash", "point", "fault", "invoke", "return", "read", "lead", "member", "prepare", "flip",
+	"aim", "heal",
 }
 
 // kindCounts is how often events of each kind happened.

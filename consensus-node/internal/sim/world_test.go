@@ -16,12 +16,8 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 )
 
-const (
-	// tickMoments is the length of a tick while clocks agree. A moment is the time of one step of anything.
-	tickMoments = 60
-	// proposalTimeout is a packer's, in its own clock, of which one second is one moment.
-	proposalTimeout = 20 * tickMoments * 1e9
-)
+// tickMoments is the length of a tick while clocks agree. A moment is the time of one step of anything.
+const tickMoments = 60
 
 // world is one run.
 type world struct {
@@ -39,11 +35,12 @@ type world struct {
 	done     []result
 	openDB   func(m *machine) database
 
-	nextFault  uint64
-	healed     bool
-	nextID     uint64 // of members
-	arrivals   int    // members that were added and have no machine yet
-	operations uint64
+	nextFault     uint64
+	followUpUntil uint64 // see aim
+	healed        bool
+	nextID        uint64 // of members
+	arrivals      int    // members that were added and have no machine yet
+	operations    uint64
 }
 
 // violation is how a run ends that breaks a promise.
@@ -261,6 +258,7 @@ func (w *world) heal() {
 	w.net.heal()
 	for _, m := range w.members {
 		m.tick, m.pausedUntil, m.doomed, m.ill = tickMoments, 0, false, illness{}
+		m.endsAt, m.hangsUntil = 0, 0
 		m.fs.SetFault(nil)
 		m.fs.CutAfter(-1)
 		m.fs.SetCapacity(-1)
