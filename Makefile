@@ -387,6 +387,13 @@ test-sim: test-programs
 	$(GO_TEST) -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
 	-run TestSimulatedAvailability -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 
+## test-majority: Play every hung disk together with every link fault, in simulated time
+.PHONY: test-majority
+test-majority: test-programs
+	@failed=0; for voters in 3 5; do $(GO_TEST) -count=1 -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
+	-run TestSimulatedAvailability -clusters 1 -config plain,voters=$$voters \
+	-only 'hung:leader+*:*:*,hung:follower+*:*:*' || failed=1; done; exit $$failed
+
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
 .PHONY: test-fuzz
 test-fuzz:

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-sim]
+        target: [test-long, test-sim, test-majority]
     runs-on: ubuntu-24.04
     timeout-minutes: 330
     steps:

@@ -44,6 +44,8 @@ func shortPass(kind string, simulated bool) (plans []plan) {
 	if simulated {
 		plans = append(plans, plan{"plain", "frozen:leader,frozen:all,swap-addresses:leader"},
 			plan{"plain,small-memory=on", "slow-readers:*"},
+			plan{"plain", "hung:leader+partitioned:leader:follower,hung:leader+mute:leader:follower,hung:voters"},
+			plan{"plain,keep-degraded=on", "hung:leader,hung:leader+deaf:leader:follower"},
 			plan{"plain,distance=regional,auth=on", "hung:follower+mute:follower:leader"})
 	}
 	return plans

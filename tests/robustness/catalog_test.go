@@ -75,15 +75,15 @@ func (c catalog) random(rng *rand.Rand, counts dealt, count int) (list []scenari
 	if c.early {
 		list = append(list, c.matching("hung:follower+mute:follower:leader")...)
 	}
-	hung, oneWay := c.conditions("hung:*"), slices.Concat(c.conditions("mute:*"), c.conditions("deaf:*"))
+	hung := c.conditions("hung:*")
 	for len(list) < count {
 		n := rng.IntN(100)
 		if len(c.links) == 0 { // a single process
 			n = 55 + n%45
 		}
 		switch {
-		case n < 5 && len(hung) > 0:
-			list = append(list, overlap(pick(rng, hung), pick(rng, oneWay)))
+		case n < 8 && len(hung) > 0:
+			list = append(list, overlap(pick(rng, hung), pick(rng, c.links)))
 		case n < 25:
 			list = append(list, overlap(pick(rng, c.links)))
 		case n < 45:

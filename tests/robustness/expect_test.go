@@ -25,6 +25,8 @@ const (
 	recent = 2 * time.Second
 	// serviceBound covers the detection of a fault, an election and a call that times out meanwhile.
 	serviceBound = 10 * time.Second
+	// majorityBound is how long a working majority may go without a write. With recent, it is 10 T.
+	majorityBound = 8 * time.Second
 	// impairedBound also covers the keepalive timeout of a stalled connection.
 	impairedBound = 30 * time.Second
 	// silenceBound is how long a watch that requires a leader may stay open once it is behind by recent.
@@ -48,6 +50,8 @@ type situation struct {
 	// hung are the members whose disks hang. With keepsDegraded, the other processes keep using them.
 	hung          []string
 	keepsDegraded bool
+	// unwritten is set if no endpoint has had a recent write.
+	unwritten bool
 }
 
 // link returns the quality of the connection from one process to another. Nodes dial each other.
@@ -96,8 +100,8 @@ func (s situation) disks() quality {
 
 // path is reach without the time that it takes to find a hung disk.
 func (s situation) path(name string) quality {
-	// A leader whose disk hangs must hand over, if it can reach the others.
-	replaced := slices.Contains(s.hung, s.leader) && len(s.links) == 0 && len(except(s.voters, s.hung...)) > 0
+	// A leader whose disk hangs must make way for the others.
+	replaced := slices.Contains(s.hung, s.leader) && len(except(s.voters, s.hung...)) > 0
 	if q := s.quorum(s.leader); q < dead && !replaced {
 		return max(q, s.link(name, s.leader))
 	}
@@ -115,6 +119,39 @@ func (s situation) path(name string) quality {
 		return dead
 	}
 	return slices.Max(paths)
+}
+
+// majorityWorks reports whether a majority of the voters have working disks and intact links to each other.
+func (s situation) majorityWorks() bool {
+	var grow func(group, others []string) bool
+	grow = func(group, others []string) bool {
+		for i, voter := range others {
+			larger := append(slices.Clone(group), voter)
+			cut := func(member string) bool { return s.link(voter, member) != intact }
+			if !slices.ContainsFunc(larger, cut) && grow(larger, others[i+1:]) {
+				return true
+			}
+		}
+		return len(group) > len(s.voters)/2
+	}
+	return grow(nil, s.voters)
+}
+
+// clusterSuspicions returns how the cluster as a whole falls short: a working majority takes writes, whatever the other
+// members do. In the split system, that needs a proxy that reaches the running voters.
+func (s situation) clusterSuspicions() []suspicion {
+	worstLink := func(proxy string) (q quality) {
+		for _, voter := range except(s.voters, s.hung...) {
+			if slices.Contains(s.up, voter) {
+				q = max(q, s.link(proxy, voter))
+			}
+		}
+		return q
+	}
+	if s.unwritten && s.majorityWorks() && (s.standalone || s.best("proxy", worstLink) == intact) {
+		return []suspicion{{"the cluster", "takes no write although a majority works", majorityBound}}
+	}
+	return nil
 }
 
 // leaderless reports whether no voter can get a majority.
@@ -201,7 +238,8 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		return list
 	}
 	expect(e.reads, reach, "serves no reads")
-	serves, failing := e.reads, !e.reads
+	// A node's own clients only read, but it is also unhealthy if hung disks keep writes from committing.
+	serves, failing := e.reads && (len(s.hung) == 0 || !s.unwritten), !e.reads
 	if e.endpoint {
 		feed, owner, hubs := s.services(name)
 		expect(e.writes, reach, "serves no writes")
@@ -212,10 +250,9 @@ func (s situation) suspicions(name string, e experience) (list []suspicion) {
 		// In the latest release, a member that does not vote keeps naming the last leader.
 		suspect(!e.prompt && s.leaderless() && (!s.mixed || len(s.nonvoters) == 0), "lets a call that requires a leader wait", serviceBound)
 		suspect(e.slow && s.calm(name), "stays slower than before the faults", impairedBound)
-		serves, failing = e.reads && e.writes && e.watches, !e.reads || !e.writes || !e.watches && hubs == intact
+		serves = e.reads && e.writes && e.watches
+		failing = !e.reads || !e.writes || !e.watches && hubs == intact && s.disks() == intact
 	}
-	// As in etcd, a health check reads, and a read needs no disk.
-	failing = failing && (!e.reads || s.disks() == intact)
 	suspect(e.healthy && failing, "is healthy although its clients fail", healthBound)
 	suspect(!e.healthy && serves, "is unhealthy although it serves its clients", healthBound)
 	suspect(e.ready && failing, "is ready although its clients fail", healthBound)

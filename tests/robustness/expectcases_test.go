@@ -83,3 +83,27 @@ func TestExpectationsWhileADiskHangs(t *testing.T) {
 		require.False(t, c.leaderless(), name)
 	}
 }
+
+func TestAWorkingMajorityMustTakeWrites(t *testing.T) {
+	nodes := []string{"n1", "n2", "n3"}
+	for name, c := range map[string]struct {
+		hung      []string
+		cut       []relay.Link
+		suspected bool
+	}{
+		"no fault":                        {nil, nil, true},
+		"a hung leader with one link":     {nodes[:1], oneWay(nodes[:1], nodes[1:2]), true},
+		"a hung leader between the rest":  {nodes[:1], oneWay(nodes[1:2], nodes[2:]), false},
+		"two hung disks":                  {nodes[1:], nil, false},
+		"the proxy lacks a working voter": {nodes[:1], oneWay([]string{"proxy1"}, nodes[2:]), false},
+	} {
+		s := situation{voters: nodes, leader: "n1", up: append([]string{"proxy1"}, nodes...), hung: c.hung}
+		s.links = map[relay.Link]quality{}
+		for _, link := range c.cut {
+			s.links[link] = dead
+		}
+		require.Empty(t, s.clusterSuspicions(), name)
+		s.unwritten = true
+		require.Equal(t, c.suspected, len(s.clusterSuspicions()) > 0, name)
+	}
+}

@@ -120,10 +120,12 @@ func (m *monitor) locked(f func()) {
 func (m *monitor) situation() situation {
 	voters, running := m.run.names(), m.outage.awake()
 	idle := append(except(ofKind(running, "node"), slices.Concat(voters, m.run.nonvoters, []string{m.learner})...), m.unfit...)
+	written := func(p *probe) bool { return m.now-p.written < recent }
 	return situation{
 		standalone: m.run.standalone(), voters: voters, learner: m.learner, nonvoters: m.run.nonvoters, leader: m.leader, mixed: m.mixed,
 		up: except(running, idle...), links: m.outage.qualities(),
 		hung: m.outage.hungDisks(), keepsDegraded: m.keepsDegraded,
+		unwritten: !slices.ContainsFunc(slices.Collect(maps.Values(m.probes)), written),
 	}
 }
 
@@ -138,6 +140,17 @@ func (m *monitor) step(lateness time.Duration) {
 	m.now, m.counted = m.now+tick, m.counted+time.Duration((1-starved)*float64(tick))
 	s, running, before := m.situation(), m.outage.awake(), m.since
 	m.since = map[suspicion]time.Duration{}
+	judge := func(list []suspicion, details func() string) {
+		for _, found := range list {
+			since, known := before[found]
+			if !known {
+				since = m.counted
+			}
+			if m.since[found] = since; previous-since < found.bound && m.counted-since >= found.bound {
+				m.report(fmt.Sprintf("%s %s for %v: %s; %s leads", found.process, found.text, found.bound, details(), m.leader))
+			}
+		}
+	}
 	for name, p := range m.probes {
 		if stalled || s.reach(name) != intact {
 			p.excused = m.now
@@ -146,15 +159,10 @@ func (m *monitor) step(lateness time.Duration) {
 			continue
 		}
 		e := p.experience()
-		for _, found := range s.suspicions(name, e) {
-			since, known := before[found]
-			if !known {
-				since = m.counted
-			}
-			if m.since[found] = since; previous-since < found.bound && m.counted-since >= found.bound {
-				m.report(fmt.Sprintf("%s %s for %v: %+v; last errors %v; %s leads", name, found.text, found.bound, e, p.failures, m.leader))
-			}
-		}
+		judge(s.suspicions(name, e), func() string { return fmt.Sprintf("%+v; last errors %v", e, p.failures) })
+	}
+	if !stalled && !m.full && len(m.probes) > 0 {
+		judge(s.clusterSuspicions(), func() string { return fmt.Sprintf("the disks of %v hang", s.hung) })
 	}
 }
 
