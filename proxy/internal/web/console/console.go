@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -93,6 +94,9 @@ func New(config Config) http.Handler {
 			r.Body = http.MaxBytesReader(w, r.Body, bodyBytesMax)
 			response, err := serve(ctx, r)
 			if err != nil {
+				if r.ContentLength != 0 && status.Code(err) == codes.InvalidArgument {
+					w.Header().Set("Connection", "close") // or net/http would first wait for the rest of the body
+				}
 				writeError(w, err)
 				return
 			}
@@ -155,7 +159,7 @@ func writeError(w http.ResponseWriter, err error) {
 
 func (c console) login(ctx context.Context, r *http.Request) (any, error) {
 	var form struct{ Name, Password string }
-	if json.NewDecoder(r.Body).Decode(&form) != nil {
+	if json.NewDecoder(jsondepth.Limit(r.Body)).Decode(&form) != nil {
 		return nil, status.Error(codes.InvalidArgument, "the login must be JSON with a name and a password")
 	}
 	response, err := pb.NewAuthClient(c.Conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: form.Name, Password: form.Password})

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
 	"github.com/holdfastdb/holdfast/services/kubernetes"
 )
 
@@ -103,7 +104,7 @@ func invalid(format string, args ...any) error {
 }
 
 func parseEdit(r *http.Request) (e edit, key []byte, err error) {
-	decoder := json.NewDecoder(r.Body)
+	decoder := json.NewDecoder(jsondepth.Limit(r.Body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&e); err != nil {
 		return e, nil, invalid("the change is not readable: %v", err)

@@ -11,10 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-)
 
-// nestingMax limits the depth of a request. Each nested transaction takes two levels.
-const nestingMax = 1000
+	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
+)
 
 var errTooLarge = errors.New("holdfast: the JSON request is larger than --max-request-bytes allows")
 
@@ -28,7 +27,7 @@ type codec struct {
 
 func newCodec(requestBytesMax int) *codec {
 	return &codec{
-		JSONPb:   &runtime.JSONPb{UseProtoNames: true, DiscardUnknown: true, RecursionLimit: nestingMax},
+		JSONPb:   &runtime.JSONPb{UseProtoNames: true, DiscardUnknown: true},
 		bytesMax: 2 * requestBytesMax,
 	}
 }
@@ -48,7 +47,7 @@ func (*codec) Delimiter() []byte { return nil }
 
 // NewDecoder returns a decoder of consecutive requests.
 func (c *codec) NewDecoder(body io.Reader) runtime.Decoder {
-	limited := &limitedReader{reader: body}
+	limited := &limitedReader{reader: jsondepth.Limit(body)}
 	decoder := c.JSONPb.NewDecoder(limited)
 	_, streamed := body.(streamedBody)
 	return runtime.DecoderFunc(func(request any) error {
@@ -113,8 +112,11 @@ func (c *codec) checkFirst(body io.ReadCloser, request proto.Message) (io.ReadCl
 // writeError writes etcd's error body. An oversized request gets the code that gRPC gives it, although
 // grpc-gateway reports every decoding error as InvalidArgument.
 func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
-	if status.Convert(err).Message() == errTooLarge.Error() {
+	switch status.Convert(err).Message() {
+	case errTooLarge.Error():
 		err = status.Error(codes.ResourceExhausted, errTooLarge.Error())
+	case jsondepth.ErrTooDeep.Error():
+		w.Header().Set("Connection", "close") // or net/http would first wait for the rest of the body
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }

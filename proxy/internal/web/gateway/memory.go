@@ -5,6 +5,8 @@ import (
 	"context"
 	"io"
 	"net/http"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
 )
 
 const (
@@ -30,10 +32,11 @@ func (g *gateway) receive(ctx context.Context, r *http.Request) (release func(),
 }
 
 // readAhead reads up to bytesMax of the body into memory, and returns how much that is. The body still starts with
-// those bytes.
+// those bytes. It stops early at JSON that is nested too deeply.
 func readAhead(r *http.Request, bytesMax int64) int64 {
 	data := bytes.NewBuffer(make([]byte, 0, min(r.ContentLength, bytesMax)+bytes.MinRead))
-	n, _ := data.ReadFrom(io.LimitReader(r.Body, bytesMax)) // the next read repeats the error
-	r.Body = streamedBody{io.MultiReader(data, r.Body), r.Body}
+	body := jsondepth.Limit(r.Body)
+	n, _ := data.ReadFrom(io.LimitReader(body, bytesMax)) // the next read repeats the error
+	r.Body = streamedBody{io.MultiReader(data, body), r.Body}
 	return n
 }
