@@ -129,6 +129,8 @@ func newHTTPServer(config Config) *http.Server {
 		MaxHeaderBytes:      h2split.HeaderBytesMax,
 		MaxHeaderValueCount: h2split.HeaderFieldsMax,
 		ErrorLog:            slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug),
+		// Behind a load balancer, one client's priorities would hold up the other clients of the connection.
+		DisableClientPriority: true,
 	}
 	if also := config.HTTPConnContext; also != nil {
 		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return also(rememberTLS(ctx, c), c) }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -34,6 +35,8 @@ import (
 const (
 	grpcType = "application/grpc"
 	jsonType = "application/json"
+
+	downloadBytes = 1 << 20
 )
 
 // mirror is a TLS server in memory with four slots. Over both gRPC and HTTP, it returns a request's
@@ -109,6 +112,9 @@ func (m *mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/drain/b":
 		_ = http.NewResponseController(w).Flush()
 		_, _ = io.Copy(io.Discard, r.Body)
+		return
+	case "/download":
+		_, _ = w.Write(make([]byte, downloadBytes))
 		return
 	case "/ignore":
 		return
@@ -245,6 +251,49 @@ func TestBothServersShareTheWindows(t *testing.T) {
 			require.NoError(t, calls.Wait(), "%+v", config)
 		}
 	})
+}
+
+// The streams of a connection may belong to different clients of a load balancer.
+func TestAPriorityDoesNotHoldUpOtherStreams(t *testing.T) {
+	for name, priority := range map[string]string{"urgent": "u=0", "not incremental": "u=3", "background": "u=7, i"} {
+		t.Run(name, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				c := newRawClient(t, tls.Client(newMirror(t, Config{}).dial(), selfSigned(t, "h2")))
+				setStreamWindows := func(size uint32) {
+					require.NoError(t, c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: size}))
+				}
+				setStreamWindows(0) // until both responses are queued
+				require.NoError(t, c.WriteWindowUpdate(0, 2*downloadBytes))
+				c.download(1, priority)
+				c.download(3, "")
+				synctest.Wait()
+				setStreamWindows(downloadBytes)
+
+				received := map[uint32]int{}
+				for max(received[1], received[3]) < downloadBytes {
+					frame := c.await(http2.FrameData).Header()
+					received[frame.StreamID] += int(frame.Length)
+				}
+				require.InDelta(t, received[1], received[3], downloadBytes/10, "bytes by stream: %v", received)
+			})
+		})
+	}
+}
+
+// download requests downloadBytes, and waits for the header of the response.
+func (c *rawClient) download(stream uint32, priority string) {
+	c.block.Reset()
+	for _, field := range [][2]string{
+		{":method", "GET"}, {":scheme", "https"}, {":authority", "a"}, {":path", "/download"}, {"priority", priority},
+	} {
+		if field[1] != "" {
+			require.NoError(c.t, c.encoder.WriteField(hpack.HeaderField{Name: field[0], Value: field[1]}))
+		}
+	}
+	require.NoError(c.t, c.WriteHeaders(http2.HeadersFrameParam{
+		StreamID: stream, BlockFragment: c.block.Bytes(), EndHeaders: true, EndStream: true,
+	}))
+	c.await(http2.FrameHeaders)
 }
 
 func TestUnreadBodiesReturnTheirCredit(t *testing.T) {
