@@ -78,6 +78,19 @@ func TestDevRunsACommandAsEnvDoes(t *testing.T) {
 		"no other process keeps a descriptor": {
 			`{ exec 8>lock; flock 8; exec $RUN sh -c 'exec 8>&-; flock -n lock echo unlocked'; }`, "unlocked",
 		},
+		"descriptors at and above the limit": {
+			`exec 255>at 300>above; ulimit -n 256; $RUN bash -c 'echo 255 >&255; cat at /proc/self/fd/300'`, "255",
+		},
+		"no other process keeps a high descriptor": {
+			`ulimit -n 256; exec 255>lock; flock 255; exec $RUN bash -c 'exec 255>&-; flock -n lock echo unlocked'`,
+			"unlocked",
+		},
+		"most descriptors in use": {
+			`ulimit -n 256; for fd in {3..230}; do eval "exec $fd</dev/null"; done
+			[ "$($RUN ls /proc/self/fd)" = "$(ls /proc/self/fd)" ] && echo same`,
+			"same",
+		},
+		"a low limit on descriptors": {`ulimit -n 32; $RUN sh -c 'ulimit -n'`, "32"},
 		"no children": {`$RUN perl -e 'alarm 30; print wait'`, "-1"},
 		"limits": {
 			`ulimit -Sn 200; ulimit -Sc 0; $RUN sh -c 'ulimit -n; grep core /proc/$$/limits | tr -s " " | cut -d" " -f5'

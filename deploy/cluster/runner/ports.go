@@ -99,7 +99,7 @@ var taken struct {
 	blocks []net.Listener
 }
 
-// takeBlock reports whether all ports of the block that starts at first can be bound at once, and
+// takeBlock reports whether all ports of the block that starts at first can be bound, and
 // if so reserves the block. It binds the last port first, so that at most one of two concurrent
 // callers proceeds.
 func takeBlock(ctx context.Context, ip string, first int) bool {
@@ -118,7 +118,7 @@ func takeBlock(ctx context.Context, ip string, first int) bool {
 			_ = mark.Close()
 			return false
 		}
-		defer func() { _ = l.Close() }()
+		_ = l.Close() // at once, because the limit on open files may be low
 	}
 	taken.Lock()
 	defer taken.Unlock()

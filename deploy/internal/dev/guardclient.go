@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/holdfastdb/holdfast/internal/cmdline"
 )
 
@@ -61,18 +63,20 @@ func startGuard(o order, out *os.File) (*guard, error) {
 	if err != nil {
 		return nil, err
 	}
+	defer withholdInherited()()
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return nil, err
 	}
 	syscall.CloseOnExec(ends[0])
+	syscall.CloseOnExec(ends[1])
 	ours, theirs := os.NewFile(uintptr(ends[0]), "guard socket"), os.NewFile(uintptr(ends[1]), "guard socket")
 	defer func() { _ = theirs.Close() }()
 
 	cmd := &exec.Cmd{
 		Path: shell, Args: []string{"sh", "-c", guardScript, "sh", self, o.Dir},
 		Env:    slices.DeleteFunc(os.Environ(), isSetting), // the dev process has given the warnings about them
-		Stderr: out, ExtraFiles: onlyFile(theirs),
+		Stderr: out, ExtraFiles: []*os.File{theirs},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // signals for the job or from the terminal must not reach it
 	}
 	if _, missing := os.Stat(shell); missing == nil {
@@ -100,16 +104,25 @@ func startGuard(o order, out *os.File) (*guard, error) {
 	return g, nil
 }
 
-// onlyFile returns the ExtraFiles with which a child gets file as descriptor 3, and no higher one. A child
-// that kept a descriptor which the user passes to the command would hold its lock or keep its pipe open.
-func onlyFile(file *os.File) []*os.File {
-	highest := guardSocket
+// withholdInherited keeps the descriptors above standard error from the processes that start before restore is
+// called. A child that kept a descriptor which the user passes to the command would hold its lock or keep its
+// pipe open. Nil entries in exec.Cmd.ExtraFiles would close them too, but need free descriptors above the highest.
+func withholdInherited() (restore func()) {
+	var inherited []int
 	entries, _ := os.ReadDir("/dev/fd")
 	for _, entry := range entries {
 		fd, _ := strconv.Atoi(entry.Name())
-		highest = max(highest, fd)
+		flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
+		if fd > syscall.Stderr && err == nil && flags&unix.FD_CLOEXEC == 0 {
+			syscall.CloseOnExec(fd)
+			inherited = append(inherited, fd)
+		}
 	}
-	return append([]*os.File{file}, make([]*os.File, highest-guardSocket)...) // nil closes a descriptor
+	return func() {
+		for _, fd := range inherited {
+			_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0) // fails only for a closed descriptor
+		}
+	}
 }
 
 // next returns the members once they are ready, or the error that has ended the cluster. If a signal
