@@ -6,6 +6,7 @@
 //   - --prefix also works as etcdctl's switch, which turns the command's key into a prefix.
 //   - etcdctl's connection flags are accepted, also before the command's name.
 //   - A URL is not taken for the path of a file or directory to create.
+//   - Endpoints lose their credentials, which no client sends, so that no output can show them.
 //
 // Apply parses the arguments once, into words, on which the rules work. A [Spec] sets its flags from those
 // words. A command with a parser of its own, such as etcdctl's or the server's, gets their text.
@@ -78,7 +79,9 @@ func (t *tree) run(ctx context.Context, c process.Command, src config.Source, st
 		}
 		return err
 	}
-	steps := []func() error{call.checkValues, call.dropUnused, call.checkLacking, call.applyVariables, call.checkPaths}
+	steps := []func() error{
+		call.checkValues, call.dropUnused, call.checkLacking, call.applyVariables, call.checkPaths, call.dropCredentials,
+	}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return call.nameVariables(err)

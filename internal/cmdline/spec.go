@@ -64,7 +64,7 @@ func (s Spec) Command(declare func(*pflag.FlagSet) Action) process.Command {
 				cmp.Or(s.Program, "holdfast"), usage, cmp.Or(s.Details, s.Summary), f.FlagUsagesWrapped(columns))
 			return err
 		}
-		if err := cmp.Or(s.checkArguments(f), err); err != nil {
+		if err := cmp.Or(s.checkArguments(f), RedactFlagError(err)); err != nil {
 			return BadInput("%v", err)
 		}
 		if s.Required != "" && f.NArg() != 1 {

@@ -104,6 +104,8 @@ func (c *call) passwordGiven(flag string) string {
 		return "--" + cluster + "password-file"
 	case user != nil && strings.Contains(user.value, ":"):
 		return "--" + cluster + "user"
+	case user == nil && strings.Contains(c.get(VariableName(ours, cluster+"user")), ":"):
+		return VariableName(ours, cluster+"user")
 	case user == nil && cluster == "" && strings.Contains(c.get("ETCDCTL_USER"), ":"):
 		return "ETCDCTL_USER"
 	}
@@ -171,7 +173,7 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		return nil
 	}
 	if err := flag.Value.Set(value); err != nil { // the command has its own copy of the flags
-		return BadInput("invalid value %q for %s: %v", value, name, err)
+		return BadInput("invalid value %q for %s: %v", redactArg(value), name, err)
 	}
 	// The ETCDCTL_ variables have rules for combining with other flags, so they carry the value.
 	if c.passesOn() && flag.Name != "password-file" || connectionFlags().Lookup(flag.Name) != nil {
@@ -205,9 +207,13 @@ func (c *call) setEtcdctl(flag *pflag.Flag, name, value string) error {
 	if set := c.get(other); set != "" && set != value {
 		return BadInput("%s and %s have different values: unset one of them", name, other)
 	}
-	isOther := func(entry string) bool { return strings.HasPrefix(entry, other+"=") }
-	c.env = append(slices.DeleteFunc(slices.Clone(c.env), isOther), other+"="+value)
+	c.setenv(other, value)
 	return nil
+}
+
+func (c *call) setenv(name, value string) {
+	isOld := func(entry string) bool { return strings.HasPrefix(entry, name+"=") }
+	c.env = append(slices.DeleteFunc(slices.Clone(c.env), isOld), name+"="+value)
 }
 
 // nameVariables adds to an error the variables of the flags that it mentions.

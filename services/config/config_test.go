@@ -165,6 +165,10 @@ func TestBadInput(t *testing.T) {
 		{"bad key", withFile, nil, file("heartbeat-interval: soon"), `invalid value "soon" for key heartbeat-interval in c.yml: must be a non-negative integer`},
 		{"twice", withFile, nil, file("name: a\nName: b"), "key name is in c.yml twice, on lines 1 and 2: remove one"},
 		{"a tag", withFile, nil, file("name: !a"), "key name in c.yml starts with a YAML tag: put the value in quotes"},
+		{
+			"a password like an alias", withFile, nil, file("discovery-password: *SECRET"),
+			"the configuration file c.yml is not valid YAML: a value starts with *, but names no anchor: put it in quotes",
+		},
 		{"no mapping", withFile, nil, file("- a"), "the configuration file c.yml is not valid YAML: the top level must be a mapping from keys to values"},
 	}
 	for _, c := range cases {

@@ -54,6 +54,8 @@ func decode(data []byte) (root *yaml.Node, _ error) {
 		switch err := decoder.Decode(&document); {
 		case errors.Is(err, io.EOF):
 			return root, nil
+		case err != nil && strings.Contains(err.Error(), "unknown anchor"): // it quotes what may be a password
+			return nil, errors.New("a value starts with *, but names no anchor: put it in quotes")
 		case err != nil:
 			return nil, err
 		case len(document.Content) == 0 || isNull(document.Content[0]):

@@ -17,6 +17,8 @@ var (
 	bareUserinfo = regexp.MustCompile(`(^|[\s"=])[^\s"]*@([\w.\[\]:-]+:\d+)`)
 	urlQuery     = regexp.MustCompile(`(://[^\s"?]*\?)[^\s",]+`)
 	listedURL    = regexp.MustCompile(`,([\w.-]+=)?[a-z]+://`)
+	// flagAndValue matches a flag, and what follows it in the same argument.
+	flagAndValue = regexp.MustCompile(`(?s)^(-+([\w-]+)[^\w-]).`)
 )
 
 // Redact returns text with the user information and query of every URL in it masked. Apply it to
@@ -44,7 +46,11 @@ func redactBare(match string) string {
 
 // redactValue masks a whole value that is, or was meant to be, an address. It is stricter than
 // Redact: the credentials may contain spaces and quotes, and scheme and port may be missing.
+// It also masks the value of a misplaced or mistyped flag that can hold a secret.
 func redactValue(value string) string {
+	if match := flagAndValue.FindStringSubmatch(value); match != nil && isSecret(match[2]) {
+		return match[1] + redacted
+	}
 	at := strings.LastIndexByte(value, '@')
 	if at < 0 {
 		return Redact(value)
@@ -59,9 +65,10 @@ func redactValue(value string) string {
 	return Redact(value[:start] + redacted + value[at:])
 }
 
-// isSecret reports whether the named flag can hold a password, or a token that admits a member.
+// isSecret reports whether the named flag of a server or command can hold a password or a token.
 func isSecret(name string) bool {
-	return hasWord("discovery-password discovery-user discovery-token initial-cluster-token", name)
+	last := name[strings.LastIndexByte(name, '-')+1:]
+	return hasWord("password user token", last) && name != "auth-token" // that one selects the kind of tokens
 }
 
 // redactFlag is redactValue for the value of the named flag.
@@ -81,7 +88,7 @@ func RedactArgs(args []string) []string {
 		if name, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(name, "-") {
 			masked[i] = name + "=" + redactFlag(strings.TrimLeft(name, "-"), value)
 		}
-		if isSecret(strings.TrimLeft(previous, "-")) {
+		if strings.HasPrefix(previous, "-") && isSecret(strings.TrimLeft(previous, "-")) {
 			masked[i] = redacted
 		}
 		previous = arg

@@ -88,6 +88,9 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	if name == "save" && cmd.Name() == "snapshot" {
 		return usageError(cmd, "unknown command %q: did you mean `holdfast ctl snapshot save`?", name)
 	}
+	if strings.HasPrefix(name, "-") { // a flag in the place of the command, whose value may be a secret
+		name, _, _ = strings.Cut(name, "=")
+	}
 	shown := config.RedactArgs([]string{name})[0]
 	cmd.SuggestionsMinimumDistance = 2
 	suggestions := cmd.SuggestionsFor(name)

@@ -6,9 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/etcdctl/v3/ctlv3/command"
 
 	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -35,29 +33,10 @@ func newLenientFlags() *pflag.FlagSet {
 	return f
 }
 
-// commandTree returns a copy of etcdctl's commands, whose root it does not export. It resets the variables of their
-// flags, so it must not be called once etcdctl runs.
-func commandTree() *cobra.Command {
-	root := &cobra.Command{Use: "ctl"}
-	cmdline.DeclareEtcdctl(root.PersistentFlags())
-	root.PersistentFlags().Bool("debug", false, "")
-	root.PersistentFlags().BoolP("help", "h", false, "")
-	root.AddCommand(
-		command.NewAlarmCommand(), command.NewAuthCommand(), command.NewCheckCommand(), command.NewCompactionCommand(),
-		command.NewCompletionCommand(), command.NewDefragCommand(), command.NewDelCommand(),
-		command.NewDowngradeCommand(), command.NewElectCommand(), command.NewEndpointCommand(), command.NewGetCommand(),
-		command.NewLeaseCommand(), command.NewLockCommand(), command.NewMakeMirrorCommand(), command.NewMemberCommand(),
-		command.NewMoveLeaderCommand(), command.NewOptionsCommand(root), command.NewPutCommand(),
-		command.NewRoleCommand(), command.NewSnapshotCommand(), command.NewTxnCommand(), command.NewUserCommand(),
-		command.NewVersionCommand(), command.NewWatchCommand(), &cobra.Command{Use: "help"},
-	)
-	return root
-}
-
 // checkCommand returns an error for an unknown subcommand or help topic, for which etcdctl would print its help and
 // exit with 0.
 func checkCommand(args []string) error {
-	root := commandTree()
+	root.InitDefaultHelpCmd()
 	cmd, rest, err := root.Find(args)
 	if err == nil && cmd.Name() == "help" {
 		cmd, rest, _ = root.Find(rest) // an unknown topic remains in rest
@@ -67,11 +46,14 @@ func checkCommand(args []string) error {
 	if !cmd.HasSubCommands() {
 		return nil
 	}
-	cmd.FParseErrWhitelist.UnknownFlags = true
-	if cmd.ParseFlags(rest) != nil || cmd.Flags().NArg() == 0 {
+	f := newLenientFlags()
+	f.BoolP("help", "h", false, "")
+	f.AddFlagSet(cmd.Flags())
+	setNothing := func(*pflag.Flag, string) error { return nil } // the values belong to etcdctl
+	if f.ParseAll(rest, setNothing) != nil || f.NArg() == 0 {
 		return nil //nolint:nilerr // etcdctl reports an invalid flag
 	}
-	name := cmd.Flags().Arg(0)
+	name := f.Arg(0)
 	if cmd.Name() == "snapshot" && slices.Contains([]string{"restore", "status", "export"}, name) {
 		return failure.New(failure.Config, fmt.Sprintf("etcdctl has no command `snapshot %s`: "+
 			"run `holdfast snapshot %[1]s` with the same arguments", name))
@@ -80,8 +62,8 @@ func checkCommand(args []string) error {
 	for _, sub := range cmd.Commands() {
 		known = append(known, sub.Name())
 	}
-	return failure.New(failure.Config, fmt.Sprintf("unknown command %q: `holdfast %s` has %s",
-		config.RedactArgs([]string{name})[0], cmd.CommandPath(), strings.Join(known, ", ")))
+	return failure.New(failure.Config, fmt.Sprintf("unknown command %q: `holdfast ctl%s` has %s",
+		config.RedactArgs([]string{name})[0], strings.TrimPrefix(cmd.CommandPath(), root.Name()), strings.Join(known, ", ")))
 }
 
 // completeGlobalFlags writes the global flags that complete the last argument. etcdctl hides them from its own

@@ -1,6 +1,7 @@
 // Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
 // without a --command-timeout has an implementation of its own. `alarm disarm` first looks for a fence,
-// and `endpoint hashkv --cluster` first checks that it would reach each member. It also adds --password-file.
+// and `endpoint hashkv --cluster` first checks that it would reach each member. It also adds --password-file, and
+// keeps secrets out of the output.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
 // streams, and exits. Only package command may import this one.
@@ -14,6 +15,7 @@ import (
 	"os/signal"
 	"strings"
 	"syscall"
+	_ "unsafe" // for go:linkname
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
@@ -22,6 +24,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
 )
+
+// root is etcdctl's root command, which ctlv3 does not export.
+//
+//go:linkname root go.etcd.io/etcd/etcdctl/v3/ctlv3.rootCmd
+var root *cobra.Command //nolint:gochecknoglobals // it is ctlv3's variable
 
 // Importing ctlv3 enables abbreviations for all commands of the process. Holdfast's own must not have
 // them, because each new command could break a script that uses one.
@@ -43,10 +50,10 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 		completeGlobalFlags(src.Args, stdout)
 		return ctlv3.Start()
 	}
-	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env)); err != nil {
+	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env), hideSecrets()); err != nil {
 		return err
 	}
-	listPasswordFile()
+	root.PersistentFlags().AddFlag(newFlags().Lookup("password-file")) // for the help
 	src, err := usePasswordFile(ctx, src)
 	if err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -49,12 +48,6 @@ func usePasswordFile(ctx context.Context, src config.Source) (config.Source, err
 		src.Args[0] = "--password=" + passwords[1]
 	}
 	return src, os.Unsetenv("ETCDCTL_PASSWORD")
-}
-
-// listPasswordFile adds --password-file to etcdctl's help. Cobra counts the flags of pflag.CommandLine among the
-// global ones of every root command.
-func listPasswordFile() {
-	pflag.CommandLine.AddFlag(newFlags().Lookup("password-file"))
 }
 
 // cutPasswordFile returns the last value of --password-file, and the other arguments.

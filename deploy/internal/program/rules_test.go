@@ -214,6 +214,14 @@ func TestAPasswordVariableIsNotAddedToAnotherPassword(t *testing.T) {
 		name, _, _ := strings.Cut(line, "=")
 		require.Contains(t, o.stderr, name+" is ignored", line)
 	}
+	for _, line := range []string{
+		"HOLDFAST_PASSWORD_FILE=file HOLDFAST_USER=root:secret status",
+		"HOLDFAST_TO_PASSWORD=secret HOLDFAST_TO_USER=root:secret migrate status",
+	} {
+		env, args := splitLine(line)
+		name, _, _ := strings.Cut(line, "=")
+		require.Contains(t, try(t, env, args...).stderr, name+" is ignored", line)
+	}
 	env, args := splitLine("HOLDFAST_PASSWORD=secret ETCDCTL_USER=other:other status --user=root")
 	require.Contains(t, try(t, env, args...).env, "ETCDCTL_PASSWORD=secret")
 }
