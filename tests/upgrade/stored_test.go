@@ -28,13 +28,14 @@ type stored struct {
 	// Saved is in the snapshot and the backup. Killed is in the data directory.
 	Saved, Killed contents
 	Auth          string
+	// Early is the last acknowledged value in earlyDir, if the archive has that.
+	Early string `json:",omitempty"`
 }
 
-// TestStoredData opens a data directory, a snapshot and a backup of each release that is not built for every change.
+// TestStoredData opens a data directory, a snapshot and a backup of each release after the first.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
-	releases := framework.Releases()
-	for _, release := range releases[1 : len(releases)-1] {
+	for _, release := range framework.Releases()[1:] {
 		t.Run(release.Commit, func(t *testing.T) {
 			t.Parallel()
 			path := filepath.Join("testdata", release.Commit+".zip")
@@ -46,12 +47,12 @@ func TestStoredData(t *testing.T) {
 			defer archive.Close()
 			dir := t.TempDir()
 			require.NoError(t, os.CopyFS(dir, archive))
-			storedDataOpens(t, dir)
+			storedDataOpens(t, release, dir)
 		})
 	}
 }
 
-func storedDataOpens(t *testing.T, dir string) {
+func storedDataOpens(t *testing.T, release framework.Release, dir string) {
 	encoded, err := os.ReadFile(filepath.Join(dir, "stored.json"))
 	require.NoError(t, err)
 	var want stored
@@ -69,6 +70,9 @@ func storedDataOpens(t *testing.T, dir string) {
 	for _, file := range []string{"snapshot.db", "restored.db"} {
 		restored := framework.Standalone(t, framework.Options{Before: restoreWith(current, filepath.Join(dir, file))})
 		require.Equal(t, want.Saved, read(t, restored, want.Compacted), file)
+	}
+	if slices.Contains(releasesWithTickets(), release) {
+		storedLogsOpen(t, dir, want)
 	}
 }
 
@@ -106,6 +110,10 @@ func recordData(t *testing.T, release framework.Release) (dir string) {
 	c.Kill(t, "s1", syscall.SIGKILL)
 	c.Wait(t, "s1")
 
+	if slices.Contains(releasesWithTickets(), release) {
+		want.Early = recordEarlyCommit(t, release, dir)
+		recordRestore(t, release, dir)
+	}
 	encoded, err := json.Marshal(want)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "stored.json"), encoded, 0o600))
