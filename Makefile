@@ -558,9 +558,10 @@ test-balancers: images test-programs bin/nginx bin/docker-compose
 
 ## test-compose-update: Test compose-update under clients, with both Compose files; needs Docker
 .PHONY: test-compose-update
-test-compose-update: images bin/certs bin/docker-compose $(lastword $(RELEASES))
+test-compose-update: images bin/certs bin/docker-compose bin/released-bde1a334 $(lastword $(RELEASES))
 	@$(THIRD_PARTY_IMAGES) nats haproxy
-	cd tests && go test -count=1 -v -timeout 30m ./compose -compose -jaeger=false -run Update $(COMPOSE_TEST_FLAGS)
+	cd tests && ALL_RELEASES=1 go test -count=1 -v -timeout 40m ./compose -compose -jaeger=false -run Update \
+	$(COMPOSE_TEST_FLAGS)
 
 ## test-dockerfile: Test `docker compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
 .PHONY: test-dockerfile
