@@ -26,6 +26,7 @@ type fakeSource struct {
 	pb.UnimplementedWatchServer
 	pb.UnimplementedLeaseServer
 	pb.UnimplementedAuthServer
+	pb.UnimplementedMaintenanceServer
 
 	mu        sync.Mutex
 	clusterID uint64
@@ -136,6 +137,7 @@ func (s *fakeSource) serve(t *testing.T) *follow.Source {
 	pb.RegisterWatchServer(server, s)
 	pb.RegisterLeaseServer(server, s)
 	pb.RegisterAuthServer(server, s)
+	pb.RegisterMaintenanceServer(server, s)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	logger := slog.New(slog.DiscardHandler)

@@ -141,7 +141,8 @@ func (s *Source) receive(ctx context.Context, file *os.File, snapshot *Snapshot,
 	if err := file.Truncate(0); err != nil {
 		return err
 	}
-	stream, err := pb.NewMaintenanceClient(s.Client).Snapshot(ctx, &pb.SnapshotRequest{})
+	// A snapshot that no quorum confirms can have writes that the cluster later discards.
+	stream, err := pb.NewMaintenanceClient(s.Client).Snapshot(requiringLeader(ctx), &pb.SnapshotRequest{})
 	if err != nil {
 		return err
 	}

@@ -76,11 +76,16 @@ func (w *watcher) confirm(ctx context.Context, opened time.Time) error {
 	return f.options.Confirm(ctx, w.revision)
 }
 
+// requiringLeader makes a call fail instead of being served without a quorum.
+func requiringLeader(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
+}
+
 // watch runs one stream until it fails.
 func (w *watcher) watch(ctx context.Context) error {
 	// Fragments save memory, but etcd's time to make them grows with the square of a revision's events.
 	holdfast := w.follower.generation != nil
-	streaming, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
+	streaming, cancel := context.WithCancel(requiringLeader(ctx))
 	guarded := make(chan struct{})
 	go func() { defer close(guarded); w.guard(streaming); cancel() }()
 	defer func() { cancel(); <-guarded }()
