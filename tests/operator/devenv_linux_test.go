@@ -91,7 +91,7 @@ func TestDevRunsACommandAsEnvDoes(t *testing.T) {
 			"same",
 		},
 		"a low limit on descriptors": {`ulimit -n 32; $RUN sh -c 'ulimit -n'`, "32"},
-		"no children": {`$RUN perl -e 'alarm 30; print wait'`, "-1"},
+		"no children":                {`$RUN perl -e 'alarm 30; print wait'`, "-1"},
 		"limits": {
 			`ulimit -Sn 200; ulimit -Sc 0; $RUN sh -c 'ulimit -n; grep core /proc/$$/limits | tr -s " " | cut -d" " -f5'
 			[ $($RUN cat /proc/self/timerslack_ns) = $(cat /proc/self/timerslack_ns) ]`,
