@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 // The layout of the read's max_create_revision. The marker makes it larger than any real revision.
@@ -43,11 +44,11 @@ func Op(key []byte, label *historyv1.UndoLabel) *pb.RequestOp {
 // share memory with txn. Find allocates nothing for a transaction without a label.
 func Find(txn []byte) []byte {
 	const labelField = 18502 // the number of TxnLabel.undo
-	if label := nested(txn, labelField); label != nil {
+	if label := protofield.FindBytes(txn, labelField); label != nil {
 		return label
 	}
-	encoded := nested(nested(txn, failureField), rangeField)
-	marked, _ := protowire.ConsumeVarint(field(encoded, markedField, protowire.VarintType))
+	encoded := protofield.FindBytes(protofield.FindBytes(txn, failureField), rangeField)
+	marked := protofield.Find(encoded, markedField, protowire.VarintType).Int
 	if marked>>markerShift != marker {
 		return nil
 	}
@@ -64,26 +65,4 @@ func Find(txn []byte) []byte {
 		},
 	}).MarshalVT()
 	return label
-}
-
-// nested returns the first message with a field number in an encoded message, or nil.
-func nested(message []byte, number protowire.Number) []byte {
-	value, _ := protowire.ConsumeBytes(field(message, number, protowire.BytesType))
-	return value
-}
-
-// field returns the encoded value of the first field with a number and type, or nil.
-func field(message []byte, wanted protowire.Number, wantedType protowire.Type) []byte {
-	for len(message) > 0 {
-		number, kind, size := protowire.ConsumeField(message)
-		if size < 0 {
-			return nil
-		}
-		if number == wanted && kind == wantedType {
-			_, _, tagSize := protowire.ConsumeTag(message)
-			return message[tagSize:size]
-		}
-		message = message[size:]
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 // prefixBytesMax limits a prefix, and with it the memory of statistics.
@@ -62,21 +63,10 @@ func firstOfTxn(txn []byte) (key, end []byte) {
 
 // field returns the first length-delimited field with the given number that is not empty, or nil.
 func field(message []byte, wanted protowire.Number) []byte {
-	for len(message) > 0 {
-		number, kind, tag := protowire.ConsumeTag(message)
-		if tag < 0 {
-			return nil
+	for f := range protofield.All(message) {
+		if f.Number == wanted && len(f.Bytes) > 0 {
+			return f.Bytes
 		}
-		if number == wanted && kind == protowire.BytesType {
-			if value, _ := protowire.ConsumeBytes(message[tag:]); len(value) > 0 {
-				return value
-			}
-		}
-		size := protowire.ConsumeFieldValue(number, kind, message[tag:])
-		if size < 0 {
-			return nil
-		}
-		message = message[tag+size:]
 	}
 	return nil
 }

@@ -6,6 +6,10 @@ package kubernetes
 import (
 	"bytes"
 	"encoding/json"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 const (
@@ -58,11 +62,11 @@ func parseEncrypted(value []byte) *Object {
 
 // parseEnvelope parses a runtime.Unknown. The literals are its field numbers, and those of TypeMeta and ObjectMeta.
 func parseEnvelope(envelope []byte) *Object {
-	typeMeta, message := lookup(envelope, 1), lookup(envelope, 2)
-	metadata := lookup(message, 1)
+	typeMeta, message := protofield.FindBytes(envelope, 1), protofield.FindBytes(envelope, 2)
+	metadata := protofield.FindBytes(message, 1)
 	o := &Object{
-		APIVersion: label(lookup(typeMeta, 1)), Kind: label(lookup(typeMeta, 2)),
-		Name: label(lookup(metadata, 1)), Namespace: label(lookup(metadata, 3)),
+		APIVersion: label(protofield.FindBytes(typeMeta, 1)), Kind: label(protofield.FindBytes(typeMeta, 2)),
+		Name: label(protofield.FindBytes(metadata, 1)), Namespace: label(protofield.FindBytes(metadata, 3)),
 	}
 	if o.Kind == "" {
 		return nil
@@ -71,6 +75,17 @@ func parseEnvelope(envelope []byte) *Object {
 		o.message = message
 	}
 	return o
+}
+
+// isMessage reports whether data consists of well-formed fields. It does not look into them. Kubernetes uses
+// neither groups nor 32-bit fields, so those count as malformed.
+func isMessage(data []byte) bool {
+	for f, err := range protofield.All(data) {
+		if err != nil || f.Type == protowire.StartGroupType || f.Type == protowire.Fixed32Type {
+			return false
+		}
+	}
+	return true
 }
 
 // parseJSON parses the encoding of custom resources, and of all objects with --storage-media-type=application/json.

@@ -9,6 +9,10 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 // depthMax limits the nesting of a tree. Deeper messages are shown as bytes.
@@ -46,20 +50,21 @@ func (t *tree) line(depth int, text string) {
 }
 
 func (t *tree) message(depth int, message []byte, s schema) {
-	var previous field
-	for f := range fields(message) {
-		spec := s[f.number]
-		name := cmp.Or(spec.name, strconv.Itoa(int(f.number)))
+	var previous protofield.Field
+	for f := range protofield.All(message) {
+		spec := s[f.Number]
+		name := cmp.Or(spec.name, strconv.Itoa(int(f.Number)))
 		switch {
 		case t.full():
 			return
-		case f.delimited && len(f.data) == 0: // Kubernetes encodes unset fields too
+		case f.Type == protowire.BytesType && len(f.Bytes) == 0: // Kubernetes encodes unset fields too
 			continue
-		case spec.format == asMap && f.delimited && isMessage(f.data):
-			if f.number != previous.number {
+		case spec.format == asMap && f.Type == protowire.BytesType && isMessage(f.Bytes):
+			if f.Number != previous.Number {
 				t.line(depth, name+":")
 			}
-			t.value(depth+1, printable(string(lookup(f.data, 1))), field{delimited: true, data: lookup(f.data, 2)}, *spec.element)
+			key, value := protofield.FindBytes(f.Bytes, 1), protofield.FindBytes(f.Bytes, 2)
+			t.value(depth+1, printable(string(key)), protofield.Field{Type: protowire.BytesType, Bytes: value}, *spec.element)
 		default:
 			t.value(depth, name, f, spec)
 		}
@@ -67,21 +72,22 @@ func (t *tree) message(depth int, message []byte, s schema) {
 	}
 }
 
-func (t *tree) value(depth int, name string, f field, spec fieldSpec) {
+func (t *tree) value(depth int, name string, f protofield.Field, spec fieldSpec) {
 	switch {
-	case !f.delimited && spec.format == asBool:
-		t.line(depth, name+": "+strconv.FormatBool(f.integer != 0))
-	case !f.delimited:
-		t.line(depth, name+": "+strconv.FormatInt(int64(f.integer), 10))
-	case spec.format == asText || depth >= depthMax || !isMessage(f.data) || spec.format == asGuessed && looksLikeText(f.data):
-		t.bytes(depth, name, f.data)
+	case f.Type != protowire.BytesType && spec.format == asBool:
+		t.line(depth, name+": "+strconv.FormatBool(f.Int != 0))
+	case f.Type != protowire.BytesType:
+		t.line(depth, name+": "+strconv.FormatInt(int64(f.Int), 10))
+	case spec.format == asText, depth >= depthMax, !isMessage(f.Bytes), spec.format == asGuessed && looksLikeText(f.Bytes):
+		t.bytes(depth, name, f.Bytes)
 	case spec.format == asTime:
-		t.line(depth, name+": "+time.Unix(int64(find(f.data, 1).integer), int64(find(f.data, 2).integer)).UTC().Format(time.RFC3339Nano))
+		seconds, nanos := protofield.Find(f.Bytes, 1, protowire.VarintType), protofield.Find(f.Bytes, 2, protowire.VarintType)
+		t.line(depth, name+": "+time.Unix(int64(seconds.Int), int64(nanos.Int)).UTC().Format(time.RFC3339Nano))
 	case spec.format == asWrapped:
-		t.bytes(depth, name, lookup(f.data, 1))
+		t.bytes(depth, name, protofield.FindBytes(f.Bytes, 1))
 	default:
 		t.line(depth, name+":")
-		t.message(depth+1, f.data, spec.fields)
+		t.message(depth+1, f.Bytes, spec.fields)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 // SetVarint sets a top-level varint field. Like append, it may overwrite message, and returns the result.
@@ -17,15 +19,14 @@ func SetVarint(message []byte, field protowire.Number, value uint64) []byte {
 
 // locate returns the bounds of a top-level field, or the empty range where it belongs.
 func locate(message []byte, wanted protowire.Number) (start, end int) {
-	for start < len(message) {
-		field, _, size := protowire.ConsumeField(message[start:])
-		if size < 0 || field > wanted {
+	for f, err := range protofield.All(message) {
+		if err != nil || f.Number > wanted {
 			break
 		}
-		if field == wanted {
-			return start, start + size
+		if f.Number == wanted {
+			return f.Start, f.End
 		}
-		start += size
+		start = f.End
 	}
 	return start, start
 }

@@ -1,6 +1,10 @@
 package wire
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/services/api/protofield"
+)
 
 // kvKey is the field number of key in mvccpb.KeyValue.
 const kvKey protowire.Number = 1
@@ -22,21 +26,10 @@ func (p Parts) EventKeys(yield func(key []byte) bool) {
 			if kind == protowire.BytesType {
 				skip = int(size)
 			}
-			if field == responseEvents && !yield(firstBytes(firstBytes(part, eventKv), kvKey)) {
+			if field == responseEvents && !yield(protofield.FindBytes(protofield.FindBytes(part, eventKv), kvKey)) {
 				return
 			}
 		}
 		skip -= len(part)
 	}
-}
-
-// firstBytes returns the first length-delimited field with a number, or nil. It reads nothing after that field.
-func firstBytes(message []byte, wanted protowire.Number) (found []byte) {
-	EachBytes(message, func(field protowire.Number, value []byte) bool {
-		if field == wanted {
-			found = value
-		}
-		return field != wanted
-	})
-	return found
 }

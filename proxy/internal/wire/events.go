@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 
@@ -183,12 +184,10 @@ func appendWithout(b, field []byte, without protowire.Number) []byte {
 	number, kind, n := protowire.ConsumeTag(field)
 	message, _ := protowire.ConsumeBytes(field[n:])
 	var kept []byte
-	for len(message) > 0 {
-		number, _, n := protowire.ConsumeField(message)
-		if number != without {
-			kept = append(kept, message[:n]...)
+	for f := range protofield.All(message) {
+		if f.Number != without {
+			kept = append(kept, message[f.Start:f.End]...)
 		}
-		message = message[n:]
 	}
 	return protowire.AppendBytes(protowire.AppendTag(b, number, kind), kept)
 }

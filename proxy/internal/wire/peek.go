@@ -1,6 +1,10 @@
 package wire
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/holdfastdb/holdfast/services/api/protofield"
+)
 
 // Field numbers of the etcdserverpb request fields that affect how a call is routed.
 const (
@@ -76,21 +80,10 @@ func eachOp(txn []byte, fn func(protowire.Number, []byte) bool) bool {
 // EachBytes calls fn for each length-delimited field in b. It stops and returns false if fn returns
 // false or b is malformed.
 func EachBytes(b []byte, fn func(protowire.Number, []byte) bool) bool {
-	for len(b) > 0 {
-		num, typ, n := protowire.ConsumeTag(b)
-		if n < 0 {
+	for f, err := range protofield.All(b) {
+		if err != nil || f.Type == protowire.BytesType && !fn(f.Number, f.Bytes) {
 			return false
 		}
-		b = b[n:]
-		if typ == protowire.BytesType {
-			var value []byte
-			if value, n = protowire.ConsumeBytes(b); n < 0 || !fn(num, value) {
-				return false
-			}
-		} else if n = protowire.ConsumeFieldValue(num, typ, b); n < 0 {
-			return false
-		}
-		b = b[n:]
 	}
 	return true
 }
@@ -101,21 +94,13 @@ func peekBool(b []byte, field protowire.Number) bool { return PeekVarint(b, fiel
 // PeekVarint returns a top-level varint field. The last occurrence wins, as in protobuf. It returns 0
 // if b is malformed.
 func PeekVarint(b []byte, field protowire.Number) (value uint64) {
-	for len(b) > 0 {
-		num, typ, n := protowire.ConsumeTag(b)
-		if n < 0 {
+	for f, err := range protofield.All(b) {
+		if err != nil {
 			return 0
 		}
-		b = b[n:]
-		if num == field && typ == protowire.VarintType {
-			value, n = protowire.ConsumeVarint(b)
-		} else {
-			n = protowire.ConsumeFieldValue(num, typ, b)
+		if f.Is(field, protowire.VarintType) {
+			value = f.Int
 		}
-		if n < 0 {
-			return 0
-		}
-		b = b[n:]
 	}
 	return value
 }
@@ -126,14 +111,10 @@ func Varints(message []byte) []byte {
 		return nil
 	}
 	kept := []byte{}
-	for {
-		_, kind, size := protowire.ConsumeField(message)
-		if size < 0 {
-			return kept
+	for f, err := range protofield.All(message) {
+		if err == nil && f.Type == protowire.VarintType {
+			kept = append(kept, message[f.Start:f.End]...)
 		}
-		if kind == protowire.VarintType {
-			kept = append(kept, message[:size]...)
-		}
-		message = message[size:]
 	}
+	return kept
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 // v2Request is a request to the v2 store. etcd's API module no longer has the message.
@@ -32,17 +33,15 @@ func parseV2Request(data []byte) (v2Request, bool) {
 		expiration, recursive, now, refresh                      = 9, 12, 15, 17
 	)
 	texts, numbers := map[protowire.Number][]byte{}, map[protowire.Number]uint64{}
-	for len(data) > 0 {
-		number, kind, size := protowire.ConsumeField(data)
-		if size < 0 {
+	for f, err := range protofield.All(data) {
+		if err != nil {
 			return v2Request{}, false
 		}
-		if _, _, tagSize := protowire.ConsumeTag(data); kind == protowire.BytesType {
-			texts[number], _ = protowire.ConsumeBytes(data[tagSize:])
+		if f.Type == protowire.BytesType {
+			texts[f.Number] = f.Bytes
 		} else {
-			numbers[number], _ = protowire.ConsumeVarint(data[tagSize:])
+			numbers[f.Number] = f.Int
 		}
-		data = data[size:]
 	}
 	r := v2Request{
 		method: string(texts[method]), path: path.Clean(string(texts[key])), value: string(texts[value]),

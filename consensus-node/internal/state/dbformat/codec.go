@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
 	"github.com/holdfastdb/holdfast/internal/ancestry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/protofield"
+	"github.com/holdfastdb/holdfast/services/api/protofield"
 )
 
 // Field tags of feedv1.Revision and feedv1.Event. Each is one byte.

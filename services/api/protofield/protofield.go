@@ -1,4 +1,5 @@
-// Package protofield sizes and appends proto3 fields for the node's hand-written encoders.
+// Package protofield reads and writes the fields of an encoded protobuf message, for code that cannot afford to
+// decode the message or does not have its type.
 package protofield
 
 import "google.golang.org/protobuf/encoding/protowire"
