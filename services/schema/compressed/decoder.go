@@ -21,8 +21,7 @@ type Decoder struct {
 type dictionary struct {
 	*s2.Dict
 
-	base  Revision
-	value []byte // the content of Dict
+	base Revision
 }
 
 // Expand appends the plain form of a row to dst. It returns an error if the row or its base is damaged or missing.
@@ -46,24 +45,19 @@ func (d *Decoder) Expand(dst, row []byte) ([]byte, error) {
 // Dictionary returns the dictionary of a base: the first 64 KiB of its value. A cached one is returned even if the
 // row is gone.
 func (d *Decoder) Dictionary(base Revision) (*s2.Dict, error) {
-	found, err := d.dictionary(base)
-	return found.Dict, err
-}
-
-func (d *Decoder) dictionary(base Revision) (dictionary, error) {
 	at := slices.IndexFunc(d.cache, func(cached dictionary) bool { return cached.base == base })
 	if at < 0 {
 		value, err := load(d.Find(base))
 		if err != nil {
-			return dictionary{}, fmt.Errorf("base %d_%d: %w", base.Main, base.Sub, err)
+			return nil, fmt.Errorf("base %d_%d: %w", base.Main, base.Sub, err)
 		}
 		at = min(len(d.cache), max(d.Dictionaries, 1)-1)
-		d.cache = append(d.cache[:at], dictionary{s2.MakeDict(value, nil), base, value})
+		d.cache = append(d.cache[:at], dictionary{s2.MakeDict(value, nil), base})
 	}
 	found := d.cache[at]
 	copy(d.cache[1:], d.cache[:at])
 	d.cache[0] = found
-	return found, nil
+	return found.Dict, nil
 }
 
 // dictionarySlack is the spare capacity with which S2 uses a dictionary's bytes instead of copying them.

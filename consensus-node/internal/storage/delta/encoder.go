@@ -20,8 +20,8 @@ import (
 const (
 	// valueBytesMin is the smallest value that can shrink by more than the header of a compressed row.
 	valueBytesMin = 96
-	// dictionaries is how many bases are kept ready for encoding. Each takes the size of its value.
-	dictionaries = 128
+	// dictionaries is how many bases are kept ready for encoding. Each takes its value and an index.
+	dictionaries = 64
 	// baseSizeFactor limits how much larger than a row its base may be, because a read may have to expand both.
 	baseSizeFactor = 4
 	// A base suits a value that shrinks to 1/goodShare with it.
@@ -34,7 +34,6 @@ const (
 // What it remembers is only a hint, so it stays valid when rows are deleted or a transaction is rolled back.
 type Encoder struct {
 	candidates candidates
-	blocks     compressed.Encoder
 	decoder    compressed.Decoder
 	backoff    compression.Backoff
 	together   func(key, baseKey []byte) bool // nil allows every base
@@ -100,11 +99,11 @@ func (e *Encoder) encodeValue(rowBytes int, h hint) (best *candidate) {
 		if !e.usable(c, rowBytes) {
 			continue
 		}
-		block, err := e.blocks.Block(e.other, value, c.rev, &e.decoder)
+		dictionary, err := e.decoder.Dictionary(c.rev)
 		if err != nil {
 			continue // the checksum of the database reports a damaged base
 		}
-		if e.other = block; best == nil || len(e.other) < len(e.block) {
+		if e.other = dictionary.Encode(e.other, value); best == nil || len(e.other) < len(e.block) {
 			best, e.block, e.other = c, e.other, e.block
 		}
 		if len(e.block) <= good {

@@ -5,16 +5,13 @@ import "github.com/klauspost/compress/s2"
 const (
 	// candidateBytes is the memory of a candidate without its key, but with its entries in the tree and the ring.
 	candidateBytes = 112
-	// indexBytes is the memory of the index that S2 adds to a dictionary when it encodes a large value.
+	// indexBytes is the memory of the index that S2 adds to a dictionary when it first encodes with it.
 	indexBytes = 32 << 10
 )
 
 // dictionaryBytes returns the memory of the dictionary of a value.
 func dictionaryBytes(valueBytes int) int {
-	if valueBytes > s2.MaxDictSize {
-		return s2.MaxDictSize + indexBytes
-	}
-	return valueBytes
+	return min(valueBytes, s2.MaxDictSize) + indexBytes
 }
 
 // MemoryBytes estimates the memory that the Encoder keeps between rows. It assumes that the cached
