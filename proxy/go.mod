@@ -4,6 +4,7 @@ go 1.27.0
 
 require (
 	github.com/cockroachdb/datadriven v1.0.3
+	github.com/dustin/go-humanize v1.1.0
 	github.com/gorilla/websocket v1.5.4-0.20240701034025-d67f41855da4
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.35.0
 	github.com/holdfastdb/holdfast/internal v0.0.0

@@ -83,6 +83,9 @@ type Source struct {
 	Env []string
 	// ReadFile reads the configuration file.
 	ReadFile func(name string) ([]byte, error)
+	// MemoryLimit is the memory, in bytes, of a program that shares its process with others. With 0, the program
+	// follows the runtime's limit.
+	MemoryLimit int64
 }
 
 // Process returns a Source with the given arguments and the process's environment and file system.

@@ -8,11 +8,13 @@
 package process
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -123,7 +125,8 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 		signal.Ignore(syscall.SIGPIPE) // otherwise the next log line kills a server whose log reader has exited
 	}
 	logs.formatGiven = outcome.Has("log-format")
-	p := &Process{program: prog, flags: set, tracing: tracing, Memory: fair.NewBudget(memoryLimit(src.Env))}
+	memoryLimit := cmp.Or(src.MemoryLimit, debug.SetMemoryLimit(-1))
+	p := &Process{program: prog, flags: set, tracing: tracing, Memory: fair.NewBudget(memoryLimit)}
 	if err := p.open(logs, stdout, stderr); err != nil {
 		return p.close(ctx, err)
 	}

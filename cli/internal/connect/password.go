@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-
-	"github.com/holdfastdb/holdfast/cli/internal/textfile"
 )
 
 // password supplies a user's password, whose file may change before or after the cluster does. It is safe for
@@ -43,11 +43,13 @@ func withFirst(list []string, text string) []string {
 // without the byte order mark and the space that an editor may have added. A password can contain those too.
 func ReadPassword(file string) ([]string, error) {
 	data, err := os.ReadFile(file)
-	exact, plain := strings.TrimRight(string(data), "\r\n"), strings.TrimSpace(textfile.Decode(data))
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case !utf8.ValidString(plain):
+	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // PowerShell writes UTF-16
+	exact, plain := strings.TrimRight(string(data), "\r\n"), strings.TrimSpace(string(text))
+	switch {
+	case err != nil || !utf8.ValidString(plain):
 		return nil, fmt.Errorf("%s is not UTF-8 text", file)
 	case exact == plain || !utf8.ValidString(exact):
 		return []string{plain}, nil

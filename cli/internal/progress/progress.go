@@ -12,12 +12,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"golang.org/x/term"
 
 	"github.com/holdfastdb/holdfast/internal/history"
 )
 
-// Unit is what a task counts. Any plural noun works; Bytes is printed in MiB.
+// Unit is what a task counts. Any plural noun works; Bytes is printed in KiB, MiB and so on.
 type Unit string
 
 // Common units.
@@ -111,16 +112,16 @@ func (r *Reporter) report(t *Task, ended <-chan struct{}) {
 
 func (t *Task) line() string {
 	done, total := t.done.Load(), t.total.Load()
-	amount, unit := func(n int64) string { return fmt.Sprint(n) }, t.unit
-	if unit == Bytes {
-		amount, unit = func(n int64) string { return fmt.Sprintf("%.1f", float64(n)/(1<<20)) }, "MiB"
+	amount, suffix := func(n int64) string { return fmt.Sprint(n) }, " "+string(t.unit)
+	if t.unit == Bytes {
+		amount, suffix = func(n int64) string { return humanize.IBytesN(uint64(n), 3) }, ""
 	}
 	if total <= 0 {
-		return fmt.Sprintf("%s %s %s", t.name, amount(done), unit)
+		return t.name + " " + amount(done) + suffix
 	}
 	share := min(max(float64(done)/float64(total), 0), 1)
 	bar := strings.Repeat("=", int(share*barCells))
-	return fmt.Sprintf("%s [%-*s] %3d%% %s/%s %s", t.name, barCells, bar, int(share*100), amount(done), amount(total), unit)
+	return fmt.Sprintf("%s [%-*s] %3d%% %s/%s", t.name, barCells, bar, int(share*100), amount(done), amount(total)+suffix)
 }
 
 // StartKeys is Start for history.Options.Progress.

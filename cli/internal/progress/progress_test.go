@@ -13,9 +13,9 @@ func TestBarOnTerminal(t *testing.T) {
 		unit        Unit
 		done, total int64
 	}{
-		"copying [=====               ]  25% 1/4 keys":    {Keys, 1, 4},
-		"copying [====================] 100% 3.0/2.0 MiB": {Bytes, 3 << 20, 2 << 20},
-		"copying 7 revisions":                             {Revisions, 7, 0},
+		"copying [=====               ]  25% 1/4 keys":          {Keys, 1, 4},
+		"copying [====================] 100% 3.00 MiB/2.00 MiB": {Bytes, 3 << 20, 2 << 20},
+		"copying 7 revisions":                                   {Revisions, 7, 0},
 	} {
 		var out strings.Builder
 		running := (&Reporter{terminal: &out}).Start("copying", task.unit, task.total)

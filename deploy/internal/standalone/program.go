@@ -37,8 +37,7 @@ func Embed(ctx context.Context, flags []string, memoryLimit int64, log io.Writer
 		once.Do(func() { ready(urls.Strings()) })
 	}
 	return serve(true, first, func(prog process.Program) error {
-		env := []string{fmt.Sprint("GOMEMLIMIT=", memoryLimit)}
-		return prog.Main(ctx, config.Source{Args: flags, Env: env, ReadFile: os.ReadFile}, log, log)
+		return prog.Main(ctx, config.Source{Args: flags, ReadFile: os.ReadFile, MemoryLimit: memoryLimit}, log, log)
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/dustin/go-humanize"
+
 	node "github.com/holdfastdb/holdfast/consensus-node/app"
 	holdfast "github.com/holdfastdb/holdfast/deploy/app"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
@@ -36,8 +38,21 @@ func programAt(path string) world.Program {
 		return nil
 	}
 	return func(ctx context.Context, call world.Call) int {
-		return exitCode(name, call, main(ctx, config.Source{Args: call.Args, Env: call.Env, ReadFile: os.ReadFile}, call.Stdout, call.Stderr))
+		src := config.Source{Args: call.Args, Env: call.Env, ReadFile: os.ReadFile, MemoryLimit: memoryLimit(call.Env)}
+		return exitCode(name, call, main(ctx, src, call.Stdout, call.Stderr))
 	}
+}
+
+// memoryLimit returns the size in the last GOMEMLIMIT of a simulated program, or 0. The program has no runtime of its
+// own that would read the variable.
+func memoryLimit(env []string) int64 {
+	var limit uint64
+	for _, variable := range env {
+		if value, ok := strings.CutPrefix(variable, "GOMEMLIMIT="); ok {
+			limit, _ = humanize.ParseBytes(value) // 0 for "off"
+		}
+	}
+	return int64(limit)
 }
 
 func holdfastMain(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {

@@ -22,8 +22,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
-
-	"github.com/holdfastdb/holdfast/cli/internal/textfile"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // s3 is a bucket in S3-compatible storage.
@@ -104,8 +104,9 @@ func s3Transport(bundle string) (*http.Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
 	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	transport.TLSClientConfig.RootCAs = x509.NewCertPool()
-	if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(textfile.Decode(data))) {
+	if err != nil || !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(text) {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no PEM certificate", bundle)
 	}
 	return transport, nil

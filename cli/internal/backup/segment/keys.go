@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
-
-	"github.com/holdfastdb/holdfast/cli/internal/textfile"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // ErrKey is returned, wrapped, for an object that none of the keys decrypts.
@@ -42,12 +42,12 @@ func LoadKeys(path string) (*Keys, error) {
 	}
 	defer file.Close()
 	const bytesMax = 1 << 24 // as in package age
-	data, err := io.ReadAll(io.LimitReader(file, bytesMax))
+	data, err := io.ReadAll(transform.NewReader(io.LimitReader(file, bytesMax), unicode.BOMOverride(transform.Nop)))
 	if err != nil {
 		return nil, err
 	}
 	keys := &Keys{}
-	if keys.identities, err = parseIdentities(textfile.Decode(data)); err != nil {
+	if keys.identities, err = parseIdentities(string(data)); err != nil {
 		return nil, fmt.Errorf("%s is not an age identity file: %w", path, err)
 	}
 	switch first := keys.identities[0].(type) {

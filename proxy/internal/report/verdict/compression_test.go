@@ -27,13 +27,15 @@ func TestCompression(t *testing.T) {
 	on := &statusv1.Compression{Wanted: true, Active: true, SavedBytes: 500e6}
 	for want, states := range map[string][]*statusv1.Compression{
 		"": {{}, nil},
-		"Compression stores 600 MB in 100 MB (ratio 6.0)\n":                 {on, on},
-		"--compress-values is not in effect yet: a\n":                       {{Wanted: true}},
-		"--compress-values is not set on some members: b\n":                 {{Wanted: true}, nil},
-		"--compress-values would shrink the 100 MB in use to about 15 MB\n": {{EstimatedShare: 0.15}},
-		"--compress-values would save little of the 100 MB in use\n":        {{EstimatedShare: 0.99}},
+		"Compression stores 600 MB in 100 MB (ratio 6.0)\n":                   {on, on},
+		"--compress-values is not in effect yet: a\n":                         {{Wanted: true}},
+		"--compress-values is not set on some members: b\n":                   {{Wanted: true}, nil},
+		"--compress-values would shrink the 100 MB in use to about 15.0 MB\n": {{EstimatedShare: 0.15}},
+		"--compress-values would save little of the 100 MB in use\n":          {{EstimatedShare: 0.99}},
 		"Compression stores 100 MB in 100 MB (ratio 1.0)\n" +
-			"A defragmentation would compress the 100 MB in use to about 20 MB\n": {{Wanted: true, Active: true, EstimatedShare: 0.2}},
+			"A defragmentation would compress the 100 MB in use to about 20.0 MB\n": {
+			{Wanted: true, Active: true, EstimatedShare: 0.2},
+		},
 	} {
 		got := ""
 		for _, f := range present(compressing(states...).compression()...) {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
@@ -144,12 +146,6 @@ func (c cluster) uncompacted() *statusv1.Finding {
 		size(int64(float64(growth.GetBytes())/period.Hours())), roughly(time.Duration(periodsLeft*float64(period))))
 }
 
-// size formats a number of bytes in decimal units. With go-humanize's two digits, a database that
-// is close to its quota would seem to have reached it.
-func size(bytes int64) string {
-	value, units := float64(bytes)/1000, []string{"kB", "MB", "GB", "TB"}
-	for ; value >= 999.5 && len(units) > 1; units = units[1:] {
-		value /= 1000
-	}
-	return fmt.Sprintf("%.3g %s", value, units[0])
-}
+// size formats a number of bytes in decimal units, with three digits. With two, a database that is close to its
+// quota would seem to have reached it.
+func size(bytes int64) string { return humanize.BytesN(uint64(bytes), 3) }

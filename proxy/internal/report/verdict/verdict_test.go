@@ -109,15 +109,17 @@ func TestFindings(t *testing.T) {
 		{"a proxy that is cut off", func(c cluster) { c.complain("RAFT NO LEADER", proxy) }, "^DEGRADED .*fail at proxy"},
 
 		{"a disarmed full quota", func(c cluster) { c[n1].Status.DbSizeInUse = 21e6 }, "^FAILED Writes are refused: the quota is full"},
-		{"an alarm after a compaction", func(c cluster) { c.complain("alarm:NOSPACE", n1, n2, n3) }, "^FAILED .*12 kB of 20 MB in use now\nOK 3 of 3.*\n$"},
+		{"an alarm after a compaction", func(c cluster) {
+			c.complain("alarm:NOSPACE", n1, n2, n3)
+		}, "^FAILED .*12\\.0 kB of 20\\.0 MB in use now\nOK 3 of 3.*\n$"},
 		{"an alarm after freeing a part", func(c cluster) {
 			c.complain("alarm:NOSPACE", n1, n2, n3)
 			c[n1].Status.DbSizeInUse = 15e6
-		}, "^FAILED .*15 MB of 20 MB in use now"},
+		}, "^FAILED .*15\\.0 MB of 20\\.0 MB in use now"},
 		{"the alarm of an earlier release's replica", func(c cluster) {
 			c.complain("alarm:NOSPACE on n3", n1, n2, n3)
 			c[n3].Role, c[n3].Status.DbSizeInUse = statusv1.Role_ROLE_REPLICA, 21e6
-		}, `^FAILED .*the quota is full on n3 \(21 MB of 20 MB\)`},
+		}, `^FAILED .*the quota is full on n3 \(21\.0 MB of 20\.0 MB\)`},
 		{"corruption", func(c cluster) { c.complain("alarm:CORRUPT", n1) }, "^FAILED Writes are refused: a CORRUPT"},
 		{"one full disk", func(c cluster) { c.complain(lowDisk, n3) }, lastOne},
 		{"two full disks", func(c cluster) { c.complain(lowDisk, n2, n3) }, "^FAILED Writes are refused: disk space is low on n2, n3"},
@@ -162,7 +164,9 @@ func TestFindings(t *testing.T) {
 		{"a lagging backup", func(c cluster) { c.backup(n1, 1, 1).Problem = "behind" }, well + "DEGRADED .*: behind"},
 
 		{"a filling quota", func(c cluster) { c[n2].Status.DbSizeInUse = 17e6 }, well + "WARNING The quota is 85% full on n2"},
-		{"no compaction", func(c cluster) { c.grow(10) }, well + "WARNING .*at 6 MB per hour, the quota is full in about 3 h"},
+		{"no compaction", func(c cluster) {
+			c.grow(10)
+		}, well + "WARNING .*at 6\\.00 MB per hour, the quota is full in about 3 h"},
 		{"growth in the first minutes", func(c cluster) { c.grow(2) }, quiet},
 		{"a distant date", func(c cluster) { c.grow(60).Bytes = 50e3 }, quiet},
 		{"a date within a week", func(c cluster) { c.grow(60).Bytes = 150e3 }, well + "WARNING .*at 150 kB per hour, the quota is full in about 5 days"},
@@ -256,8 +260,9 @@ func TestAMemberWithOtherSettingsFillsItsQuotaFirst(t *testing.T) {
 	const flags = "^Restart n3 with --compress-values and --quota-backend-bytes=20000000, as on n1, and run `holdfast ctl defrag --cluster`"
 	for role, want := range map[statusv1.Role]string{
 		statusv1.Role_ROLE_FOLLOWER: "Writes are refused: the quota is full",
-		statusv1.Role_ROLE_LEARNER:  "The quota is 150% full on n3 (15 MB of 10 MB); that limits writes once it is promoted",
-		statusv1.Role_ROLE_REPLICA:  "The quota is 150% full on n3",
+		statusv1.Role_ROLE_LEARNER: "The quota is 150% full on n3 (15.0 MB of 10.0 MB); " +
+			"that limits writes once it is promoted",
+		statusv1.Role_ROLE_REPLICA: "The quota is 150% full on n3",
 	} {
 		c := split()
 		for _, m := range c[:n3] {
