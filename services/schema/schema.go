@@ -1,5 +1,5 @@
-// Package schema names the buckets and rows of the database that both a consensus node and the backup and
-// migration commands use. It follows etcd's schema; see FORMAT.md.
+// Package schema names the buckets and encodes the rows of the database that both a consensus node and the backup
+// and migration commands use. It follows etcd's schema; see FORMAT.md.
 package schema
 
 import "encoding/binary"
@@ -41,12 +41,6 @@ const (
 	AuthEnabled          = "authEnabled"
 	AuthRevision         = "authRevision"
 	OwnMetaFormat        = "format"
-)
-
-// Protobuf field numbers in the values of Lease.
-const (
-	LeaseID  = 1
-	LeaseTTL = 2
 )
 
 // Buckets returns all buckets. Tests check that a node names no other, and that a restore from a backup handles each.

@@ -11,7 +11,6 @@ import (
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/scratch"
@@ -138,11 +137,11 @@ func (s *Snapshot) read() error {
 		s.Etcd = tx.Bucket([]byte(schema.OwnMeta)) == nil
 		state.Leases = map[int64]int64{}
 		for _, row := range readRows(tx, schema.Lease) {
-			id, ttl, err := parseLease(row.Value)
+			lease, err := schema.ParseLease(row.Value)
 			if err != nil {
 				return fmt.Errorf("lease %x: %w", row.Key, err)
 			}
-			state.Leases[id] = ttl
+			state.Leases[lease.ID] = lease.TTLS
 		}
 		return s.readRevision(tx)
 	})
@@ -158,32 +157,6 @@ func readRows(tx *bbolt.Tx, name string) (rows []Row) {
 		rows = append(rows, Row{bytes.Clone(key), bytes.Clone(value)})
 	}
 	return rows
-}
-
-// LeaseRow encodes a lease as etcd's leasepb.Lease, which is not part of its API module.
-func LeaseRow(id, ttl int64) Row {
-	value := protowire.AppendVarint(protowire.AppendTag(nil, schema.LeaseID, protowire.VarintType), uint64(id))
-	value = protowire.AppendVarint(protowire.AppendTag(value, schema.LeaseTTL, protowire.VarintType), uint64(ttl))
-	return Row{Key: binary.BigEndian.AppendUint64(nil, uint64(id)), Value: value}
-}
-
-// parseLease is the inverse of LeaseRow.
-func parseLease(value []byte) (id, ttl int64, _ error) {
-	for len(value) > 0 {
-		field, kind, size := protowire.ConsumeField(value)
-		if size < 0 {
-			return 0, 0, protowire.ParseError(size)
-		}
-		_, _, tag := protowire.ConsumeTag(value)
-		number, _ := protowire.ConsumeVarint(value[tag:size])
-		switch value = value[size:]; {
-		case kind == protowire.VarintType && field == schema.LeaseID:
-			id = int64(number)
-		case kind == protowire.VarintType && field == schema.LeaseTTL:
-			ttl = int64(number)
-		}
-	}
-	return id, ttl, nil
 }
 
 // readRevision sets the state's revision, digest and index. A compaction may have removed the last

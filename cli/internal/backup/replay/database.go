@@ -214,7 +214,8 @@ func replaceBucket(tx *bbolt.Tx, name string, rows []follow.Row) error {
 // leaseRows encodes leases as etcd stores them.
 func leaseRows(leases map[int64]int64) (rows []follow.Row) {
 	for _, id := range slices.Sorted(maps.Keys(leases)) {
-		rows = append(rows, follow.LeaseRow(id, leases[id]))
+		key, value := schema.LeaseRow{ID: id, TTLS: leases[id]}.Encode()
+		rows = append(rows, follow.Row{Key: key, Value: value})
 	}
 	return rows
 }
