@@ -158,6 +158,8 @@ linters:
           deny:
             - pkg: github.com/holdfastdb/holdfast/consensus-node
               desc: the commands work on a cluster through its API
+            - pkg: github.com/holdfastdb/holdfast/proxy
+              desc: the commands work on a cluster through its API
             - pkg: github.com/holdfastdb/holdfast/deploy
               desc: deploy imports the commands, never the reverse
             - pkg: github.com/holdfastdb/holdfast/tests

@@ -100,6 +100,7 @@ $(eval $(call tool,etcd-benchmark,etcd-benchmark,go.etcd.io/etcd/v3/tools/benchm
 $(eval $(call tool,nats-server,nats-server,github.com/nats-io/nats-server/v2))
 $(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
 $(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
+$(eval $(call tool,deadcode,deadcode,golang.org/x/tools/cmd/deadcode))
 $(eval $(call tool,gotestsum,gotestsum,gotest.tools/gotestsum))
 $(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
 $(eval $(call tool,nfpm,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
@@ -417,11 +418,20 @@ test-power-loss: test-programs
 
 ## lint: Run golangci-lint, gofmt, go vet and buf lint
 .PHONY: lint
-lint: bin/golangci-lint bin/buf modules line-length
+lint: bin/golangci-lint bin/buf modules dead-code line-length
 	cd proto && ../bin/buf lint
 	@unformatted=$$(gofmt -l $(PACKAGED)); test -z "$$unformatted" || { echo "not gofmt-ed: $$unformatted" >&2; exit 1; }
 	go vet $(PATTERNS)
 	bin/golangci-lint run $(PATTERNS)
+
+# The analysis starts at the programs outside tests/, so code that only tests reach counts as dead.
+## dead-code: Check that the programs can reach every function, except tools/deadcode/test-support.txt
+.PHONY: dead-code
+dead-code: bin/deadcode
+	@found=$$(bin/deadcode -filter '^github.com/holdfastdb/holdfast/' $(DEAD_CODE_FORMAT) $(filter-out ./tests/%,$(PATTERNS))); \
+	allowed=$$(grep '^[^#]' tools/deadcode/test-support.txt | paste -s -d '|' -); \
+	! printf '%s' "$$found" | grep -Ev " ($$allowed)\$$" >&2 || { echo 'no program reaches these functions: delete them' >&2; exit 1; }
+DEAD_CODE_FORMAT := -f '{{range .Funcs}}{{.Position}}: {{$$.Name}}.{{.Name}}{{"\n"}}{{end}}'
 
 # Only lines that have changed since the latest release must fit into 120 columns.
 .PHONY: line-length

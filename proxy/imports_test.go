@@ -12,7 +12,7 @@ import (
 
 // layers lists the directories of internal/ from top to bottom, as ARCHITECTURE.md does.
 var layers = [][]string{
-	{"web"}, {"edge"}, {"report"}, {"watch", "lease", "read"}, {"nodes"}, {"wire", "clients", "upstream"},
+	{"web"}, {"edge"}, {"report"}, {"watch", "lease", "read"}, {"nodes"}, {"wire", "clients"},
 }
 
 func TestLayers(t *testing.T) {

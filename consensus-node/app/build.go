@@ -201,7 +201,7 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 // two writes of a single client.
 const commitDelay = 5 * time.Millisecond
 
-// farRoundTrip is the round trip between members from which saving one is worth an offer and a ticket.
+// farRoundTrip is the round trip between members from which saving one is worth an offer and a write ID.
 const farRoundTrip = time.Millisecond
 
 // offersSaveTime reports whether this leader should let its followers commit early. A near follower commits each
@@ -252,7 +252,8 @@ func (n *Node) buildTransport(applied *apply.View) {
 		OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
 		Compress: n.cfg.storage.compress, Confidential: n.views.Confidential, Admit: n.admit,
-		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
+		CheckRelease: func(id uint64) error { return n.transport.CheckRelease(id) },
+		KeepRate:     n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}

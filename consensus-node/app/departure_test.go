@@ -30,7 +30,7 @@ func TestARemovalOnItsWayEndsConfirmations(t *testing.T) {
 			response, err := node.server.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{
 				Instance: &feedv1.Instance{Name: name, Incarnation: incarnations[name], Address: "127.0.0.1:1"},
 			})
-			return response.GetView(), err
+			return response.GetLeaseMembership(), err
 		}
 		briefly := func(name string) error { // it is heard, whether it is confirmed or not
 			short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

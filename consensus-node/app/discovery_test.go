@@ -43,7 +43,7 @@ func TestDiscoveryThroughDNS(t *testing.T) {
 		m.cfg = testConfig(t, dir, fmt.Sprint("--name=n", i+1), "--initial-advertise-peer-urls=http://"+m.address,
 			"--discovery-srv=example.test", "--discovery-srv-name=blue")
 		m.cfg.discovery.LookupSRV = srvRecords("etcd-server-blue", records...)
-		return Join(t.Context(), m.cfg, slog.New(slog.DiscardHandler))
+		return Join(t.Context(), m.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)})
 	}
 	require.ErrorContains(t, discover(0, t.TempDir()), "--discovery-srv found no members in example.test")
 	require.ErrorContains(t, discover(0, t.TempDir(), addresses[1:]...), "none of them is --initial-advertise-peer-urls")

@@ -71,7 +71,8 @@ func TestForceNewCluster(t *testing.T) {
 
 			// The former owner may not expire its lease under the epoch that it knew.
 			expired, err := leader.node.server.ExpireLeases(t.Context(), &consensusv1.ExpireLeasesRequest{
-				Ids: []int64{lease}, Epoch: beat.GetView().GetEpoch(), Name: instance.GetName(), Incarnation: instance.GetIncarnation(),
+				Ids: []int64{lease}, Epoch: beat.GetLeaseMembership().GetEpoch(),
+				Name: instance.GetName(), Incarnation: instance.GetIncarnation(),
 			})
 			require.NoError(t, err)
 			require.Equal(t, []consensusv1.ExpireOutcome{consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER}, expired.GetOutcomes())
@@ -162,7 +163,9 @@ func TestForceNewClusterWaitsForAnElection(t *testing.T) {
 			require.NoError(t, m.stop())
 		}
 		forced.cfg.ForceNewCluster = true
-		join := func(ctx context.Context) error { return Join(ctx, forced.cfg, slog.New(slog.DiscardHandler)) }
+		join := func(ctx context.Context) error {
+			return Join(ctx, forced.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)})
+		}
 		refused := make(chan error, 1)
 		go func() { refused <- join(t.Context()) }()
 		for _, m := range members[1:] {

@@ -78,7 +78,7 @@ func newcomer(t *testing.T, members []*member3, name string) *member3 {
 // join starts a member that was added.
 func (m *member3) join() {
 	m.t.Helper()
-	require.NoError(m.t, Join(m.t.Context(), m.cfg, slog.New(slog.DiscardHandler)))
+	require.NoError(m.t, Join(m.t.Context(), m.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 	require.Equal(m.t, []string{m.address}, m.cfg.AdvertisePeerURLs.HostPorts(), "as it was added")
 	m.start(listen(m.t, m.address))
 }
@@ -268,7 +268,7 @@ func TestJoiningIsRefused(t *testing.T) {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			defer cancel()
-			err := Join(ctx, m.cfg, logger)
+			err := Join(ctx, m.cfg, Dependencies{Logger: logger})
 			require.Equal(t, failure.ExitInput, failure.ExitCode(err))
 			require.NotContains(t, err.Error(), "\n")
 			require.NoDirExists(t, m.cfg.DataDir+"/member", "nothing is written")
@@ -305,7 +305,7 @@ func TestAFirstMemberWithoutItsDataIsRefused(t *testing.T) {
 		members, listeners := readyCluster(t)
 		last := members[2]
 		asked := func() error {
-			return Join(t.Context(), last.cfg, slog.New(slog.DiscardHandler))
+			return Join(t.Context(), last.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)})
 		}
 		for i, m := range members[:2] {
 			m.start(listeners[i])
@@ -328,7 +328,7 @@ func TestAFirstMemberWithoutItsDataIsRefused(t *testing.T) {
 		grown := *last.cfg
 		grown.InitialCluster += ",n4=http://127.0.0.1:1"
 		require.Eventually(t, func() bool {
-			err := Join(t.Context(), &grown, slog.New(slog.DiscardHandler))
+			err := Join(t.Context(), &grown, Dependencies{Logger: slog.New(slog.DiscardHandler)})
 			return err != nil && strings.Contains(err.Error(), "has run before")
 		}, 30*time.Second, time.Millisecond)
 
@@ -357,7 +357,7 @@ func TestAJoinedMemberThatHeardNothing(t *testing.T) {
 		m, id := joiner(t, members, "n4", true)
 		created := func() {
 			t.Helper()
-			require.NoError(t, Join(t.Context(), m.cfg, slog.New(slog.DiscardHandler)))
+			require.NoError(t, Join(t.Context(), m.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 			node, err := Open(m.cfg, discarding())
 			require.NoError(t, err)
 			require.Equal(t, id, node.memberID)
@@ -368,7 +368,7 @@ func TestAJoinedMemberThatHeardNothing(t *testing.T) {
 		url := "http://" + m.address
 		others := testConfig(t, m.cfg.DataDir, "--name=n4", "--initial-cluster-state=existing", "--initial-cluster=n1=http://"+members[0].address,
 			"--initial-advertise-peer-urls="+url)
-		require.NoError(t, Join(t.Context(), others, slog.New(slog.DiscardHandler)))
+		require.NoError(t, Join(t.Context(), others, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 		require.Equal(t, []string{url}, others.AdvertisePeerURLs.Strings(), "--initial-cluster says only where others are")
 		m.join()
 		require.Eventually(t, m.node.Listed, 20*time.Second, 5*time.Millisecond)
@@ -380,12 +380,12 @@ func TestAJoinedMemberThatHeardNothing(t *testing.T) {
 		change[pb.MemberRemoveResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: id}))
 		require.Equal(t, failure.ExitRemoved, failure.ExitCode(m.awaitEnd()))
 		lost, lostID := joiner(t, members, "n5", true)
-		require.NoError(t, Join(t.Context(), lost.cfg, slog.New(slog.DiscardHandler)))
+		require.NoError(t, Join(t.Context(), lost.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 		node, err := Open(lost.cfg, discarding())
 		require.NoError(t, err)
 		require.NoError(t, node.Close())
 		change[pb.MemberRemoveResponse](t, members, call(t, consensusv1.Method_METHOD_MEMBER_REMOVE, &pb.MemberRemoveRequest{ID: lostID}))
-		require.NoError(t, Join(t.Context(), lost.cfg, slog.New(slog.DiscardHandler)))
+		require.NoError(t, Join(t.Context(), lost.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 		_, err = Open(lost.cfg, discarding())
 		require.Equal(t, failure.ExitRemoved, failure.ExitCode(err), "%v", err)
 	})
@@ -400,7 +400,7 @@ func TestANewVoterServesNothingBeforeItIsAMember(t *testing.T) {
 		awaitNames(t, members)
 		awaitConnected(t, members, 2)
 		m, _ := joiner(t, members, "n4", false)
-		require.NoError(t, Join(t.Context(), m.cfg, slog.New(slog.DiscardHandler)))
+		require.NoError(t, Join(t.Context(), m.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 		n, err := Open(m.cfg, discarding())
 		require.NoError(t, err)
 		inProcess := direct.New(Program)

@@ -2,6 +2,7 @@ package app
 
 import (
 	"encoding/json"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,7 +21,9 @@ import (
 func dump(t *testing.T, dir string) (lines []cli.DumpLine, err error) {
 	t.Helper()
 	var out strings.Builder
-	err = DumpLog(config.Source{Args: []string{"--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"}}, &out)
+	err = Main(t.Context(), config.Source{
+		Args: []string{"log", "dump", "--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"},
+	}, &out, io.Discard)
 	for text := range strings.Lines(out.String()) {
 		var line cli.DumpLine
 		require.NoError(t, json.Unmarshal([]byte(text), &line), text)

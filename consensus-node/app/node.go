@@ -210,15 +210,6 @@ func (n *Node) forward(ctx context.Context, leader uint64, call *consensusv1.Cal
 	return n.client.Forward(ctx, m, call)
 }
 
-// ChangesSubject returns the bus subject of a cluster's key changes.
-func ChangesSubject(clusterID uint64) string { return bus.ChangesSubject(clusterID) }
-
-// LeasesSubject returns the bus subject of a cluster's lease changes.
-func LeasesSubject(clusterID uint64) string { return bus.LeasesSubject(clusterID) }
-
-// WatchedSubject returns the bus subject on which hubs signal that they have watchers.
-func WatchedSubject(clusterID uint64) string { return bus.WatchedSubject(clusterID) }
-
 // ServerOptions returns the options with which the server of the peer URLs accepts the largest requests, and
 // refuses callers that belong to another generation of the cluster.
 func (n *Node) ServerOptions() []grpc.ServerOption {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
@@ -23,6 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // testConfig is a node of one member on a free port, with its data in dir.
@@ -189,11 +191,12 @@ func suiteCalls(t *testing.T, conn grpc.ClientConnInterface) {
 	serializable := call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte(key), Serializable: true})
 	serializable.MinRevision = second.GetHeader().GetRevision()
 	answers = c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte(key)}), serializable,
-		call(t, consensusv1.Method_METHOD_FENCE, &consensusv1.FenceRequest{}))
+		call(t, consensusv1.Method_METHOD_READ_BARRIER, &emptypb.Empty{}))
 	for _, answer := range answers[:2] {
 		require.Equal(t, "2", string(read[pb.RangeResponse](t, answer).GetKvs()[0].GetValue()))
 	}
-	require.GreaterOrEqual(t, read[consensusv1.FenceResponse](t, answers[2]).GetRevision(), second.GetHeader().GetRevision())
+	require.GreaterOrEqual(t, read[consensusv1.ReadBarrierResponse](t, answers[2]).GetRevision(),
+		second.GetHeader().GetRevision())
 }
 
 func suiteErrors(t *testing.T, conn grpc.ClientConnInterface) {
@@ -287,9 +290,22 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	client := consensusv1.NewConsensusClient(conn)
+	for _, tooOld := range []string{"", "0.8.0-dev"} {
+		stream, err := client.Join(ctx)
+		require.NoError(t, err)
+		require.NoError(t, stream.Send(&consensusv1.Announcement{
+			Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: "old", Version: tooOld, EnforcesAuth: true,
+		}))
+		_, err = stream.Recv()
+		require.Equal(t, codes.FailedPrecondition, status.Code(err))
+		require.ErrorContains(t, err, "stop all processes and upgrade them together")
+	}
 	stream, err := client.Join(ctx)
 	require.NoError(t, err)
-	require.NoError(t, stream.Send(&consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: "hub", Run: 1, Address: "127.0.0.1:1"}))
+	require.NoError(t, stream.Send(&consensusv1.Announcement{
+		Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: "hub", Run: 1, Address: "127.0.0.1:1",
+		Version: "0.9.0-dev",
+	}))
 	for {
 		topology, err := stream.Recv()
 		require.NoError(t, err)
@@ -302,7 +318,9 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 	defer stop()
 	observer, err := client.Join(observing)
 	require.NoError(t, err)
-	require.NoError(t, observer.Send(&consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: "proxy"}))
+	require.NoError(t, observer.Send(&consensusv1.Announcement{
+		Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: "proxy", Version: version.Holdfast,
+	}))
 	cancel() // the hub disconnects and the observer is notified
 	for {
 		topology, err := observer.Recv()
@@ -329,7 +347,7 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface) {
 	client := consensusv1.NewConsensusClient(conn)
 	require.Eventually(t, func() bool { // a new cluster records its generation, which changes the epoch
 		table, err := client.LeaseTable(t.Context(), &consensusv1.LeaseTableRequest{})
-		return err == nil && table.GetView().GetLineage() != 0
+		return err == nil && table.GetLeaseMembership().GetLineage() != 0
 	}, 10*time.Second, 10*time.Millisecond)
 	c := newCaller(t, conn)
 	granted := read[pb.LeaseGrantResponse](t, c.do(call(t, consensusv1.Method_METHOD_LEASE_GRANT, &pb.LeaseGrantRequest{TTL: 60}))[0])
@@ -343,18 +361,20 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface) {
 	defer cancel()
 	beat, err := client.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance})
 	require.NoError(t, err)
-	require.Len(t, beat.GetView().GetInstances(), 1)
+	require.Len(t, beat.GetLeaseMembership().GetInstances(), 1)
 
 	table, err := client.LeaseTable(ctx, &consensusv1.LeaseTableRequest{MinSequence: beat.GetSequence()})
 	require.NoError(t, err)
 	require.NotEmpty(t, table.GetLeases())
 	wrong, err := client.ExpireLeases(ctx, &consensusv1.ExpireLeasesRequest{
-		Ids: []int64{granted.GetID(), 4711}, Epoch: beat.GetView().GetEpoch(), Name: instance.GetName(), Incarnation: 1,
+		Ids: []int64{granted.GetID(), 4711}, Epoch: beat.GetLeaseMembership().GetEpoch(),
+		Name: instance.GetName(), Incarnation: 1,
 	})
 	require.NoError(t, err)
 	require.Equal(t, []consensusv1.ExpireOutcome{consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_OWNER, consensusv1.ExpireOutcome_EXPIRE_OUTCOME_NOT_FOUND}, wrong.GetOutcomes())
 	right, err := client.ExpireLeases(ctx, &consensusv1.ExpireLeasesRequest{
-		Ids: []int64{granted.GetID()}, Epoch: beat.GetView().GetEpoch(), Name: instance.GetName(), Incarnation: instance.GetIncarnation(),
+		Ids: []int64{granted.GetID()}, Epoch: beat.GetLeaseMembership().GetEpoch(),
+		Name: instance.GetName(), Incarnation: instance.GetIncarnation(),
 	})
 	require.NoError(t, err)
 	require.Equal(t, []consensusv1.ExpireOutcome{consensusv1.ExpireOutcome_EXPIRE_OUTCOME_REVOKED}, right.GetOutcomes())
@@ -365,7 +385,7 @@ func suiteLeases(t *testing.T, conn grpc.ClientConnInterface) {
 
 	left, err := client.LeaseHeartbeat(ctx, &consensusv1.LeaseHeartbeatRequest{Instance: instance, Leave: true})
 	require.NoError(t, err)
-	require.Empty(t, left.GetView().GetInstances())
+	require.Empty(t, left.GetLeaseMembership().GetInstances())
 }
 
 // What was acknowledged is there after a restart, under the same identity.
@@ -436,7 +456,7 @@ func TestTheOnlyMemberMayBeRenamed(t *testing.T) {
 	read[pb.PutResponse](t, newCaller(t, node.direct).do(call(t, consensusv1.Method_METHOD_PUT, &pb.PutRequest{Key: []byte("a")}))[0])
 	node.stop()
 	cfg := testConfig(t, dir, "--initial-cluster-token=other", "--name=n2", "--initial-advertise-peer-urls=http://127.0.0.1:3")
-	require.NoError(t, Join(t.Context(), cfg, slog.New(slog.DiscardHandler)))
+	require.NoError(t, Join(t.Context(), cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 	c := newCaller(t, runNode(t, cfg).direct)
 	require.EqualValues(t, 1, read[pb.RangeResponse](t, c.do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a")}))[0]).Count)
 	require.Eventually(t, func() bool {

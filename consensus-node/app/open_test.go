@@ -126,7 +126,7 @@ func (unreadable) List(string) ([]string, error) { return nil, fs.ErrPermission 
 func TestAnUnreadableLogIsNotMissing(t *testing.T) {
 	cfg := testConfig(t, t.TempDir())
 	cfg.logFS = unreadable{vfs.OS{}}
-	err := Join(t.Context(), cfg, slog.New(slog.DiscardHandler))
+	err := Join(t.Context(), cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)})
 	require.ErrorContains(t, err, "fix its permissions")
 	_, err = Open(cfg, discarding())
 	require.ErrorContains(t, err, "fix its permissions")

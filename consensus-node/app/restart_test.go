@@ -31,7 +31,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 		recalled := func(flags ...string) *Config {
 			t.Helper()
 			cfg := testConfig(t, away.cfg.DataDir, append(flags, "--name="+away.cfg.Name)...)
-			require.NoError(t, Join(t.Context(), cfg, slog.New(slog.DiscardHandler)))
+			require.NoError(t, Join(t.Context(), cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 			return cfg
 		}
 		requireAt := func(cfg *Config, address string) {
@@ -51,7 +51,7 @@ func TestARestartNeedsNoInitialFlags(t *testing.T) {
 		}))
 		forced := testConfig(t, away.cfg.DataDir, "--force-new-cluster", "--name="+away.cfg.Name)
 		leaderOf(t, members)
-		err := Join(t.Context(), forced, slog.New(slog.DiscardHandler))
+		err := Join(t.Context(), forced, Dependencies{Logger: slog.New(slog.DiscardHandler)})
 		require.ErrorContains(t, err, "--force-new-cluster would remove the other members for good")
 		alone, err := forced.PeerURLs()
 		require.NoError(t, err)

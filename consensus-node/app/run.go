@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"strings"
 	"time"
 
@@ -57,21 +56,7 @@ func mainWith(ctx context.Context, cfg *Config, src config.Source, stdout, stder
 // Commands returns the subcommands snapshot, log, migrate and resize for the named program.
 func Commands(program string) []process.Command { return cli.Commands(program) }
 
-// Snapshot runs "snapshot restore" or "snapshot status" with etcdutl's arguments and flags. Like
-// etcdutl, it ignores the environment. Errors are one line each.
-func Snapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
-	return cli.Snapshot(ctx, program, args, stdout, stderr)
-}
-
-// DumpLog prints the entries of a stopped node's Raft log as JSON lines, in the order of writing.
-func DumpLog(src config.Source, stdout io.Writer) error { return cli.DumpLog(src, stdout) }
-
-// Join is JoinWith on the default network.
-func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
-	return JoinWith(ctx, cfg, Dependencies{Logger: logger})
-}
-
-// JoinWith determines this member's identity and peer URLs from its data directory and the other
+// Join determines this member's identity and peer URLs from its data directory and the other
 // members, and records them in cfg. It uses the Logger and Network of deps. It takes up to 10 s for a
 // member that joins a running cluster, and up to 2 s on the first start of a new cluster. With a
 // discovery service it waits until all initial members have registered. With --auto-membership it waits until
@@ -79,7 +64,7 @@ func Join(ctx context.Context, cfg *Config, logger *slog.Logger) error {
 //
 // Call it before Open and before binding the peer address, so that members that start together do
 // not wait for each other. Errors are one line each, of kind failure.Config.
-func JoinWith(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
+func Join(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 	flags := cfg.flags()
 	flags.Auto = cfg.waitWith(deps)
 	cfg.discovered, err = bootstrap.Discover(ctx, flags, peers.Client{Network: deps.Network, Timing: cfg.timing()}, deps.Logger)
@@ -95,7 +80,7 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}
-	if err := JoinWith(ctx, c, deps); err != nil {
+	if err := Join(ctx, c, deps); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}
 	// Bind before the data directory is touched, so that a port in use leaves nothing written.

@@ -48,7 +48,7 @@ func TestWALDir(t *testing.T) {
 	require.NoDirExists(t, inside)
 
 	var dump strings.Builder
-	require.NoError(t, DumpLog(config.Source{Args: []string{flag}}, &dump))
+	require.NoError(t, Main(t.Context(), config.Source{Args: []string{"log", "dump", flag}}, &dump, io.Discard))
 	require.Contains(t, dump.String(), `"put"`)
 
 	require.ErrorContains(t, openError(t, dir), "set --wal-dir to where it is")
@@ -64,9 +64,10 @@ func TestWALDir(t *testing.T) {
 	for _, place := range []string{"wal", "data/member/wal"} {
 		root := t.TempDir()
 		data, log := filepath.Join(root, "data"), "--wal-dir="+filepath.Join(root, place)
-		require.NoError(t, Snapshot(t.Context(), Program, []string{
-			"restore", database, "--skip-hash-check", "--name=n1", "--initial-cluster=n1=http://localhost:2380", "--data-dir=" + data, log,
-		}, io.Discard, io.Discard))
+		require.NoError(t, Main(t.Context(), config.Source{Args: []string{
+			"snapshot", "restore", database, "--skip-hash-check", "--name=n1",
+			"--initial-cluster=n1=http://localhost:2380", "--data-dir=" + data, log,
+		}}, io.Discard, io.Discard))
 		require.NoDirExists(t, filepath.Join(data, "member", "log"))
 		requireKey(t, data, log)
 	}

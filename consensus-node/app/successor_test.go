@@ -31,7 +31,7 @@ func inheritance(t *testing.T) time.Duration {
 	instance := &feedv1.Instance{Name: "lease1", Incarnation: 1, Address: "127.0.0.1:1"}
 	beat := func() bool {
 		response, err := consensusv1.NewConsensusClient(old.calls).LeaseHeartbeat(t.Context(), &consensusv1.LeaseHeartbeatRequest{Instance: instance})
-		return err == nil && len(response.GetView().GetInstances()) == 1
+		return err == nil && len(response.GetLeaseMembership().GetInstances()) == 1
 	}
 	require.Eventually(t, func() bool {
 		old = leaderOf(t, members)

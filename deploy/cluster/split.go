@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfastdb/holdfast/deploy/cluster/control"
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/deploy/internal/control"
 )
 
 // splitFlags holds the flags for running the split system.
@@ -131,10 +131,15 @@ func serve(ctx context.Context, layout runner.Layout, options runner.Options, st
 	}
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		control.Serve(ctx, socket, func(ctx context.Context, name string) (int, error) {
+		control.Serve(ctx, socket, func(ctx context.Context, _ net.Conn, request string) (string, error) {
+			name, ok := strings.CutPrefix(request, "start ")
+			if !ok {
+				return "", fmt.Errorf("unknown request %q", request)
+			}
 			ctx, cancel := context.WithTimeout(ctx, startup)
 			defer cancel()
-			return cluster.StartAgain(ctx, name)
+			pid, err := cluster.StartAgain(ctx, name)
+			return fmt.Sprintf("%s pid %d", name, pid), err
 		})
 	})
 	cluster.Say("holdfast: ready, clients at " + strings.Join(layout.Clients, ","))
@@ -154,7 +159,7 @@ func runStart(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 	if set.NArg() != 1 {
 		return errors.New("expected one process name: n1 n2 n3 hub1 hub2 lease1 lease2 proxy1 proxy2 nats (make cluster-start P=NAME)")
 	}
-	reply, err := control.Ask(ctx, socketIn(*data), set.Arg(0))
+	reply, err := control.Ask(ctx, socketIn(*data), "start "+set.Arg(0))
 	if err != nil {
 		return err
 	}

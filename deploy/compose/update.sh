@@ -8,7 +8,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 timeout=${HEALTH_TIMEOUT:-120}
-included=holdfast.configuration # the label of a third-party image that contains its configuration
+included=holdfast.configuration # the label of an image that contains its configuration; 0.9's script reads it
 
 say() { echo "compose-update: $*"; }
 fail() {
@@ -143,19 +143,10 @@ configure() {
 		docker build --quiet --tag "$2" --file - . >/dev/null || fail "stopped, because $2 could not be built"
 }
 
-# configure_old_images: adds the configuration to the images of version 0.8 and earlier, whose containers mounted it.
-configure_old_images() {
-	local image
-	for image in $(docker images --format '{{.Repository}}:{{.Tag}}' "holdfast/*:$tag"); do
-		[ -z "$(copy_step "$image")" ] || [ "$(label "$image" "$included")" = included ] || configure "$image" "$image"
-	done
-}
-
-# outdated BALANCER: succeeds if the container is that of version 0.6 or earlier, is older than a file that it
-# mounts, or contains another configuration than the checkout.
+# outdated BALANCER: succeeds if the container is older than a file that it mounts, or contains
+# another configuration than the checkout.
 outdated() {
 	local created file path source destination newer=
-	[[ $(inspect "$1" '{{.Config.Env}}') = *PROXY_PROTOCOL=* ]] || return 0
 	read -r _ _ file path <<<"$(copy_step "$(inspect "$1" '{{.Config.Image}}')")"
 	created=$(mktemp)
 	touch -d "$(inspect "$1" '{{.Created}}')" "$created"
@@ -236,7 +227,6 @@ update_voters
 for service in $(services 'replica-[0-9]+'); do recreate "$service"; done
 for service in watch-hub lease-service proxy; do roll "$service"; done
 tag=$(inspect "$(containers proxy | sed -n 1p)" '{{.Config.Image}}' | sed 's/.*://') # HOLDFAST_TAG may be new
-configure_old_images
 update_balancer # after the proxies, because it may need their new ports
 for service in $(services backup); do recreate "$service"; done
 say "all Holdfast containers are replaced and healthy"

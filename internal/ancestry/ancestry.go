@@ -18,8 +18,8 @@ const (
 	PredecessorKey = "predecessor"
 	// ViewKey is the row of schema.OwnLease that holds a feedv1.View, and so the database's own generation.
 	ViewKey = "view"
-	// rowPrefix begins the key of an ancestor's row. Members of earlier releases lack these rows, and releases
-	// since 0.4 leave keys that begin with "history" out of their hash of the database.
+	// rowPrefix begins the key of an ancestor's row. Older data lacks these rows, so the hash of the
+	// database leaves out keys that begin with "history".
 	rowPrefix = "history_g"
 )
 

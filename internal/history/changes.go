@@ -23,10 +23,7 @@ func (c *Cluster) Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
 			return err
 		}
 		// With the head as its limit, the list would omit an undo that is still running.
-		err = c.listChanges(ctx, asked, func(change Change) bool {
-			q.Until = change.Revision - 1 // the next page may come from a member of an earlier release
-			return emit(change)
-		})
+		err = c.listChanges(ctx, asked, emit)
 		switch {
 		case status.Code(err) != codes.Unimplemented:
 			return err

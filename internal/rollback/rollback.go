@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
@@ -78,7 +77,7 @@ func (d Detector) Run(ctx context.Context) error {
 		state, changed := d.Cluster.State()
 		leader := state.Reports[state.Member(state.Leader).Address]
 		reported.Auth = max(reported.Auth, access.Version(leader.GetAuthVersion()))
-		reported.Epoch = max(reported.Epoch, leader.GetView().GetEpoch())
+		reported.Epoch = max(reported.Epoch, leader.GetLeaseMembership().GetEpoch())
 		if state.Leader == 0 {
 			checkedTerm, attempt = 0, 0 // older data can reach the same term again
 		} else if state.Term != checkedTerm {
@@ -147,7 +146,7 @@ func (d Detector) check(ctx context.Context, state *cluster.State, address strin
 
 // readBarrier returns the revision and the auth version.
 func readBarrier(ctx context.Context, node consensusv1.ConsensusClient, clusterID uint64) (Position, error) {
-	call := &consensusv1.Call{Method: readbarrier.Method, Credentials: access.Internal()}
+	call := &consensusv1.Call{Method: consensusv1.Method_METHOD_READ_BARRIER, Credentials: access.Internal()}
 	answer, err := node.Single(ctx, call)
 	if err != nil {
 		return Position{}, err
@@ -155,7 +154,7 @@ func readBarrier(ctx context.Context, node consensusv1.ConsensusClient, clusterI
 	if answer.GetCode() != 0 {
 		return Position{}, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
 	}
-	var response readbarrier.Response
+	var response consensusv1.ReadBarrierResponse
 	if err := response.UnmarshalVT(answer.GetResponse()); err != nil {
 		return Position{}, err
 	}
@@ -171,5 +170,5 @@ func readLeases(ctx context.Context, node consensusv1.ConsensusClient) (sequence
 		return 0, 0, err
 	}
 	page, err := node.LeaseTable(ctx, &consensusv1.LeaseTableRequest{MinSequence: current.GetSequence(), Limit: 1})
-	return current.GetSequence(), page.GetView().GetEpoch(), err
+	return current.GetSequence(), page.GetLeaseMembership().GetEpoch(), err
 }

@@ -98,7 +98,7 @@ func TestLateBus(t *testing.T) {
 // An instance that asks a member which lags does not join with what that has: it would own leases that it has never heard of.
 func TestStartAtAMemberThatLags(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
-		r.node.set(func(f *faults) { f.stale = &consensusv1.LeaseTableResponse{View: &feedv1.View{}} })
+		r.node.set(func(f *faults) { f.stale = &consensusv1.LeaseTableResponse{LeaseMembership: &feedv1.View{}} })
 		r.node.grant(7, 600)
 		i := r.start("a")
 		r.node.set(func(f *faults) { require.NotNil(t, f.stale, "the old table was read") })

@@ -16,7 +16,6 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	"github.com/holdfastdb/holdfast/lease-service/internal/server"
-	"github.com/holdfastdb/holdfast/lease-service/internal/tier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -31,9 +30,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// Conn is a connection to a consensus node or another instance, over the network or direct.
-type Conn = tier.Conn
-
 // Dependencies are the resources that the process provides to an instance.
 type Dependencies struct {
 	Logger *slog.Logger
@@ -47,7 +43,7 @@ type Dependencies struct {
 	// Dial connects to a consensus node or another instance at a config.DialAddress without blocking;
 	// nil dials over the network. For its own address, standalone returns an in-process connection
 	// whose Close may do nothing.
-	Dial func(address string) (Conn, error)
+	Dial func(address string) (cluster.Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
 	// Memory is the budget of the process. It may be nil.
@@ -90,7 +86,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	}
 	i := &Instance{config: config}
 	i.nodes = nodeclient.New(cluster.Config{
-		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Dial: cluster.Dialer(deps.Dial), Network: deps.Network, Log: deps.Logger,
+		Endpoints: config.ConsensusEndpoints, Own: deps.Own, Dial: deps.Dial, Network: deps.Network, Log: deps.Logger,
 		Health: func() (uint64, error) { return i.service.Lag(), cmp.Or(i.check(), i.service.Unreachable()) },
 		Details: func(report *consensusv1.ServiceHealth) {
 			report.Bus, report.Memory = bus.Link(deps.Bus), deps.Memory.Report()

@@ -141,7 +141,7 @@ func TestTakeoverAfterSilence(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		var answer *leasev1.KeepAliveAnswer
 		until(t, time.Second, "b knows the view", func() bool { answer = b.keepAlive(id); return answer.GetOutcome() == notOwner })
-		require.Len(t, answer.GetView().GetInstances(), 2)
+		require.Len(t, answer.GetLeaseMembership().GetInstances(), 2)
 		require.Equal(t, renewed, a.keepAlive(id).GetOutcome())
 		a.cut.Store(true)
 		cutAt := time.Now()

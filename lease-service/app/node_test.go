@@ -16,6 +16,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 const (
@@ -327,6 +328,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		n.mu.Lock()
 		topology, elected := proto.CloneOf(n.topology), n.elected
 		n.mu.Unlock()
+		topology.Release = version.Holdfast
 		if err := stream.Send(topology); err != nil {
 			return err
 		}
@@ -398,7 +400,7 @@ func (n *node) LeaseTable(_ context.Context, request *consensusv1.LeaseTableRequ
 		n.faults.stale = nil
 		return stale, nil
 	}
-	response := &consensusv1.LeaseTableResponse{Sequence: uint64(len(n.changes)), View: n.view}
+	response := &consensusv1.LeaseTableResponse{Sequence: uint64(len(n.changes)), LeaseMembership: n.view}
 	var ids []int64
 	for id := range n.leases {
 		if id > request.GetAfterId() {
@@ -427,7 +429,7 @@ func (n *node) LeaseHeartbeat(ctx context.Context, request *consensusv1.LeaseHea
 	}
 	n.decideView()
 	return &consensusv1.LeaseHeartbeatResponse{
-		Sequence: uint64(len(n.changes)), View: n.view, RemovalMs: uint32(removal.Milliseconds()),
+		Sequence: uint64(len(n.changes)), LeaseMembership: n.view, RemovalMs: uint32(removal.Milliseconds()),
 	}, nil
 }
 

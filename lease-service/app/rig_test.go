@@ -20,6 +20,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
@@ -140,7 +141,7 @@ func (r *rig) launch(name string, cut bool) *instance {
 	config.ConsensusEndpoints = []string{"http://node:1"}
 	deps := app.Dependencies{
 		Logger: slog.New(slog.DiscardHandler), Clock: bubbleClock{start: time.Now()}, Memory: r.memory,
-		Dial: func(address string) (app.Conn, error) {
+		Dial: func(address string) (cluster.Conn, error) {
 			switch address {
 			case "node:1":
 				return link{Conn: r.direct, cut: &i.cut}, nil
@@ -224,21 +225,11 @@ func (i *instance) notify(ask leasev1.Ask, lease int64, ticket uint64) leasev1.O
 // ask sends one batch and gives the answers in its order; ids count from 1.
 func (i *instance) ask(asked ...*leasev1.KeepAlive) []*leasev1.KeepAliveAnswer {
 	i.t.Helper()
-	return i.askFor("", asked...)
-}
-
-// askFor sends one batch for another instance, if one is named, and gives the answers in its order; ids count from 1.
-func (i *instance) askFor(other string, asked ...*leasev1.KeepAlive) []*leasev1.KeepAliveAnswer {
-	i.t.Helper()
 	ctx, cancel := context.WithCancel(i.t.Context())
 	defer cancel()
-	open := i.client.KeepAlives
-	if other != "" {
-		open = i.client.PassKeepAlives
-	}
-	stream, err := open(ctx)
+	stream, err := i.client.KeepAlives(ctx)
 	require.NoError(i.t, err)
-	require.NoError(i.t, stream.Send(&leasev1.KeepAliveBatch{KeepAlives: asked, Instance: other}))
+	require.NoError(i.t, stream.Send(&leasev1.KeepAliveBatch{KeepAlives: asked}))
 	answers := make([]*leasev1.KeepAliveAnswer, len(asked))
 	for got, taken := 0, uint64(0); got < len(asked); {
 		message, err := stream.Recv()

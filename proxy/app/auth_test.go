@@ -17,12 +17,7 @@ func TestAuthIsOff(t *testing.T) {
 		r.addNodes(1)
 		r.ready()
 		auth := pb.NewAuthClient(r.client)
-		state, err := auth.AuthStatus(t.Context(), &pb.AuthStatusRequest{})
-		require.NoError(t, err)
-		require.False(t, state.GetEnabled())
-		require.EqualValues(t, clusterID, state.GetHeader().GetClusterId())
-		require.EqualValues(t, 1, state.GetHeader().GetRevision())
-		_, err = auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{})
+		_, err := auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{})
 		require.Equal(t, codes.Unimplemented, status.Code(err))
 
 		// That it is off needs nobody's word.

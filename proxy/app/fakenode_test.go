@@ -12,12 +12,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // node is one fake consensus node.
 type node struct {
 	consensusv1.UnimplementedConsensusServer
+	statusv1.UnimplementedNodeServer
 	world *world
 	id    uint64
 	// intercept may answer a call in the node's stead; a nil answer with true gives none.
@@ -25,6 +28,7 @@ type node struct {
 	intercept func(call *consensusv1.Call) (*consensusv1.Answer, bool)
 	streamed  func(call *consensusv1.Call, stream consensusv1.Consensus_StreamServer) error
 	cut       chan struct{}
+	alarms    []int32 // for Describe
 	// silent holds back what Join would say.
 	silent atomic.Bool
 }
@@ -35,6 +39,12 @@ func (n *node) on(f func(call *consensusv1.Call) (*consensusv1.Answer, bool)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.intercept = f
+}
+
+func (n *node) Describe(context.Context, *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return &statusv1.DescribeResponse{Alarms: n.alarms}, nil
 }
 
 // cutStreams breaks every Calls stream.
@@ -57,6 +67,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		n.world.mu.Unlock()
 		topology.MemberId = n.id
 		if !n.silent.Load() {
+			topology.Release = version.Holdfast
 			if err := stream.Send(topology); err != nil {
 				return err
 			}
@@ -180,11 +191,11 @@ func (w *world) answer(id uint64, call *consensusv1.Call) *consensusv1.Answer {
 		h := header()
 		h.Revision = call.GetMinRevision()
 		return ok(&pb.TxnResponse{Header: h}, 0)
-	case consensusv1.Method_METHOD_FENCE:
+	case consensusv1.Method_METHOD_READ_BARRIER:
 		h := header()
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		return ok(&consensusv1.FenceResponse{
+		return ok(&consensusv1.ReadBarrierResponse{
 			ClusterId: clusterID, MemberId: id, Term: h.RaftTerm, Revision: h.Revision, CompactRevision: w.compact,
 		}, h.Revision)
 	case consensusv1.Method_METHOD_LEASE_REVOKE:

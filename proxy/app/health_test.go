@@ -45,7 +45,13 @@ func (r *rig) beside() {
 }
 
 // reportStatus makes a node answer Status so.
-func (n *node) reportStatus(state *pb.StatusResponse) {
+func (n *node) reportStatus(state *pb.StatusResponse, alarms ...pb.AlarmType) {
+	n.mu.Lock()
+	n.alarms = nil
+	for _, alarm := range alarms {
+		n.alarms = append(n.alarms, int32(alarm))
+	}
+	n.mu.Unlock()
 	n.on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
 		return ok(state, 1), call.GetMethod() == consensusv1.Method_METHOD_STATUS
 	})
@@ -98,7 +104,7 @@ func TestChecksWithoutANode(t *testing.T) {
 		require.Equal(t, http.StatusOK, code, body)
 		require.Equal(t, "ok\n", body)
 
-		r.nodes[1].reportStatus(&pb.StatusResponse{Errors: []string{"memberID:5 alarm:CORRUPT"}})
+		r.nodes[1].reportStatus(&pb.StatusResponse{Errors: []string{"memberID:5 alarm:CORRUPT"}}, pb.AlarmType_CORRUPT)
 		code, body = r.probe("/readyz/data_corruption")
 		require.Equal(t, http.StatusServiceUnavailable, code)
 		require.Equal(t, "[-]data_corruption failed: alarm activated: CORRUPT\n\n", body)
@@ -123,7 +129,9 @@ func TestAlarmsWithoutALeader(t *testing.T) {
 			_, body := r.probe("/health")
 			return strings.Contains(body, "RAFT NO LEADER")
 		}, within, time.Millisecond)
-		r.nodes[0].reportStatus(&pb.StatusResponse{Errors: []string{"etcdserver: no leader", "memberID:5  alarm:NOSPACE", "memberID:5  alarm:CORRUPT"}})
+		r.nodes[0].reportStatus(&pb.StatusResponse{
+			Errors: []string{"etcdserver: no leader", "memberID:5  alarm:NOSPACE", "memberID:5  alarm:CORRUPT"},
+		}, pb.AlarmType_NOSPACE, pb.AlarmType_CORRUPT)
 		for path, want := range map[string]string{
 			"/health?serializable=true": "ALARM NOSPACE",
 			"/health":                   "ALARM NOSPACE",

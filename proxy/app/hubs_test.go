@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 )
 
@@ -124,7 +124,7 @@ func (h *held) Close() error {
 func TestConnectionsToWhatIsGoneAreClosed(t *testing.T) {
 	t.Parallel()
 	var conns sync.Map // addresses to *held
-	r := &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (app.Conn, error) {
+	r := &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (cluster.Conn, error) {
 		conn, err := grpcclient.Dial(grpcclient.Config{}, address)
 		one := &held{ClientConn: conn}
 		conns.Store(address, one)

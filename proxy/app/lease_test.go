@@ -203,7 +203,7 @@ func TestNotOwnerReportsTheMembership(t *testing.T) {
 		k2 := &leaseServer{world: r.world, name: "l2"}
 		address := serveLeaseServer(t, r, k2)
 		l1.on(func(int64) *leasev1.KeepAliveAnswer {
-			return &leasev1.KeepAliveAnswer{Outcome: leasev1.Outcome_OUTCOME_NOT_OWNER, View: &feedv1.View{
+			return &leasev1.KeepAliveAnswer{Outcome: leasev1.Outcome_OUTCOME_NOT_OWNER, LeaseMembership: &feedv1.View{
 				Epoch: 99, Instances: []*feedv1.Instance{{Name: "l2", Incarnation: 1, Address: address}},
 			}}
 		})
@@ -303,8 +303,6 @@ func TestARevokeFollowsTheLease(t *testing.T) {
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5, 6))
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7"}, revokeWith(5, 4, 5))
 		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE", "l1 stop 7", "l1 stop 7"}, revokeWith(5, 4, 4, 6), "who lags is asked again")
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(5), "an owner of an older version returns no epoch")
-		require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, revokeWith(0, 4), "nor does a node of one")
 	})
 }
 

@@ -22,8 +22,6 @@ import (
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/internal/cause"
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	"github.com/holdfastdb/holdfast/internal/rollback"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -46,7 +44,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/report/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
-	"github.com/holdfastdb/holdfast/proxy/internal/upstream"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
@@ -67,9 +64,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
-// Conn is a connection to another service, over the network or within the process.
-type Conn = upstream.Conn
-
 // Dependencies holds the resources that the enclosing process supplies to a proxy.
 type Dependencies struct {
 	Logger *slog.Logger
@@ -89,7 +83,7 @@ type Dependencies struct {
 	// Dial connects to a consensus node, watch-hub or lease-service at a config.DialAddress without
 	// blocking. If nil, the proxy dials over the network. For its own addresses, standalone returns
 	// in-process connections, whose Close may be a no-op.
-	Dial func(address string) (Conn, error)
+	Dial func(address string) (cluster.Conn, error)
 	// Buffers receives the buffers of large responses once they are sent. It must be the pool that
 	// Dial's connections allocate from. If nil, they are left to the garbage collector.
 	Buffers *buffers.Pool
@@ -210,14 +204,17 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		tracer = deps.Tracers.Tracer("github.com/holdfastdb/holdfast/proxy")
 		written = &stage.Timeline{}
 	}
-	self := &consensusv1.Announcement{Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, EnforcesAuth: true, Zone: p.config.Zone}
+	self := &consensusv1.Announcement{
+		Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, Zone: p.config.Zone,
+		EnforcesAuth: true, // nodes of 0.9 require it
+	}
 	self.TraceKeys = string(p.config.shownKeys())
 	if len(listeners) > 0 {
 		self.Address = listeners[0].Addr().String()
 	}
 	p.topology = topology.New(topology.Config{
 		Own: p.config.Own, Endpoints: p.config.ConsensusEndpoints, Log: p.log,
-		Dial: cluster.Dialer(deps.Dial), Network: deps.Network, Buffers: deps.Buffers,
+		Dial: deps.Dial, Network: deps.Network, Buffers: deps.Buffers,
 		Announcement: self, Health: p.status,
 		Details: func(report *consensusv1.ServiceHealth) {
 			report.Memory = deps.Memory.Report()
@@ -278,17 +275,11 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	events.ConnOf = edge.ReaderOf
 	p.intake = intake.New(deps.Memory, p.edge.ClientOf)
 	deps.Metrics.MustRegister(p.intake.Queue)
-	for _, name := range retiredQueues {
-		deps.Metrics.MustRegister(deps.Memory.Queue(name, 0))
-	}
 	p.usage = &usage.Server{
 		Recorder: recorder, Watches: p.edge, Cluster: p.topology.Client,
 		Name: p.config.Name, RunID: deps.Run, Permit: p.edge.PermitRoot,
 	}
 }
-
-// retiredQueues hold nothing. They remain so that the released series with these labels still exist.
-var retiredQueues = []string{"json_responses", "compressed_responses"}
 
 // status returns the lag and the problem that the proxy announces.
 func (p *Proxy) status() (lag uint64, problem error) {
@@ -300,14 +291,14 @@ func (p *Proxy) status() (lag uint64, problem error) {
 	case state.Conflict() != nil:
 		problem = state.Conflict()
 	case state.Leader == 0:
-		problem = cause.Wrap(errors.New("RAFT NO LEADER"), &consensusv1.Causes{NoLeader: true})
+		problem = cluster.WithCauses(errors.New("RAFT NO LEADER"), &consensusv1.Causes{NoLeader: true})
 	case state.LeaderErr() != nil:
-		problem = cause.Wrap(state.LeaderErr(), &consensusv1.Causes{CutOff: true})
+		problem = cluster.WithCauses(state.LeaderErr(), &consensusv1.Causes{CutOff: true})
 	case unreachable != nil:
 		problem = unreachable
 	case condition != freshness.Current:
 		noHub := condition == freshness.NoHub
-		problem = cause.Wrap(errors.New(condition.String()), &consensusv1.Causes{NoHub: noHub, CutOff: !noHub})
+		problem = cluster.WithCauses(errors.New(condition.String()), &consensusv1.Causes{NoHub: noHub, CutOff: !noHub})
 	}
 	return p.hubs.LastLag(), problem
 }
@@ -322,7 +313,7 @@ func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
 	if err != nil {
 		return watch.Barrier{}, err
 	}
-	var barrier readbarrier.Response
+	var barrier consensusv1.ReadBarrierResponse
 	if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
 		return watch.Barrier{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
 	}
@@ -334,13 +325,6 @@ func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
 		CompactRevision: barrier.GetCompactRevision(),
 	}, nil
 }
-
-// Client returns a connection to the proxy's own API within this process. Its calls pass the same
-// interceptors and limits as those from the network. It works while the Parts run.
-func (p *Proxy) Client() grpc.ClientConnInterface { return p.local }
-
-// Addresses returns the bound client addresses.
-func (p *Proxy) Addresses() []net.Addr { return p.server.Addresses() }
 
 // HTTP returns a handler for /health, /livez, /readyz, /version and /metrics, for use on a separate
 // port.
@@ -437,9 +421,4 @@ func (p *Proxy) readiness(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// Run runs the proxy until ctx is done.
-func (p *Proxy) Run(ctx context.Context) error {
-	return lifecycle.NewGroup(p.log, 0, p.Parts()...).Run(ctx)
 }

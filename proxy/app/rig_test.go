@@ -18,8 +18,10 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/leaks"
@@ -52,7 +54,7 @@ type borrowed struct{ *direct.Conn }
 
 func (borrowed) Close() error { return nil }
 
-func (d *directly) dial(address string) (app.Conn, error) {
+func (d *directly) dial(address string) (cluster.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if conn, ok := d.conns[address]; ok {
@@ -66,7 +68,7 @@ type rig struct {
 	t       *testing.T
 	world   *world
 	binding binding
-	dial    func(string) (app.Conn, error)
+	dial    func(string) (cluster.Conn, error)
 	nodes   []*node
 	client  *grpc.ClientConn
 	proxy   *app.Proxy
@@ -81,7 +83,7 @@ func eachBinding(t *testing.T, test func(t *testing.T, r *rig)) {
 	t.Parallel()
 	t.Run("grpc", func(t *testing.T) {
 		t.Parallel()
-		test(t, &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (app.Conn, error) {
+		test(t, &rig{t: t, world: newWorld(), binding: overGRPC{}, dial: func(address string) (cluster.Conn, error) {
 			return grpcclient.Dial(grpcclient.Config{}, address)
 		}})
 	})
@@ -98,7 +100,10 @@ func (r *rig) addNodes(count int) {
 	for range count {
 		n := newNode(r.world, uint64(len(r.nodes)+1))
 		r.nodes = append(r.nodes, n)
-		address, _ := r.binding.serve(r.t, func(s grpc.ServiceRegistrar) { consensusv1.RegisterConsensusServer(s, n) })
+		address, _ := r.binding.serve(r.t, func(s grpc.ServiceRegistrar) {
+			consensusv1.RegisterConsensusServer(s, n)
+			statusv1.RegisterNodeServer(s, n)
+		})
 		r.world.update(func(t *consensusv1.Topology) {
 			t.Leader = 1
 			t.Members = append(t.Members, &consensusv1.Member{Id: n.id, PeerUrls: []string{"http://" + address}})
@@ -131,11 +136,11 @@ func (r *rig) addLeaseServer(name string) (*leaseServer, *feedv1.Instance, func(
 
 func (r *rig) view(change func(v *feedv1.View)) {
 	r.world.update(func(t *consensusv1.Topology) {
-		if t.View == nil {
-			t.View = &feedv1.View{}
+		if t.LeaseMembership == nil {
+			t.LeaseMembership = &feedv1.View{}
 		}
-		t.View.Epoch++
-		change(t.View)
+		t.LeaseMembership.Epoch++
+		change(t.LeaseMembership)
 	})
 }
 

@@ -66,7 +66,8 @@ func sends(t *testing.T, err error, blobs ...string) func(*consensusv1.Call, con
 func barriers(r *rig) {
 	for _, n := range r.nodes {
 		n.on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
-			return ok(&consensusv1.FenceResponse{Revision: 7}, 7), call.GetMethod() == consensusv1.Method_METHOD_FENCE
+			return ok(&consensusv1.ReadBarrierResponse{Revision: 7},
+				7), call.GetMethod() == consensusv1.Method_METHOD_READ_BARRIER
 		})
 	}
 }

@@ -56,3 +56,12 @@ func ticksTogether(t *testing.T, short, long time.Duration) {
 	require.False(t, fired(first.C()))
 	require.False(t, fired(second.C()))
 }
+
+func fired(c <-chan time.Time) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -43,7 +43,7 @@ func (s *State) services(yield func(*consensusv1.Announcement) bool) {
 func (s *State) candidates(m *consensusv1.Member) []Endpoint {
 	var listed []Endpoint
 	for _, url := range slices.Concat(m.GetPeerUrls(), s.unlistedURLs(m.GetId())) {
-		listed = appendNew(listed, s.parse(url))
+		listed = appendNew(listed, dialEndpoint(url))
 	}
 	slices.SortStableFunc(listed, s.compare)
 	// A configured endpoint may be an alias of the member, and an endpoint that was joined before the

@@ -32,6 +32,7 @@ type announcer struct {
 }
 
 func newAnnouncer(identity *consensusv1.Announcement) *announcer {
+	// Nodes of 0.9 read the two capabilities.
 	first := &consensusv1.Announcement{Version: version.Holdfast, AwaitsLineage: true, AcceptsUnchanged: true}
 	proto.Merge(first, identity)
 	a := &announcer{}
@@ -113,18 +114,26 @@ func (c *Client) checkHealth() *consensusv1.ServiceHealth {
 	if problem != nil {
 		health.Problem = strings.ToValidUTF8(problem.Error(), "?")
 		health.Causes = &consensusv1.Causes{}
-		if typed, ok := errors.AsType[typedProblem](problem); ok {
-			health.Causes = typed.Causes()
+		if typed, ok := errors.AsType[*typedProblem](problem); ok {
+			health.Causes = typed.causes
 		}
 	}
 	return health
 }
 
-// typedProblem is an error of the package internal/cause, which this module cannot import.
-type typedProblem interface {
-	error
-	Causes() *consensusv1.Causes
+// WithCauses returns an error with the text of err. If Config.Health returns it, the service announces the causes
+// beside that text, so that the verdict of `holdfast status` does not depend on the wording. The caller must not
+// change the causes afterwards.
+func WithCauses(err error, causes *consensusv1.Causes) error {
+	return &typedProblem{error: err, causes: causes}
 }
+
+type typedProblem struct {
+	error
+	causes *consensusv1.Causes
+}
+
+func (p *typedProblem) Unwrap() error { return p.error }
 
 // leave announces the shutdown and waits until the reachable nodes have recorded it. Without that
 // record they would list the service as down.

@@ -99,7 +99,7 @@ func (s *State) hasMost(cluster uint64) bool {
 		default:
 			own++
 			for _, url := range knownURLs(report) {
-				listed[s.parse(url).Address] = true
+				listed[dialEndpoint(url).Address] = true
 			}
 		}
 	}

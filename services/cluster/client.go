@@ -61,7 +61,7 @@ type Client struct {
 func New(config Config) *Client {
 	c := &Client{config: config, replaced: make(chan struct{}, 1), announcer: newAnnouncer(config.Announcement)}
 	c.pool = NewPool(c.Dial)
-	c.state.set(newState(config.Endpoints, config.Own, dialEndpoint))
+	c.state.set(NewState(config.Endpoints, config.Own))
 	return c
 }
 

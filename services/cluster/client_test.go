@@ -21,15 +21,20 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // fakeNode reports every second and after each announcement, like a real node.
 type fakeNode struct {
 	consensusv1.UnimplementedConsensusServer
+	statusv1.UnimplementedNodeServer
 	report *consensusv1.Topology
+	// version is what Describe returns. If it is empty, the node lacks that call.
+	version string
 
 	mu        sync.Mutex
 	silent    bool
@@ -74,6 +79,17 @@ func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
 	}
 }
 
+func (n *fakeNode) Describe(ctx context.Context, r *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
+	switch n.version {
+	case "":
+		return n.UnimplementedNodeServer.Describe(ctx, r)
+	case "hangs":
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return &statusv1.DescribeResponse{Version: n.version}, nil
+}
+
 func (n *fakeNode) setSilent(silent bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -94,7 +110,7 @@ func (c directConn) Close() error { c.Conn.Close(); return nil }
 type fakeNodes struct{ sync.Map }
 
 func (f *fakeNodes) add(address string, report *consensusv1.Topology) *fakeNode {
-	node := &fakeNode{report: report}
+	node := &fakeNode{report: report, version: version.Holdfast}
 	f.Store(address, node)
 	return node
 }
@@ -106,6 +122,7 @@ func (f *fakeNodes) dial(address string) (Conn, error) {
 	}
 	conn := direct.New(address)
 	consensusv1.RegisterConsensusServer(conn, node.(*fakeNode))
+	statusv1.RegisterNodeServer(conn, node.(*fakeNode))
 	return directConn{conn}, nil
 }
 
@@ -168,6 +185,27 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 		stop()
 		require.True(t, a.last().GetDraining() && b.last().GetDraining(), "a clean shutdown is announced")
 	})
+}
+
+func TestANodeThatIsTooOldIsNotUsed(t *testing.T) {
+	for release, refused := range map[string]bool{"": true, "0.8.0-dev": true, "0.9.0-dev": false, "hangs": false} {
+		t.Run(release, func(t *testing.T) {
+			simtime.Test(t, func(t *testing.T) {
+				nodes := &fakeNodes{}
+				nodes.add("a:1", report(1, 1, 1, 1, "a")).version = release
+				c, log, _ := start(t, Config{Endpoints: []string{"http://a:1"}, Dial: nodes.dial})
+				synctest.Sleep(time.Minute)
+				state, _ := c.State()
+				if !refused {
+					require.EqualValues(t, 9, state.ClusterID)
+					return
+				}
+				require.Zero(t, state.ClusterID)
+				require.ErrorContains(t, state.Err(), "stop all processes and upgrade them together")
+				require.Positive(t, log.count("stop all processes and upgrade them together"))
+			})
+		})
+	}
 }
 
 func TestAnUnchangedTopologyKeepsTheNodeReachable(t *testing.T) {

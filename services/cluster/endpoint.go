@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"net/url"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/config"
@@ -16,17 +15,8 @@ type Endpoint struct {
 	Address string
 }
 
-// ParseEndpoint accepts a URL or host:port. It does not validate: a malformed address fails when it
-// is dialled, and is reported like any other unreachable one.
-func ParseEndpoint(text string) Endpoint {
-	text = strings.TrimSpace(text)
-	if u, err := url.Parse(text); err == nil && u.Scheme != "" && u.Host != "" {
-		return Endpoint{Scheme: u.Scheme, Address: u.Host}
-	}
-	return Endpoint{Scheme: "http", Address: strings.TrimSuffix(text, "/")}
-}
-
-// dialEndpoint is like ParseEndpoint, but the Address keeps any scheme other than http.
+// dialEndpoint accepts a URL or host:port. It does not validate: a malformed address fails when it is dialled, and is
+// reported like any other unreachable one.
 func dialEndpoint(text string) Endpoint {
 	address := config.DialAddress(text)
 	if scheme, _, ok := strings.Cut(address, "://"); ok {

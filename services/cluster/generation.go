@@ -25,7 +25,7 @@ func generationOf(report *consensusv1.Topology) lineage.ID {
 	if len(report.GetMembers()) == 0 || report.GetLineagePending() {
 		return lineage.ID{}
 	}
-	return lineage.ID{Cluster: report.GetClusterId(), Generation: report.GetView().GetLineage()}
+	return lineage.ID{Cluster: report.GetClusterId(), Generation: report.GetLeaseMembership().GetLineage()}
 }
 
 // otherGenerationError rejects a node of another cluster, or of another generation of the same cluster.

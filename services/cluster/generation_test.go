@@ -14,7 +14,7 @@ import (
 )
 
 func inGeneration(cluster, generation uint64, report *consensusv1.Topology) *consensusv1.Topology {
-	report.ClusterId, report.View = cluster, &feedv1.View{Lineage: generation}
+	report.ClusterId, report.LeaseMembership = cluster, &feedv1.View{Lineage: generation}
 	return report
 }
 

@@ -15,14 +15,6 @@ type Conn interface {
 	Close() error
 }
 
-// Dialer adapts a dial function that returns a service's own connection type. It returns nil for nil.
-func Dialer[C Conn](dial func(address string) (C, error)) func(address string) (Conn, error) {
-	if dial == nil {
-		return nil
-	}
-	return func(address string) (Conn, error) { return dial(address) }
-}
-
 var errClosed = errors.New("cluster: connection pool is closed")
 
 // Pool keeps one connection per address. It is safe for concurrent use.

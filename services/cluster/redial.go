@@ -19,8 +19,8 @@ var (
 
 // Check closes the network connection to an address if err shows that the wrong process answers there,
 // so that the next Get resolves the name again. A name can briefly resolve to an old address, and a
-// connection to the process that has it now would never break. err must come from a method that every
-// release of the right process implements.
+// connection to the process that has it now would never break. err must come from a method that the
+// right process implements.
 func (p *Pool) Check(address string, err error) {
 	if wrongProcess(err) {
 		p.evict(func(other string, _ bool) bool {
@@ -45,7 +45,7 @@ func (s *State) identify(address string, report *consensusv1.Topology) error {
 	for _, list := range []*consensusv1.Topology{s.list, report} {
 		var holders []uint64
 		for _, m := range list.GetMembers() {
-			if slices.ContainsFunc(urlsOf(m), func(url string) bool { return s.parse(url).Address == address }) {
+			if slices.ContainsFunc(urlsOf(m), func(url string) bool { return dialEndpoint(url).Address == address }) {
 				holders = append(holders, m.GetId())
 			}
 		}

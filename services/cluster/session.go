@@ -135,7 +135,7 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 		return false, explain(ctx, err)
 	}
 	sending.Go(func() { s.announcer.send(ctx, stream) })
-	for report, opened := new(consensusv1.Topology), time.Now(); ; {
+	for report, opened, first := new(consensusv1.Topology), time.Now(), true; ; first = false {
 		next, err := stream.Recv()
 		if err != nil {
 			return joined, explain(ctx, err)
@@ -143,6 +143,11 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 			report = next
 		}
 		silence.Stop()
+		if first {
+			if err := CheckRelease(ctx, conn, report.GetRelease(), s.client.Timing().Of(timing.T)); err != nil {
+				return false, err
+			}
+		}
 		s.update(ctx, func(state *State) *State {
 			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {
 				state, err = s.accept(state, s.endpoint.Address, report)

@@ -39,7 +39,6 @@ type State struct {
 	// can thus have longer ones without slowing the others. It is kept while none of them reports any.
 	Timing timing.Model
 
-	parse      func(url string) Endpoint
 	configured []Endpoint
 	own        string
 	ownID      uint64
@@ -64,12 +63,10 @@ type Member struct {
 
 // NewState returns the State before any node has reported. own is the address of the node in the
 // caller's process, or empty; that member keeps this address even if its peer URLs change.
-func NewState(endpoints []string, own string) *State { return newState(endpoints, own, ParseEndpoint) }
-
-func newState(endpoints []string, own string, parse func(url string) Endpoint) *State {
-	s := &State{parse: parse, own: own, Reports: map[string]*consensusv1.Topology{}, failures: map[string]error{}}
+func NewState(endpoints []string, own string) *State {
+	s := &State{own: own, Reports: map[string]*consensusv1.Topology{}, failures: map[string]error{}}
 	for _, text := range endpoints {
-		s.configured = appendNew(s.configured, parse(text))
+		s.configured = appendNew(s.configured, dialEndpoint(text))
 	}
 	s.Endpoints = s.configured
 	return s
@@ -185,8 +182,8 @@ func (s *State) findTiming() {
 	s.Timing = cmp.Or(longest, s.Timing)
 }
 
-// credible reports whether the leader in a report counts. A learner never campaigns, so one of an earlier release
-// names a dead leader for ever. A replica counts while it keeps up, and another learner if no voter is reachable.
+// credible reports whether the leader in a report counts. A learner never campaigns, so it may
+// name a leader that is long gone. A replica counts while it keeps up, and another learner if no voter is reachable.
 func (s *State) credible(report *consensusv1.Topology) bool {
 	if !fromLearner(report) {
 		return true
@@ -302,7 +299,7 @@ func (s *State) find(endpoints []Endpoint, address string) Endpoint {
 	if i := index(endpoints, address); i >= 0 {
 		return endpoints[i]
 	}
-	return s.parse(address)
+	return dialEndpoint(address)
 }
 
 func appendNew(endpoints []Endpoint, more ...Endpoint) []Endpoint {

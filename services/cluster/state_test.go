@@ -48,12 +48,13 @@ func (s *tracker) addresses() (all []string) {
 	return all
 }
 
-func TestParseEndpoint(t *testing.T) {
+func TestDialEndpoint(t *testing.T) {
 	for text, want := range map[string]Endpoint{
-		"http://a:1": {"http", "a:1"}, "https://a:1/": {"https", "a:1"}, "a:1": {"http", "a:1"},
-		"10.0.0.1:2380": {"http", "10.0.0.1:2380"}, "https://[::1]:2380": {"https", "[::1]:2380"}, "": {"http", ""},
+		"http://a:1": {"http", "a:1"}, "https://a:1/": {"https", "https://a:1"}, "a:1": {"http", "a:1"},
+		"10.0.0.1:2380":      {"http", "10.0.0.1:2380"},
+		"https://[::1]:2380": {"https", "https://[::1]:2380"}, "": {"http", ""},
 	} {
-		require.Equal(t, want, ParseEndpoint(text), text)
+		require.Equal(t, want, dialEndpoint(text), text)
 	}
 }
 
@@ -96,9 +97,9 @@ func TestLeaderIsNotForgotten(t *testing.T) {
 
 func TestAnEndpointMayBeAnAlias(t *testing.T) {
 	s := track(t, "", "https://alias:1")
-	s.joined("alias:1", report(1, 1, 2, 2, "a", "b"))
-	require.Equal(t, []Endpoint{{"https", "alias:1"}, {"http", "b:1"}}, s.Endpoints)
-	require.Equal(t, "alias:1", s.leader())
+	s.joined("https://alias:1", report(1, 1, 2, 2, "a", "b"))
+	require.Equal(t, []Endpoint{{"https", "https://alias:1"}, {"http", "b:1"}}, s.Endpoints)
+	require.Equal(t, "https://alias:1", s.leader())
 }
 
 func TestEveryPeerURLIsTried(t *testing.T) {
@@ -144,7 +145,7 @@ func TestATermThatNoMajorityHasIsForgotten(t *testing.T) {
 	require.Equal(t, "a:1", s.leader())
 }
 
-// A learner of an earlier release names its last leader for ever.
+// A learner may name a leader that is long gone.
 func TestALearnerDoesNotHideALostLeader(t *testing.T) {
 	learner := func(current *bool) *consensusv1.Topology {
 		r := report(3, 1, 3, 3, "a", "b", "c")
@@ -174,7 +175,7 @@ func TestTimingIsTheLongestOfTheVoters(t *testing.T) {
 	s.joined("a:1", timed(1, 2000))
 	s.joined("b:1", timed(2, 3000))
 	require.Equal(t, 3*time.Second, s.Timing.Election)
-	s.joined("b:1", timed(2, 0)) // an earlier release
+	s.joined("b:1", timed(2, 0))
 	require.Equal(t, 2*time.Second, s.Timing.Election)
 	s.lost("a:1")
 	s.joined("b:1", timed(2, 0))

@@ -50,17 +50,17 @@ func (s *script) FullDuplexCall(both pb.TestService_FullDuplexCallServer) error 
 // bindings are the two ways to reach a service; the suite is the same for both.
 var bindings = []struct {
 	name string
-	open func(*testing.T, *script, ...grpc.UnaryServerInterceptor) (conn grpc.ClientConnInterface, stop func())
+	open func(*testing.T, *script) (conn grpc.ClientConnInterface, stop func())
 }{
 	{"grpc", openGRPC},
 	{"direct", openDirect},
 }
 
-func openGRPC(t *testing.T, s *script, chain ...grpc.UnaryServerInterceptor) (grpc.ClientConnInterface, func()) {
+func openGRPC(t *testing.T, s *script) (grpc.ClientConnInterface, func()) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	server := grpc.NewServer(grpc.ChainUnaryInterceptor(chain...))
+	server := grpc.NewServer()
 	pb.RegisterTestServiceServer(server, s)
 	served := make(chan struct{})
 	go func() { defer close(served); _ = server.Serve(listener) }()
@@ -70,9 +70,9 @@ func openGRPC(t *testing.T, s *script, chain ...grpc.UnaryServerInterceptor) (gr
 	return conn, server.Stop
 }
 
-func openDirect(t *testing.T, s *script, chain ...grpc.UnaryServerInterceptor) (grpc.ClientConnInterface, func()) {
+func openDirect(t *testing.T, s *script) (grpc.ClientConnInterface, func()) {
 	t.Helper()
-	conn := direct.New("test", direct.UnaryInterceptors(chain...))
+	conn := direct.New("test")
 	pb.RegisterTestServiceServer(conn, s)
 	t.Cleanup(conn.Close)
 	return conn, conn.Close

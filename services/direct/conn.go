@@ -25,8 +25,6 @@ type Conn struct {
 	peer *peer.Peer
 	// carried holds the base values of every handler's context. See serverContext.
 	carried context.Context
-	unary   grpc.UnaryServerInterceptor
-	stream  grpc.StreamServerInterceptor
 
 	// ctx is canceled by Close, which cancels every call.
 	ctx    context.Context
@@ -51,34 +49,15 @@ type method struct {
 	stream *grpc.StreamDesc
 }
 
-// Option configures a Conn.
-type Option func(*Conn)
-
-// UnaryInterceptors wraps every unary handler in the interceptors, the first one outermost, like
-// grpc.ChainUnaryInterceptor.
-func UnaryInterceptors(chain ...grpc.UnaryServerInterceptor) Option {
-	return func(c *Conn) { c.unary = chainUnary(chain) }
-}
-
-// StreamInterceptors wraps every stream handler in the interceptors, the first one outermost, like
-// grpc.ChainStreamInterceptor.
-func StreamInterceptors(chain ...grpc.StreamServerInterceptor) Option {
-	return func(c *Conn) { c.stream = chainStream(chain) }
-}
-
 // New returns a Conn with no services. name identifies the serving component in error messages and
 // in the peer address that both sides see ("direct:NAME").
-func New(name string, opts ...Option) *Conn {
+func New(name string) *Conn {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peer.Peer{Addr: address(name), LocalAddr: address(name)}
-	c := &Conn{
+	return &Conn{
 		name: name, peer: p, carried: carried(p), ctx: ctx, cancel: cancel,
 		methods: map[string]method{}, services: map[string]bool{},
 	}
-	for _, opt := range opts {
-		opt(c)
-	}
-	return c
 }
 
 // RegisterService registers a service; generated code calls it. Calls made before registration fail

@@ -76,27 +76,6 @@ func TestMistakesOfWiringPanic(t *testing.T) {
 	require.Panics(t, func() { direct.New("x").RegisterService(&pb.TestService_ServiceDesc, 7) })
 }
 
-func TestStreamInterceptorsInOrder(t *testing.T) {
-	var order []string
-	note := func(name string) grpc.StreamServerInterceptor {
-		return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-			order = append(order, name+info.FullMethod)
-			return next(srv, ss)
-		}
-	}
-	conn := direct.New("test", direct.StreamInterceptors(note("a"), note("b")))
-	defer conn.Close()
-	pb.RegisterTestServiceServer(conn, &script{
-		duplex: func(pb.TestService_FullDuplexCallServer) error { return status.Error(codes.Aborted, "x") },
-	})
-	stream, err := pb.NewTestServiceClient(conn).FullDuplexCall(t.Context())
-	require.NoError(t, err)
-	_, err = stream.Recv()
-	require.Equal(t, codes.Aborted, status.Code(err))
-	m := pb.TestService_FullDuplexCall_FullMethodName
-	require.Equal(t, []string{"a" + m, "b" + m}, order)
-}
-
 func BenchmarkUnary(b *testing.B) {
 	conn := direct.New("bench")
 	defer conn.Close()

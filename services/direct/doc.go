@@ -32,7 +32,7 @@
 //     with codes.Internal rather than dropped.
 //   - Flow control counts messages, not bytes: a sender blocks once bufferMessages are unread in
 //     its direction.
-//   - Only the interceptors passed to New run. There are no client interceptors or stats handlers.
+//   - There are no interceptors or stats handlers.
 //
 // # Caller's responsibilities
 //

@@ -82,16 +82,7 @@ func (c *Conn) refused(
 func (c *Conn) serveStream(m method, s *stream) {
 	defer c.running.Done()
 	defer s.release()
-	ss := &serverStream{s}
-	var err error
-	if c.stream == nil {
-		err = m.stream.Handler(m.impl, ss)
-	} else {
-		err = c.stream(m.impl, ss, &grpc.StreamServerInfo{
-			FullMethod: s.method, IsClientStream: m.stream.ClientStreams, IsServerStream: m.stream.ServerStreams,
-		}, m.stream.Handler)
-	}
-	s.status = handlerError(err)
+	s.status = handlerError(m.stream.Handler(m.impl, &serverStream{s}))
 	s.end()
 	close(s.done)
 }

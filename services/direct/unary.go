@@ -52,7 +52,7 @@ func (c *Conn) serveUnary(client context.Context, m method, r *reply, in any, an
 	defer c.running.Done()
 	ctx, release := c.serverContext(client, r)
 	defer release()
-	msg, err := m.unary.Handler(m.impl, ctx, func(dst any) error { return move(dst, in) }, c.unary)
+	msg, err := m.unary.Handler(m.impl, ctx, func(dst any) error { return move(dst, in) }, nil)
 	r.end()
 	answered <- outcome{msg, err}
 }

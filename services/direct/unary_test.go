@@ -169,28 +169,6 @@ func TestUnaryDeadline(t *testing.T) {
 	})
 }
 
-func TestUnaryInterceptorsInOrder(t *testing.T) {
-	for _, b := range bindings {
-		t.Run(b.name, func(t *testing.T) {
-			var order []string
-			note := func(name string) grpc.UnaryServerInterceptor {
-				return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-					order = append(order, name+info.FullMethod)
-					return next(ctx, req)
-				}
-			}
-			s := &script{unary: func(context.Context, *pb.SimpleRequest) (*pb.SimpleResponse, error) {
-				return &pb.SimpleResponse{}, nil
-			}}
-			conn, _ := b.open(t, s, note("a"), note("b"), note("c"))
-			_, err := pb.NewTestServiceClient(conn).UnaryCall(t.Context(), &pb.SimpleRequest{})
-			require.NoError(t, err)
-			m := pb.TestService_UnaryCall_FullMethodName
-			require.Equal(t, []string{"a" + m, "b" + m, "c" + m}, order)
-		})
-	}
-}
-
 func TestStoppedServerIsUnavailable(t *testing.T) {
 	for _, b := range bindings {
 		t.Run(b.name, func(t *testing.T) {

@@ -12,14 +12,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-func TestToGRPC(t *testing.T) {
+func TestMap(t *testing.T) {
+	edge := failure.Edge{Logger: slog.New(slog.DiscardHandler)}
 	secret := errors.New("/var/lib/secret: permission denied")
 	cases := []struct {
 		name string
@@ -73,10 +73,10 @@ func TestToGRPC(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			require.Equal(t, c.want.Error(), failure.ToGRPC(c.err).Error())
+			require.Equal(t, c.want.Error(), edge.Map(t.Context(), "/x/Y", c.err).Error())
 		})
 	}
-	require.NoError(t, failure.ToGRPC(nil))
+	require.NoError(t, edge.Map(t.Context(), "/x/Y", nil))
 }
 
 // TestEveryKind walks the whole table: each kind has a name, and one that clients see comes back as itself.
@@ -135,42 +135,13 @@ func TestExitCode(t *testing.T) {
 func TestEdgeLogsWhatItKeepsBack(t *testing.T) {
 	var log bytes.Buffer
 	edge := failure.Edge{Logger: slog.New(slog.NewTextHandler(&log, nil))}
-	info := &grpc.UnaryServerInfo{FullMethod: "/x/Y"}
-	fails := func(err error) grpc.UnaryHandler {
-		return func(context.Context, any) (any, error) { return "made up", err }
-	}
-
-	resp, err := edge.Unary(t.Context(), nil, info, fails(errors.New("secret")))
-	require.Nil(t, resp)
+	err := edge.Map(t.Context(), "/x/Y", errors.New("secret"))
 	require.Equal(t, status.Error(codes.Unknown, "internal error").Error(), err.Error())
 	require.Contains(t, log.String(), "secret")
 	require.Contains(t, log.String(), "/x/Y")
 
 	log.Reset()
-	_, err = edge.Unary(t.Context(), nil, info, fails(failure.New(failure.NoLeader, "")))
+	err = edge.Map(t.Context(), "/x/Y", failure.New(failure.NoLeader, ""))
 	require.ErrorIs(t, err, rpctypes.ErrGRPCNoLeader)
 	require.Empty(t, log.String())
-
-	resp, err = edge.Unary(t.Context(), nil, info, fails(nil))
-	require.NoError(t, err)
-	require.Equal(t, "made up", resp)
-}
-
-// brokenStream is a server stream that only knows its context.
-type brokenStream struct {
-	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s brokenStream) Context() context.Context { return s.ctx }
-
-func TestEdgeMapsStreams(t *testing.T) {
-	edge := failure.Edge{Logger: slog.New(slog.DiscardHandler)}
-	info := &grpc.StreamServerInfo{FullMethod: "/x/Y"}
-	run := func(result error) error {
-		return edge.Stream(nil, brokenStream{ctx: t.Context()}, info, func(any, grpc.ServerStream) error { return result })
-	}
-	require.NoError(t, run(nil))
-	require.ErrorIs(t, run(failure.New(failure.Compacted, "")), rpctypes.ErrGRPCCompacted)
-	require.Equal(t, codes.Unknown, status.Code(run(errors.New("secret"))))
 }

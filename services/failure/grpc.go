@@ -12,18 +12,7 @@ import (
 // internalText is the message that clients receive for an internal error.
 const internalText = "internal error"
 
-// ToGRPC returns the error to send to a client for err, or nil if err is nil.
-//
-// An Error is mapped by its kind. A gRPC status passes through unchanged, because it comes from
-// rpctypes or from a peer that already mapped it. A context error becomes Canceled or
-// DeadlineExceeded with the context's message, as in gRPC and etcd; see FromWait for the exception.
-// Anything else becomes Unknown "internal error"; use Edge to log the original.
-func ToGRPC(err error) error {
-	_, out := toGRPC(err)
-	return out
-}
-
-// toGRPC implements ToGRPC and also reports whether err is internal and therefore hidden.
+// toGRPC implements Edge.Map and also reports whether err is internal and therefore hidden.
 func toGRPC(err error) (internal bool, out error) {
 	if err == nil {
 		return false, nil

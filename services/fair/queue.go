@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/internal/invariants"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 // ErrRefused is returned for a claim that may not wait any longer. The text is etcd's. So is the code:

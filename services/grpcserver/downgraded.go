@@ -13,7 +13,7 @@ const downgraded = "a gRPC call arrived over HTTP/1, but members and services ne
 	"make the reverse proxy in between forward gRPC (nginx: grpc_pass, not proxy_pass) or TCP"
 
 // refuseDowngraded logs and refuses the gRPC calls that a reverse proxy has forwarded over HTTP/1. The caller sees
-// Unavailable. It would take a 404 for Unimplemented, and this process for an earlier release.
+// Unavailable. It would take a 404 for Unimplemented, and this process for another program.
 func refuseDowngraded(logger *slog.Logger, next http.Handler) http.Handler {
 	warnings := &rate.Sometimes{Interval: warnEvery}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -9,7 +9,6 @@ package health
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -30,34 +29,15 @@ const Command = "health"
 // in container runtimes.
 const Timeout = 4 * time.Second
 
-// Patience is the former name of Timeout.
-//
-// Deprecated: Use Timeout.
-const Patience = Timeout
-
 // answerBytesMax limits how much of a response is printed.
 const answerBytesMax = 4 << 10
 
-// Asked reports whether args begin with Command. If so, it returns the remaining arguments;
-// otherwise it returns args unchanged.
-func Asked(args []string) (rest []string, asked bool) {
-	if len(args) == 0 || args[0] != Command {
-		return args, false
-	}
-	return args[1:], true
-}
-
-// Own checks /health of the local process that listens on the first of addresses, which are
-// host:port listen addresses. flag names the flag that supplied them. The error is of kind
+// OwnTLS checks /health of the local process that listens on the first of addresses, which are listen
+// addresses or URLs. It calls load if that one uses TLS.
+//
+// flag names the flag that supplied them. The error is of kind
 // failure.Config if the address is missing or malformed, and failure.Unavailable if the check
 // fails.
-func Own(ctx context.Context, out io.Writer, flag string, addresses []string) error {
-	return OwnTLS(ctx, out, flag, addresses, func() (*tls.Config, error) {
-		return nil, failure.Wrap(failure.Config, "--"+flag, errors.ErrUnsupported)
-	})
-}
-
-// OwnTLS is like Own, but also accepts listen URLs. It calls load if the first one uses TLS.
 func OwnTLS(ctx context.Context, out io.Writer, flag string, addresses []string, load func() (*tls.Config, error)) error {
 	if len(addresses) == 0 {
 		return failure.New(failure.Config, fmt.Sprintf("--%s is empty: set it to the URL on which the process serves /health", flag))

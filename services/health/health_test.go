@@ -13,17 +13,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/health"
 )
 
-func TestAsked(t *testing.T) {
-	rest, asked := health.Asked([]string{"health", "--name", "x"})
-	require.True(t, asked)
-	require.Equal(t, []string{"--name", "x"}, rest)
-	for _, args := range [][]string{nil, {"--name", "health"}, {"healthy"}} {
-		rest, asked := health.Asked(args)
-		require.False(t, asked)
-		require.Equal(t, args, rest)
-	}
-}
-
 func TestOwn(t *testing.T) {
 	code, asked := http.StatusOK, ""
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -38,22 +27,24 @@ func TestOwn(t *testing.T) {
 
 	for _, host := range []string{"127.0.0.1", "0.0.0.0"} {
 		var out bytes.Buffer
-		require.NoError(t, health.Own(t.Context(), &out, "listen-metrics-urls", []string{host + ":" + at.Port()}))
+		require.NoError(t,
+			health.OwnTLS(t.Context(), &out, "listen-metrics-urls", []string{host + ":" + at.Port()}, nil))
 		require.Equal(t, "so it is\n", out.String())
 		require.Equal(t, "/health", asked)
 	}
 	code = http.StatusServiceUnavailable
 	var out bytes.Buffer
-	err = health.Own(t.Context(), &out, "listen-metrics-urls", []string{at.Host})
+	err = health.OwnTLS(t.Context(), &out, "listen-metrics-urls", []string{at.Host}, nil)
 	require.ErrorContains(t, err, `503 Service Unavailable: so it is`)
 	require.True(t, failure.Is(err, failure.Unavailable))
 	require.Empty(t, out.String())
 	server.Close()
-	require.True(t, failure.Is(health.Own(t.Context(), &out, "listen-metrics-urls", []string{at.Host}), failure.Unavailable))
+	require.True(t, failure.Is(health.OwnTLS(t.Context(), &out, "listen-metrics-urls", []string{at.Host}, nil),
+		failure.Unavailable))
 }
 
 func TestNothingToAsk(t *testing.T) {
-	err := health.Own(t.Context(), nil, "listen-metrics-urls", nil)
+	err := health.OwnTLS(t.Context(), nil, "listen-metrics-urls", nil, nil)
 	require.EqualError(t, err, "--listen-metrics-urls is empty: set it to the URL on which the process serves /health")
 	require.True(t, failure.Is(err, failure.Config))
 	for _, bad := range []string{"", "127.0.0.1:80", "https://127.0.0.1/", "http:///health", "://"} {

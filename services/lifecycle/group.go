@@ -23,7 +23,6 @@ type Group struct {
 	logger     *slog.Logger
 	stopWithin time.Duration
 	runners    []*runner
-	ready      chan struct{}
 	cancel     context.CancelFunc // set by Run, and called at the first failure
 
 	mu    sync.Mutex
@@ -35,25 +34,11 @@ type Group struct {
 // half a second to stop.
 func NewGroup(logger *slog.Logger, stopWithin time.Duration, parts ...Part) *Group {
 	stopWithin = cmp.Or(stopWithin, StopWithinDefault)
-	g := &Group{logger: logger, stopWithin: stopWithin, ready: make(chan struct{})}
+	g := &Group{logger: logger, stopWithin: stopWithin}
 	for _, p := range parts {
 		g.runners = append(g.runners, newRunner(p))
 	}
 	return g
-}
-
-// Ready returns a channel that is closed once every part is running. It is never closed if a part
-// fails to start.
-func (g *Group) Ready() <-chan struct{} { return g.ready }
-
-// State returns the state of the named part. ok is false if there is no such part.
-func (g *Group) State(name string) (state State, ok bool) {
-	for _, r := range g.runners {
-		if r.Name == name {
-			return State(r.state.Load()), true
-		}
-	}
-	return New, false
 }
 
 // Run starts the parts, waits until ctx ends or a part fails, and stops the started parts in
@@ -65,7 +50,6 @@ func (g *Group) Run(ctx context.Context) error {
 	g.cancel = cancel // a failure also cancels the start of later parts
 	started := g.start(starting)
 	if started == len(g.runners) && starting.Err() == nil {
-		close(g.ready)
 		<-starting.Done()
 	}
 	g.stop(context.WithoutCancel(ctx), g.runners[:started])

@@ -52,6 +52,14 @@ func stateOf(t *testing.T, g *lifecycle.Group, name string) lifecycle.State {
 	return s
 }
 
+func awaitRunning(t *testing.T, g *lifecycle.Group, name string) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		state, _ := g.State(name)
+		return state == lifecycle.Running
+	}, time.Minute, time.Millisecond)
+}
+
 func TestStartsInOrderAndStopsInReverse(t *testing.T) {
 	var j journal
 	g := lifecycle.NewGroup(discard, 0, j.part("a"), j.part("b"), lifecycle.Part{Name: "idle"}, j.part("c"))
@@ -59,7 +67,7 @@ func TestStartsInOrderAndStopsInReverse(t *testing.T) {
 	ended := make(chan error, 1)
 	require.Equal(t, lifecycle.New, stateOf(t, g, "b"))
 	go func() { ended <- g.Run(ctx) }()
-	<-g.Ready()
+	awaitRunning(t, g, "c")
 	require.Equal(t, lifecycle.Running, stateOf(t, g, "b"))
 	cancel()
 	require.NoError(t, <-ended)
@@ -97,11 +105,6 @@ func TestFailedStartStopsWhatRuns(t *testing.T) {
 	require.EqualError(t, err, "b: boom")
 	require.Equal(t, []string{"start a", "stop a", "end a"}, j.lines)
 	require.Equal(t, lifecycle.New, stateOf(t, g, "c"))
-	select {
-	case <-g.Ready():
-		t.Fatal("ready")
-	default:
-	}
 }
 
 func TestFailureEndsTheStartOfOthers(t *testing.T) {
@@ -127,8 +130,7 @@ func TestPartThatIsDoneStopsNobody(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- g.Run(ctx) }()
-	<-g.Ready()
-	require.Equal(t, lifecycle.Running, stateOf(t, g, "b"))
+	awaitRunning(t, g, "b")
 	cancel()
 	require.NoError(t, <-ended)
 }

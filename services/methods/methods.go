@@ -10,6 +10,10 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
+// PrimaryCheck is the Call.Checked of a read barrier that must fail if another cluster decides when leases end.
+// Nothing is revoked: this is the value that nodes of 0.9 expect.
+const PrimaryCheck = consensusv1.Method_METHOD_LEASE_REVOKE
+
 // Method describes one RPC.
 type Method struct {
 	// Service is the full name of the gRPC service, such as "etcdserverpb.KV", and Name the method's

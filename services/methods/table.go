@@ -83,7 +83,7 @@ var table = []Method{
 	{Service: migration, Name: "Import", ID: consensusv1.Method_METHOD_IMPORT, Writes: true},
 	{Service: migration, Name: "ImportStatus", ID: consensusv1.Method_METHOD_IMPORT_STATUS, Polled: true},
 
-	{ID: consensusv1.Method_METHOD_FENCE},
+	{ID: consensusv1.Method_METHOD_READ_BARRIER},
 	{ID: consensusv1.Method_METHOD_CHECK, Access: Public},
 	{ID: consensusv1.Method_METHOD_AUTHORIZE, Access: ByRequest, ServedByLearner: true},
 	{ID: consensusv1.Method_METHOD_EXTEND_TOKENS},

@@ -7,30 +7,31 @@ import "encoding/binary"
 // etcd's buckets.
 const (
 	Key            = "key"
-	Meta           = "meta"
+	Meta           = "meta" // includes the progress of compactions, which resume after a restart
 	Lease          = "lease"
-	Alarm          = "alarm"
+	Alarm          = "alarm" // each key is an encoded AlarmMember; values are empty
 	Cluster        = "cluster"
 	Members        = "members"
 	MembersRemoved = "members_removed"
-	Auth           = "auth"
-	AuthUsers      = "authUsers"
-	AuthRoles      = "authRoles"
+	Auth           = "auth"      // holds AuthEnabled (one byte) and AuthRevision (8 bytes, big-endian)
+	AuthUsers      = "authUsers" // maps names to authpb.User
+	AuthRoles      = "authRoles" // maps names to authpb.Role
 )
 
 // Holdfast's own buckets.
 //
 //nolint:gosec // these are names, not credentials
 const (
+	// identifies a Holdfast database; OwnMetaFormat holds the feature level
 	OwnMeta          = "holdfast_meta"
-	OwnLease         = "holdfast_lease"
-	OwnAuth          = "holdfast_auth"
-	OwnAuthPasswords = "holdfast_auth_passwords"
-	OwnAuthTokens    = "holdfast_auth_tokens"
-	OwnImport        = "holdfast_import"
-	OwnImportParts   = "holdfast_import_parts"
-	OwnBases         = "holdfast_bases"
-	OwnBaseUses      = "holdfast_base_uses"
+	OwnLease         = "holdfast_lease"          // the lease sequence and the lease-service membership
+	OwnAuth          = "holdfast_auth"           // the auth revision at which auth was last enabled
+	OwnAuthPasswords = "holdfast_auth_passwords" // by user: the revision at which the password was set
+	OwnAuthTokens    = "holdfast_auth_tokens"    // by token hash: the expiry in Unix milliseconds, then the user
+	OwnImport        = "holdfast_import"         // the state of an import
+	OwnImportParts   = "holdfast_import_parts"   // the received parts of a Changes message, by big-endian number
+	OwnBases         = "holdfast_bases"          // compacted rows of Key that are the base of a compressed row
+	OwnBaseUses      = "holdfast_base_uses"      // the number of rows that need each base
 )
 
 // Rows of Meta, Auth and OwnMeta.

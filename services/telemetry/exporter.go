@@ -109,7 +109,7 @@ func (e environment) grpcExporter(ctx context.Context, endpoint string) (sdk.Spa
 }
 
 // scheme returns the scheme of a gRPC endpoint that has none. If no variable says anything about TLS, that is
-// plaintext, as in etcd and in earlier releases, although the specification's default is TLS.
+// plaintext, as in etcd, although the specification's default is TLS.
 func (e environment) scheme() string {
 	if e.boolean(exporterVariable("INSECURE")) {
 		return "http"

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -151,9 +152,10 @@ func (c *caller) remove(key string) int64 {
 }
 
 // barrier runs a linearizable read barrier and returns the cluster's position.
-func (c *caller) barrier() *consensusv1.FenceResponse {
+func (c *caller) barrier() *consensusv1.ReadBarrierResponse {
 	c.t.Helper()
-	return read[consensusv1.FenceResponse](c.t, c.do(call(c.t, consensusv1.Method_METHOD_FENCE, &consensusv1.FenceRequest{}))[0])
+	return read[consensusv1.ReadBarrierResponse](c.t,
+		c.do(call(c.t, consensusv1.Method_METHOD_READ_BARRIER, &emptypb.Empty{}))[0])
 }
 
 func call(t *testing.T, method consensusv1.Method, request proto.Message) *consensusv1.Call {

@@ -16,7 +16,7 @@ import (
 func leaseServerSuites() map[string]suite {
 	return map[string]suite{
 		"renewed": renewedSuite, "not found": notFoundSuite, "many": manySuite, "credit": leaseServerCreditSuite,
-		"stop and revoke": stopSuite, "remaining": remainingSuite, "passed on": passedSuite,
+		"stop and revoke": stopSuite, "remaining": remainingSuite,
 	}
 }
 
@@ -272,19 +272,4 @@ func remainingSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	require.EqualValues(t, missing, rest[1].GetLease())
 	require.Equal(t, notFound, rest[1].GetOutcome())
 	require.Zero(t, rest[1].GetRemainingTtlS())
-}
-
-// What is for a named instance goes on to it, here to the one that is asked.
-func passedSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
-	c, client := newCaller(t, conn), leasev1.NewKeeperClient(conn)
-	lease := c.grant(1)[0]
-	stream, err := client.PassKeepAlives(bounded(t))
-	require.NoError(t, err)
-	require.NoError(t, stream.Send(&leasev1.KeepAliveBatch{Instance: "lease1"}))
-	k := &keepAlives{t: t, stream: stream}
-	k.renew(lease, lease)
-	require.Equal(t, notFound, k.settle(missing)[0].GetOutcome())
-	response, err := client.PassRemaining(bounded(t), &leasev1.RemainingRequest{Leases: []int64{missing}, Instance: "lease1"})
-	require.NoError(t, err)
-	require.Equal(t, notFound, response.GetRemaining()[0].GetOutcome())
 }

@@ -16,6 +16,7 @@ import (
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
@@ -155,7 +156,7 @@ func (s *services) buildHub(t *testing.T) {
 	var err error
 	s.hub, err = hub.New(cfg, hub.Dependencies{
 		Logger: discarded(), Metrics: prometheus.NewRegistry(), Bus: s.connect(t), Prefer: s.address,
-		Dial: func(string) (hub.Conn, error) { return local{s.direct}, nil },
+		Dial: func(string) (cluster.Conn, error) { return local{s.direct}, nil },
 	})
 	require.NoError(t, err)
 }
@@ -168,7 +169,7 @@ func (s *services) buildLease(t *testing.T) {
 	var err error
 	s.lease, err = lease.New(cfg, lease.Dependencies{
 		Logger: discarded(), Bus: s.connect(t),
-		Dial: func(string) (lease.Conn, error) { return local{s.direct}, nil },
+		Dial: func(string) (cluster.Conn, error) { return local{s.direct}, nil },
 	})
 	require.NoError(t, err)
 	t.Cleanup(s.lease.Close)

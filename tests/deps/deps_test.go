@@ -53,7 +53,7 @@ func may() map[string][]string {
 		"consensus-node": service,
 		"watch-hub":      service,
 		"lease-service":  service,
-		"cli":            {"internal", "services", "proto", "proxy/app"},
+		"cli":            {"internal", "services", "proto"},
 		"deploy": {
 			"internal", "services", "proto", "proxy/app", "consensus-node/app", "watch-hub/app",
 			"lease-service/app", "cli",

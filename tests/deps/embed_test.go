@@ -27,8 +27,5 @@ func TestOnlyTheProgramLinksEtcdctl(t *testing.T) {
 		deptest.Rule{Import: ours + "/cli/ctl", Because: because})
 	deptest.Check(t, filepath.Join(root(t), "deploy"),
 		deptest.Rule{Import: "go.etcd.io/etcd/etcdctl", Because: because},
-		deptest.Rule{Import: ours + "/cli/ctl", Allowed: []string{"internal/command"}, Because: because},
-		deptest.Rule{
-			Import: ours + "/deploy/internal/command", Allowed: []string{"holdfast", "standalone"}, Because: because,
-		})
+		deptest.Rule{Import: ours + "/cli/ctl", Allowed: []string{"holdfast"}, Because: because})
 }

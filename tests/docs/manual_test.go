@@ -33,8 +33,7 @@ func TestPrintedLinks(t *testing.T) {
 func TestIndexListsEveryPage(t *testing.T) {
 	require.Contains(t, read(t, root(t), "README.md"), "](docs/README.md)")
 	index := read(t, root(t), "docs", "README.md")
-	// generations.md only forwards the readers of a printed link.
-	for name := range manualPages(t, "README.md", "generations.md") {
+	for name := range manualPages(t, "README.md") {
 		assert.Contains(t, index, "]("+name, "add %s to docs/README.md", name)
 	}
 }

@@ -83,9 +83,7 @@ func requireSmallCallsArePrompt(t *testing.T, client *clientv3.Client) {
 
 func requireNoResponseIsHeld(t *testing.T, endpoint string) {
 	t.Helper()
-	for _, holder := range []string{
-		"medium_responses", "page_responses", "large_responses", "json_responses", "compressed_responses", "overdue_responses",
-	} {
+	for _, holder := range []string{"medium_responses", "page_responses", "large_responses", "overdue_responses"} {
 		require.Eventually(t, func() bool { return held(t, endpoint, holder) == 0 }, timeout, 10*time.Millisecond, holder)
 	}
 	require.Zero(t, metric(t, endpoint, "holdfast_proxy_slow_readers_closed_total"))

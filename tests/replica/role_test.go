@@ -34,7 +34,7 @@ func awaitLeaseOwners(t *testing.T, c *framework.Cluster, names ...string) {
 		table, err := node.LeaseTable(bounded(t), &consensusv1.LeaseTableRequest{})
 		require.NoError(collect, err)
 		var owners []string
-		for _, instance := range table.GetView().GetInstances() {
+		for _, instance := range table.GetLeaseMembership().GetInstances() {
 			owners = append(owners, instance.GetName())
 		}
 		assert.Equal(collect, names, owners)

@@ -12,6 +12,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // ringRevisions is what a node keeps in memory across compaction.
@@ -143,6 +144,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 		n.world.mu.Lock()
 		changed, topology := n.world.changed, n.topology()
 		n.world.mu.Unlock()
+		topology.Release = version.Holdfast
 		if err := stream.Send(topology); err != nil {
 			return err
 		}
@@ -290,10 +292,10 @@ func (n *node) answer(call *consensusv1.Call) *consensusv1.Answer {
 	w := n.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if call.GetMethod() != consensusv1.Method_METHOD_FENCE || w.leader == 0 || n.lags && w.leader != n.id {
+	if call.GetMethod() != consensusv1.Method_METHOD_READ_BARRIER || w.leader == 0 || n.lags && w.leader != n.id {
 		return &consensusv1.Answer{Code: uint32(codes.Unavailable), Message: "etcdserver: no leader", NotProposed: true}
 	}
-	return &consensusv1.Answer{Revision: n.applied, Response: encode(&consensusv1.FenceResponse{
+	return &consensusv1.Answer{Revision: n.applied, Response: encode(&consensusv1.ReadBarrierResponse{
 		ClusterId: clusterID, MemberId: n.id, Term: w.term, Revision: n.applied, CompactRevision: w.compact,
 	})}
 }

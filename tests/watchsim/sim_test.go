@@ -22,6 +22,8 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	proxyapp "github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/simtime"
 	hubapp "github.com/holdfastdb/holdfast/watch-hub/app"
 )
@@ -344,7 +346,7 @@ func (s *sim) startHub(name string) {
 	config.WatchBufferBytes = hubapp.WatchBufferBytesMin
 	h, err := hubapp.New(config, hubapp.Dependencies{
 		Logger: s.logger(name), Bus: badConn{s.bus, name}, Run: s.nextRun(),
-		Dial: func(address string) (hubapp.Conn, error) { return &line{s.net, name, address, p.dead}, nil },
+		Dial: func(address string) (cluster.Conn, error) { return &line{s.net, name, address, p.dead}, nil },
 	})
 	require.NoError(s.t, err)
 	s.net.serve(hubAddress(name), h.Register)
@@ -355,7 +357,7 @@ func (s *sim) startHub(name string) {
 	s.mu.Unlock()
 	go func() {
 		defer close(p.ended)
-		if err := h.Run(ctx); err != nil {
+		if err := lifecycle.NewGroup(s.logger(name), 0, h.Parts()...).Run(ctx); err != nil {
 			s.t.Errorf("%s: %v", name, err)
 		}
 		s.net.gone(hubAddress(name))
@@ -379,7 +381,7 @@ func (s *sim) startProxy(name string) {
 	config.WatchBufferBytes, config.WatchNotifyInterval = 1<<20, 2*time.Second
 	proxy, err := proxyapp.New(s.ctx, config, proxyapp.Dependencies{
 		Logger: s.logger(name), Metrics: prometheus.NewRegistry(), Run: s.nextRun(), ClientListeners: []net.Listener{p.listener},
-		Dial: func(address string) (proxyapp.Conn, error) { return &line{s.net, name, address, p.dead}, nil },
+		Dial: func(address string) (cluster.Conn, error) { return &line{s.net, name, address, p.dead}, nil },
 	})
 	require.NoError(s.t, err)
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -389,7 +391,7 @@ func (s *sim) startProxy(name string) {
 	s.mu.Unlock()
 	go func() {
 		defer close(p.ended)
-		if err := proxy.Run(ctx); err != nil && !p.dead.Load() {
+		if err := lifecycle.NewGroup(s.logger(name), 0, proxy.Parts()...).Run(ctx); err != nil && !p.dead.Load() {
 			s.t.Errorf("%s: %v", name, err)
 		}
 	}()

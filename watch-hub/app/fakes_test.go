@@ -13,6 +13,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 const clusterID = 0xc1
@@ -180,6 +181,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 			}
 		}
 		n.world.mu.Unlock()
+		topology.Release = version.Holdfast
 		if err := stream.Send(topology); err != nil {
 			return err
 		}

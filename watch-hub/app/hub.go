@@ -30,12 +30,6 @@ import (
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
 )
 
-// Conn is a connection to a consensus node, over the network or direct.
-type Conn interface {
-	grpc.ClientConnInterface
-	Close() error
-}
-
 // Dependencies holds the resources that the enclosing process supplies to a hub.
 type Dependencies struct {
 	Logger *slog.Logger
@@ -48,7 +42,7 @@ type Dependencies struct {
 	// Dial connects to a consensus node at a config.DialAddress without blocking. If nil, the hub
 	// dials over the network. For its own address, standalone returns a direct binding, whose Close
 	// may be a no-op.
-	Dial func(address string) (Conn, error)
+	Dial func(address string) (cluster.Conn, error)
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
 	// Memory is the budget of the process. It may be nil.
@@ -88,7 +82,7 @@ func New(config *Config, deps Dependencies) (*Hub, error) {
 			OtherAddresses: slices.DeleteFunc(config.AdvertisePeerURLs.DialAddresses(), func(a string) bool { return a == config.Address }),
 		},
 	}
-	nodes.Dial = cluster.Dialer(deps.Dial)
+	nodes.Dial = deps.Dial
 	h.cluster = cluster.New(nodes)
 	var tracer trace.Tracer
 	if deps.Tracers != nil {
@@ -145,11 +139,6 @@ func (h *Hub) leave(ctx context.Context) error {
 	defer cancel()
 	h.engine.Drain(ctx)
 	return nil
-}
-
-// Run runs the hub until ctx is done.
-func (h *Hub) Run(ctx context.Context) error {
-	return lifecycle.NewGroup(h.deps.Logger, 0, h.Parts()...).Run(ctx)
 }
 
 // HTTP serves /metrics and /health. A hub is healthy while it reaches a consensus node and follows the changes.

@@ -18,7 +18,9 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/simtime"
 	"github.com/holdfastdb/holdfast/watch-hub/app"
 )
@@ -86,7 +88,7 @@ func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare fu
 		ctx, cancel := context.WithCancel(t.Context())
 		r.stop, r.ended = cancel, make(chan error, 1)
 		go r.world.beat(ctx)
-		go func() { r.ended <- h.Run(ctx) }()
+		go func() { r.ended <- lifecycle.NewGroup(deps.Logger, 0, h.Parts()...).Run(ctx) }()
 		r.eventually(h.Following)
 		test(r)
 		cancel()
@@ -103,7 +105,7 @@ func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare fu
 	})
 }
 
-func (r *rig) dial(address string) (app.Conn, error) {
+func (r *rig) dial(address string) (cluster.Conn, error) {
 	for id, conn := range r.nodes {
 		if address == fmt.Sprintf("n%d:2380", id) {
 			r.open[id].Add(1)

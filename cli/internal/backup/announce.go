@@ -22,7 +22,7 @@ import (
 const (
 	// announceInterval is the pause between two reports to the cluster, and the shortest timeout of one.
 	announceInterval = 2 * time.Second
-	// unsupportedInterval is the pause while the cluster is etcd, or a release that takes no reports.
+	// unsupportedInterval is the pause while the cluster is etcd, which takes no reports.
 	unsupportedInterval = time.Minute
 )
 
@@ -53,7 +53,7 @@ func (r *runFlags) announcer(process context.Context, healthy func() error) life
 			if err := send(ctx, false); err == nil {
 				accepted = true
 			} else if status.Code(err) == codes.Unimplemented {
-				client.Reset() // the next endpoint may be newer
+				client.Reset() // the next endpoint may be Holdfast
 				if !accepted {
 					pause = unsupportedInterval
 				}

@@ -42,7 +42,7 @@ type merger struct {
 	importRead bool
 }
 
-// errNoChangelog means that the source is etcd, or an earlier release of Holdfast.
+// errNoChangelog means that the source is etcd.
 var errNoChangelog = errors.New("the source has no changelog")
 
 // run merges until an error occurs, which may be errNoChangelog.

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
-// Fenced reports whether a promotion or a migration has stopped the source's writes. Holdfast says so in its changelog,
-// except up to 0.6. etcd shows it only among its alarms.
+// Fenced reports whether a promotion or a migration has stopped the source's writes. Holdfast says so in its changelog.
+// etcd shows it only among its alarms.
 func (s *Source) Fenced(ctx context.Context) (bool, error) {
 	if changelog, err := s.identify(ctx); err != nil || changelog.Lineage != nil {
 		return changelog.GetFenced(), err

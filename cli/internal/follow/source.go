@@ -2,7 +2,6 @@ package follow
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -109,24 +107,6 @@ func (s *Source) Download(ctx context.Context, reporter *progress.Reporter) (_ *
 	err = snapshot.read()
 	snapshot.ClusterID, snapshot.Generation = clusterID, generation
 	return snapshot, err
-}
-
-// tempPattern matches the downloads that an earlier release leaves in TempDir if it is killed.
-const tempPattern = "holdfast-snapshot-*.tmp"
-
-// RemoveDownloads removes such downloads in TempDir that last changed before cutoff. It ignores errors,
-// because the directory may be shared with other users.
-func (s *Source) RemoveDownloads(cutoff time.Time) {
-	dir := cmp.Or(s.TempDir, os.TempDir())
-	entries, _ := os.ReadDir(dir)
-	for _, entry := range entries {
-		if ours, _ := filepath.Match(tempPattern, entry.Name()); !ours {
-			continue
-		}
-		if info, err := entry.Info(); err == nil && info.ModTime().Before(cutoff) {
-			_ = os.Remove(filepath.Join(dir, entry.Name()))
-		}
-	}
 }
 
 // silenceMax is how long a stream may send nothing although data is due.

@@ -33,7 +33,7 @@ func (m *migrator) checkGeneration(ctx context.Context, state *migrationv1.State
 func sameGeneration(state *migrationv1.State, generation *uint64) error {
 	switch claim := state.GetClaim(); {
 	case claim.SourceGeneration != nil && generation == nil:
-		return fmt.Errorf("%w: it was Holdfast, and is now etcd or an older release", follow.ErrDiverged)
+		return fmt.Errorf("%w: it was Holdfast, and is now etcd", follow.ErrDiverged)
 	case claim.GetSnapshotIndex() != 0 && generation != nil:
 		return fmt.Errorf("%w: it was etcd, and is now Holdfast", follow.ErrDiverged)
 	default:

@@ -30,21 +30,6 @@ const concurrentLeases = 32
 type relayed struct {
 	due   time.Time
 	ended bool
-	// lastSecond is since when the source has reported a remaining TTL of 0, or zero.
-	lastSecond time.Time
-}
-
-// overdue records the source's answer, and reports whether the lease has run out there. etcd counts on below 0, but
-// Holdfast up to 0.6 stops at 0, which it also reports for a live lease of one second.
-func (l *relayed) overdue(source *pb.LeaseTimeToLiveResponse) bool {
-	switch {
-	case source.GetTTL() != 0 || source.GetGrantedTTL() <= 1:
-		l.lastSecond = time.Time{}
-		return source.GetTTL() < 0
-	case l.lastSecond.IsZero():
-		l.lastSecond = time.Now()
-	}
-	return time.Since(l.lastSecond) > time.Second
 }
 
 // relayLeases keeps each lease on the target for at least as long as the source promises. A fenced etcd
@@ -142,7 +127,7 @@ func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp
 	if sourceUp {
 		if source, err := m.sourceTTL(ctx, id); err == nil {
 			promised = source.GetTTL()
-			overdue = lease.overdue(source)
+			overdue = promised < 0 // etcd counts on below 0
 		}
 	}
 	target, err := connect.Call(ctx, m.log, "look up a lease on the target",

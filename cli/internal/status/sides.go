@@ -17,17 +17,10 @@ type side []*answer
 // leadership is a comparable statusv1.Leadership. Each field is 0 if it is unknown.
 type leadership struct{ member, term, run uint64 }
 
-// leadershipOf returns the working leader of an overview. An older proxy shows it only in its rows.
+// leadershipOf returns the working leader of an overview.
 func leadershipOf(overview *statusv1.OverviewResponse) leadership {
-	if l := overview.GetLeadership(); l != nil {
-		return leadership{l.GetMemberId(), l.GetTerm(), l.GetRun()}
-	}
-	for _, i := range overview.GetInstances() {
-		if i.GetRole() == statusv1.Role_ROLE_LEADER && i.GetHealth() == statusv1.Health_HEALTH_HEALTHY {
-			return leadership{member: i.GetMemberId()}
-		}
-	}
-	return leadership{}
+	l := overview.GetLeadership()
+	return leadership{l.GetMemberId(), l.GetTerm(), l.GetRun()}
 }
 
 // knownToDiffer compares two values for which 0 means unknown.

@@ -37,15 +37,15 @@ func serveScript(t *testing.T, delay time.Duration, overviews ...*statusv1.Overv
 	return l.Addr().String()
 }
 
-// released returns an overview as 159de185 sends it. A leader of 0 means none.
-func released(cluster, leader uint64, members ...uint64) *statusv1.OverviewResponse {
+// brief returns an overview without a generation, a term or a run. A leader of 0 means none.
+func brief(cluster, leader uint64, members ...uint64) *statusv1.OverviewResponse {
 	overview := &statusv1.OverviewResponse{ClusterId: cluster, Verdict: &statusv1.Verdict{
 		Findings: []*statusv1.Finding{{Severity: statusv1.Severity_SEVERITY_OK, Text: "works"}},
 	}}
 	for _, id := range members {
 		row := &statusv1.Instance{Name: fmt.Sprint("n", id), MemberId: id, Role: statusv1.Role_ROLE_FOLLOWER, Health: statusv1.Health_HEALTH_HEALTHY}
 		if id == leader {
-			row.Role = statusv1.Role_ROLE_LEADER
+			row.Role, overview.Leadership = statusv1.Role_ROLE_LEADER, &statusv1.Leadership{MemberId: id}
 		}
 		overview.Instances = append(overview.Instances, row)
 	}
@@ -54,7 +54,7 @@ func released(cluster, leader uint64, members ...uint64) *statusv1.OverviewRespo
 
 // current returns an overview of the members 1, 2 and 3 of cluster 1.
 func current(generation, leader, term, run uint64) *statusv1.OverviewResponse {
-	overview := released(1, leader, 1, 2, 3)
+	overview := brief(1, leader, 1, 2, 3)
 	overview.Generation, overview.Revision = &generation, 7
 	if leader != 0 {
 		overview.Leadership = &statusv1.Leadership{MemberId: leader, Term: term, Run: run}
@@ -70,16 +70,16 @@ func TestSides(t *testing.T) {
 		a, b   turns
 		differ bool
 	}{
-		"cluster IDs":                 {turns{released(1, 1, 1)}, turns{released(2, 1, 1)}, true},
+		"cluster IDs":                 {turns{brief(1, 1, 1)}, turns{brief(2, 1, 1)}, true},
 		"generations":                 {turns{current(5, 1, 2, 10)}, turns{current(6, 0, 0, 0)}, true},
 		"generation 0":                {turns{current(0, 0, 0, 0)}, turns{current(6, 0, 0, 0)}, true},
-		"disjoint members":            {turns{released(1, 1, 1)}, turns{released(1, 2, 2)}, true},
+		"disjoint members":            {turns{brief(1, 1, 1)}, turns{brief(1, 2, 2)}, true},
 		"copies with the same leader": {turns{current(5, 1, 2, 10)}, turns{current(5, 1, 2, 11)}, true},
-		"copies with different ones":  {turns{current(5, 1, 2, 10)}, turns{released(1, 2, 1, 2, 3)}, true},
-		"mixed releases":              {turns{current(5, 1, 2, 10)}, turns{released(1, 1, 1, 2, 3)}, false},
-		"cut off with an old list":    {turns{released(1, 1, 1)}, turns{released(1, 0, 2, 3)}, false},
+		"copies with different ones":  {turns{current(5, 1, 2, 10)}, turns{brief(1, 2, 1, 2, 3)}, true},
+		"an unknown generation":       {turns{current(5, 1, 2, 10)}, turns{brief(1, 1, 1, 2, 3)}, false},
+		"cut off with an old list":    {turns{brief(1, 1, 1)}, turns{brief(1, 0, 2, 3)}, false},
 		"deposed and cut off":         {turns{stalled}, turns{current(5, 2, 3, 20)}, false},
-		"a new member":                {turns{released(1, 1, 1)}, turns{released(1, 1, 1, 2)}, false},
+		"a new member":                {turns{brief(1, 1, 1)}, turns{brief(1, 1, 1, 2)}, false},
 		"an election":                 {turns{current(5, 1, 2, 10), current(5, 2, 3, 20)}, turns{current(5, 2, 3, 20)}, false},
 		"an election, noticed late":   {turns{current(5, 1, 2, 10), current(5, 1, 2, 10), stalled}, turns{current(5, 2, 3, 20)}, false},
 		"leadership that returns":     {turns{current(5, 1, 2, 10), current(5, 1, 4, 10)}, turns{current(5, 2, 3, 20)}, false},
@@ -100,7 +100,7 @@ func TestSides(t *testing.T) {
 
 func TestSidesNameTheirEndpoints(t *testing.T) {
 	const began = 1_700_000_000e9
-	vague, stale := serveScript(t, 0, released(1, 0, 1, 2, 3)), serveScript(t, 0, current(began, 0, 0, 0))
+	vague, stale := serveScript(t, 0, brief(1, 0, 1, 2, 3)), serveScript(t, 0, current(began, 0, 0, 0))
 	led := serveScript(t, 0, current(began+60e9, 2, 2, 10))
 	out, err := run(t, "--endpoints", strings.Join([]string{vague, stale, led}, ","))
 	require.Error(t, err)
@@ -111,7 +111,7 @@ func TestSidesNameTheirEndpoints(t *testing.T) {
 
 func TestAStoppedEndpointIsReportedOnce(t *testing.T) {
 	listed, unlisted, paused := listen(t), listen(t), listen(t)
-	overview := released(1, 1, 1)
+	overview := brief(1, 1, 1)
 	for _, l := range []net.Listener{listed, paused} {
 		overview.Instances = append(overview.Instances, &statusv1.Instance{
 			Role: statusv1.Role_ROLE_PROXY, Address: l.Addr().String(), Health: statusv1.Health_HEALTH_DOWN,
@@ -128,15 +128,16 @@ func TestAStoppedEndpointIsReportedOnce(t *testing.T) {
 }
 
 func TestSlowEndpoints(t *testing.T) {
-	first := serveScript(t, 0, released(1, 1, 1))
+	first := serveScript(t, 0, brief(1, 1, 1))
 	t.Run("slower than the first", func(t *testing.T) {
 		t.Parallel()
-		_, err := run(t, "--endpoints", first+","+serveScript(t, 2500*time.Millisecond, released(2, 2, 2)), "--command-timeout=1m")
+		_, err := run(t, "--endpoints",
+			first+","+serveScript(t, 2500*time.Millisecond, brief(2, 2, 2)), "--command-timeout=1m")
 		require.ErrorContains(t, err, "different clusters")
 	})
 	t.Run("silent", func(t *testing.T) {
 		t.Parallel()
-		paused, stuck, began := listen(t).Addr().String(), serveScript(t, time.Hour, released(2, 2, 2)), time.Now()
+		paused, stuck, began := listen(t).Addr().String(), serveScript(t, time.Hour, brief(2, 2, 2)), time.Now()
 		out, err := run(t, "--endpoints", strings.Join([]string{paused, stuck, first}, ","), "--command-timeout=1m")
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), 30*time.Second)

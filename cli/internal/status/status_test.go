@@ -35,10 +35,10 @@ func listen(t *testing.T) net.Listener {
 	return l
 }
 
-// serve returns the address of a proxy that sends no verdict. Without instances, it does not serve the overview.
+// serve returns the address of a proxy without findings. Without instances, it does not serve the overview.
 func serve(t *testing.T, instances ...*statusv1.Instance) string {
 	t.Helper()
-	return serveVerdict(t, nil, instances...)
+	return serveVerdict(t, &statusv1.Verdict{Processes: instances}, instances...)
 }
 
 func serveVerdict(t *testing.T, verdict *statusv1.Verdict, instances ...*statusv1.Instance) string {
@@ -100,7 +100,10 @@ a\x1b[2J\n\tb\u202e  watch-hub  -   -        unknown  -    down (x\ry)
 func TestEndpoints(t *testing.T) {
 	silent, old := listen(t).Addr().String(), serve(t)
 	hub, lease := &statusv1.Instance{Role: statusv1.Role_ROLE_WATCH_HUB}, &statusv1.Instance{Role: statusv1.Role_ROLE_LEASE_SERVICE}
-	cutOff := serve(t, &statusv1.Instance{Name: "n2", Role: statusv1.Role_ROLE_FOLLOWER, Health: statusv1.Health_HEALTH_UNHEALTHY}, hub, lease)
+	n2 := &statusv1.Instance{Name: "n2", Role: statusv1.Role_ROLE_FOLLOWER, Health: statusv1.Health_HEALTH_UNHEALTHY}
+	cutOff := serveVerdict(t, &statusv1.Verdict{Processes: []*statusv1.Instance{n2}, Findings: []*statusv1.Finding{
+		{Severity: statusv1.Severity_SEVERITY_FAILED, Text: "Writes and linearizable reads fail: there is no leader"},
+	}}, n2, hub, lease)
 	out, err := run(t, "--endpoints", strings.Join([]string{silent, old, cutOff, serve(t, leader(), hub, lease)}, ","))
 	require.NoError(t, err)
 	require.Contains(t, out, "leader")
@@ -109,8 +112,10 @@ func TestEndpoints(t *testing.T) {
 	require.EqualError(t, err, "Writes and linearizable reads fail: there is no leader")
 	require.Contains(t, out, "n2")
 
-	_, err = run(t, "--endpoints", old)
-	require.ErrorContains(t, err, old+": not the client port of a Holdfast release that has this command")
+	for _, endpoint := range []string{old, serveVerdict(t, nil, leader())} {
+		_, err = run(t, "--endpoints", endpoint)
+		require.ErrorContains(t, err, endpoint+": not the client port of a supported Holdfast release")
+	}
 	_, err = run(t, "--endpoints", silent, "--command-timeout", "50ms")
 	require.EqualError(t, err, "cannot get the status: "+silent+": no response within --command-timeout")
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	proxy "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
@@ -29,9 +28,6 @@ const (
 	// in which a connection attempt fails, plus the 2 s that a proxy waits for a silent member. Twice the time
 	// of the first answer is added, for endpoints that are far away.
 	stragglerWaitMax = 5 * time.Second
-	// attemptsMax bounds the calls to one endpoint. During a rolling upgrade, a load balancer may pick
-	// a proxy that does not serve the call yet.
-	attemptsMax = 8
 	// rechecks is how often rival leaders must be seen again. After a change of leader, the old one may still
 	// claim its term in the first recheck. The read barrier of that recheck then times out or shows it the new term.
 	rechecks = 2
@@ -64,7 +60,6 @@ func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*stat
 	recheckRivals(ctx, via, answers)
 	slices.SortStableFunc(answers, preference)
 	overview := answers[0].overview
-	overview.Verdict = proxy.Verdict(overview)
 	if sides, unplaced := group(answers); len(sides) > 1 {
 		// One side's own findings could advise replacing the members that hold the only real data.
 		overview.Verdict.Findings = disagreement(sides, unplaced)
@@ -149,7 +144,7 @@ func recheckRivals(ctx context.Context, via *connect.Dialer, answers []*answer) 
 }
 
 // preference orders answers from the most to the least informative. An endpoint without a leader may be cut off
-// from the majority, and one of an older release sends no verdict.
+// from the majority.
 func preference(a, b *answer) int {
 	lacks := func(has bool) int {
 		if has {
@@ -160,7 +155,6 @@ func preference(a, b *answer) int {
 	x, y := a.overview, b.overview
 	return cmp.Or(
 		cmp.Compare(lacks(hasLeader(x)), lacks(hasLeader(y))),
-		cmp.Compare(lacks(x.GetVerdict() != nil), lacks(y.GetVerdict() != nil)),
 		cmp.Compare(lacks(leadershipOf(x).member != 0), lacks(leadershipOf(y).member != 0)),
 		cmp.Compare(countDown(x), countDown(y)),
 	)
@@ -175,20 +169,18 @@ func fetch(ctx context.Context, via *connect.Dialer, endpoint string) (*statusv1
 	if ctx, err = via.Login(ctx, conn); err != nil {
 		return nil, fmt.Errorf("cannot log in: %w", cluster.Cause(err))
 	}
-	for range attemptsMax {
-		overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{Events: true})
-		switch code := grpcstatus.Code(err); {
-		case err == nil:
-			return overview, nil
-		case code == codes.DeadlineExceeded:
-			return nil, errors.New("no response within --command-timeout")
-		case errors.Is(err, rpctypes.ErrGRPCUserEmpty):
-			return nil, errors.New("auth is enabled: use --user, or --cert and --key")
-		case code != codes.Unimplemented:
-			return nil, cluster.Cause(err)
-		}
+	overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{Events: true})
+	switch code := grpcstatus.Code(err); {
+	case code == codes.DeadlineExceeded:
+		return nil, errors.New("no response within --command-timeout")
+	case errors.Is(err, rpctypes.ErrGRPCUserEmpty):
+		return nil, errors.New("auth is enabled: use --user, or --cert and --key")
+	case code == codes.Unimplemented, err == nil && overview.GetVerdict() == nil:
+		return nil, errors.New("not the client port of a supported Holdfast release; try `etcdctl endpoint status`")
+	case err != nil:
+		return nil, cluster.Cause(err)
 	}
-	return nil, errors.New("not the client port of a Holdfast release that has this command; try `etcdctl endpoint status`")
+	return overview, nil
 }
 
 func hasLeader(overview *statusv1.OverviewResponse) bool {

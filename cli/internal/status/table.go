@@ -104,7 +104,8 @@ func cells(processes []*statusv1.Instance) [][]string {
 		}
 		rows = append(rows, row)
 	}
-	if !slices.ContainsFunc(processes, func(i *statusv1.Instance) bool { return i.VerifiedAgeMs != nil }) { // older releases do not report it
+	if !slices.ContainsFunc(processes, func(i *statusv1.Instance) bool { return i.VerifiedAgeMs != nil }) {
+		// no member has verified its database yet
 		for n, row := range rows {
 			rows[n] = row[:len(row)-1]
 		}

@@ -122,7 +122,8 @@ func (s *source) report(ctx context.Context) (*report, error) {
 	}
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, failure.New(failure.Config, "the endpoint has no load statistics: it is etcd, a node's admin port or an older release of Holdfast")
+		return nil, failure.New(failure.Config,
+			"the endpoint has no load statistics: it is etcd or a node's admin port")
 	case err != nil:
 		return nil, failure.New(failure.Config, "cannot read the statistics: "+status.Convert(err).Message())
 	}

@@ -98,9 +98,7 @@ func New(cfg Config) *Server {
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward, AskOwner: forwarder.Ask,
 			SubmitRevoke: coordinator.SubmitRevoke,
 			Maintenance:  maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
-			Auth: &authorize.Service{
-				Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, UnsafeProxies: cfg.Registry.UnsafeProxies,
-			},
+			Auth:         &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords},
 		}),
 		Manager:     members,
 		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),

@@ -32,17 +32,14 @@ type DumpLine struct {
 	Requests []json.RawMessage `json:"requests,omitempty"`
 }
 
-// DumpLog prints the entries of a stopped node's log as JSON lines, in the order of writing. An entry
-// that a later leader overwrote appears before its replacement.
-func DumpLog(src config.Source, stdout io.Writer) error { return runDump("log dump", src, stdout) }
-
 func declareDataDir(f *pflag.FlagSet, dir *datadir.Dir) {
 	f.StringVar(&dir.Path, "data-dir", "", "Data directory of a stopped node.")
 	f.StringVar(&dir.WALDir, "wal-dir", "", "Directory of the node's Raft log, if it was started with --wal-dir.")
 	cmdline.Mark(f, cmdline.LocalPath, "data-dir", "wal-dir")
 }
 
-// runDump is DumpLog with the command name to show in the help text.
+// runDump prints the entries of a stopped node's log as JSON lines, in the order of writing. An entry that a later
+// leader overwrote appears before its replacement. name is the command's name in the help text.
 func runDump(name string, src config.Source, stdout io.Writer) error {
 	set := config.NewSet(name)
 	var dir datadir.Dir

@@ -13,7 +13,8 @@ import (
 func TestDumpRefusesWhatIsNoLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	err := DumpLog(config.Source{Args: []string{"--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"}}, io.Discard)
+	src := config.Source{Args: []string{"--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"}}
+	err := runDump("log dump", src, io.Discard)
 	require.ErrorContains(t, err, "holds no raft log")
 	names, err := os.ReadDir(dir)
 	require.NoError(t, err)

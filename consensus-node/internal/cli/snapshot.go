@@ -28,21 +28,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
-// Snapshot runs "export", or "restore" or "status" with etcdutl's arguments and flags. It reads no
-// variables. Errors are one line each.
-func Snapshot(ctx context.Context, program string, args []string, stdout, stderr io.Writer) error {
-	command := ""
-	if len(args) > 0 {
-		command = args[0]
-	}
-	for _, c := range snapshotCommands(program) {
-		if c.Use == command+" FILE" {
-			return c.Run(ctx, config.Source{Args: args[1:]}, stdout, stderr)
-		}
-	}
-	return failure.New(failure.Config, fmt.Sprintf("unknown snapshot command %q: use \"restore\", \"status\" or \"export\"", command))
-}
-
 // snapshotCommands returns the commands that take one snapshot file.
 func snapshotCommands(program string) []process.Command {
 	command := func(name, flags, summary string, declare func(*pflag.FlagSet) cmdline.Action) process.Command {

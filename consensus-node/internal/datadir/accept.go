@@ -2,8 +2,8 @@ package datadir
 
 import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // prepareAccept makes a database whose changed content the operator accepts the only source of the data. Other members
@@ -16,7 +16,7 @@ func (d *Disk) prepareAccept(force bool) error {
 	members := 0
 	meta, err := store.ReadMeta(path)
 	if err == nil {
-		err = store.ReadRows(path, member.Bucket, func(_, _ []byte) error { members++; return nil })
+		err = store.ReadRows(path, schema.Members, func(_, _ []byte) error { members++; return nil })
 	}
 	switch {
 	case err != nil:

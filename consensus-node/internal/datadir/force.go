@@ -117,7 +117,7 @@ func (d Dir) recordForce(force bool) error {
 // that a follower may have acknowledged before the leader committed them.
 func (d *Disk) applyCommitted(machine *node.Node, commit uint64) (uint64, error) {
 	base := d.State.Snapshot.Index
-	commit += uint64(upToLastTicket(d.State.Entries[commit-base:]))
+	commit += uint64(upToLastWriteID(d.State.Entries[commit-base:]))
 	if err := machine.Apply(d.State.Entries[:commit-base]); err != nil {
 		return 0, err
 	}
@@ -135,15 +135,15 @@ func (d *Disk) applyCommitted(machine *node.Node, commit uint64) (uint64, error)
 	return commit, nil
 }
 
-// upToLastTicket counts the entries up to the last one with a write that a follower may have answered. No such
+// upToLastWriteID counts the entries up to the last one with a write that a follower may have answered. No such
 // write follows a change of the membership that is not committed.
-func upToLastTicket(entries []*raftpb.Entry) (count int) {
+func upToLastWriteID(entries []*raftpb.Entry) (count int) {
 	for i, e := range entries {
 		var content journalv1.Entry
 		if e.GetType() != raftpb.EntryNormal || content.UnmarshalVTUnsafe(e.GetData()) != nil {
 			break
 		}
-		if slices.ContainsFunc(content.GetCommands(), func(c *journalv1.Command) bool { return c.Ticket != nil }) {
+		if slices.ContainsFunc(content.GetCommands(), func(c *journalv1.Command) bool { return c.WriteId != nil }) {
 			count = i + 1
 		}
 	}

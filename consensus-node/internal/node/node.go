@@ -90,7 +90,7 @@ type Node struct {
 	RunningHash RunningHash
 	Times       Times
 	Undos       Undos
-	Tickets     Tickets
+	WriteIDs    WriteIDs
 
 	cfg    Config
 	joined atomic.Bool
@@ -361,7 +361,7 @@ func (r *round) applyNormal(entry *raftpb.Entry) (apply.Result, error) {
 		return apply.Result{}, fmt.Errorf("the entry is not readable: %w", err)
 	}
 	for _, c := range commands.GetCommands() {
-		r.node.Tickets.claim(c)
+		r.node.WriteIDs.claim(c)
 		if c.GetMemberAttributes() != nil || c.GetAuth() != nil || c.GetAlarm() != nil {
 			r.changed = true
 		}
@@ -418,7 +418,7 @@ func (r *round) finish() {
 	for _, outcomes := range r.outcomes {
 		for _, outcome := range outcomes {
 			n.cfg.Waiting.Resolve(outcome)
-			n.Tickets.resolve(outcome)
+			n.WriteIDs.resolve(outcome)
 		}
 	}
 	n.cfg.Waiting.Applied(view.Term)

@@ -37,7 +37,7 @@ func (unobserved) Installing(bool)                         {}
 
 // attach sets the machine's callbacks, which look up waiting callers and record each command's duration.
 func (n *Node) attach(machine *apply.Machine) {
-	machine.Waits = func(id uint64) bool { return n.Tickets.waits(id) || n.cfg.Waiting.Waits(id) }
+	machine.Waits = func(id uint64) bool { return n.WriteIDs.waits(id) || n.cfg.Waiting.Waits(id) }
 	if n.cfg.Observer == (unobserved{}) {
 		return // avoid reading the clock
 	}

@@ -3,7 +3,6 @@ package node
 import (
 	"encoding/binary"
 	"hash/crc32"
-	"math"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
@@ -25,9 +24,6 @@ func (v *View) TableSums() *statusv1.TableSums {
 		for _, l := range page {
 			row = binary.AppendVarint(binary.AppendVarint(row[:0], l.ID), l.TTLS)
 			all, after = crc32.Update(all, crc32.IEEETable, row), l.ID
-			if l.ID < 0 && l.ID != math.MinInt64 { // the leases that 0.8 sums
-				sums.Leases = crc32.Update(sums.GetLeases(), crc32.IEEETable, row)
-			}
 		}
 		more = remains
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/internal/invariants"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 // View is a read snapshot: the replicated state at one applied index and a reader for its values. It

@@ -39,7 +39,7 @@ func (p *Prober) settleClaim(ctx context.Context, url string, own, theirs side) 
 	}
 	for _, topology := range client.Topologies(ctx, theirs.GetLeaderUrls()) {
 		leads := topology.GetLeader() == topology.GetMemberId() && topology.GetClusterId() == theirs.GetClusterId() &&
-			topology.GetView().GetLineage() == theirs.GetGeneration()
+			topology.GetLeaseMembership().GetLineage() == theirs.GetGeneration()
 		if id := claimed(sideOf(theirs.InspectResponse, topology), own); id != 0 && leads {
 			p.Claimed(&peerv1.Claim{Leader: theirs.InspectResponse, MemberId: id, Generation: own.GetGeneration()})
 		}
@@ -56,7 +56,7 @@ func (c Client) claim(ctx context.Context, url string, claim *peerv1.Claim) {
 }
 
 // Claimed makes Run stop this member, if the claim is about its generation and its own data agrees. It
-// checks that itself, because a leader of release 0.8 also claims members that have lost nothing. Data that
+// checks that itself, because the leader's finding may be out of date. Data that
 // 0.7 or an earlier release began is exempt, because it may have been in use beside the other cluster for any time.
 func (p *Prober) Claimed(claim *peerv1.Claim) {
 	t := p.Reconciler.Tracker

@@ -132,14 +132,11 @@ func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.Sto
 	})
 }
 
-// TableSums returns a member's checksums of its users, roles and leases, or nil for an earlier release.
+// TableSums returns a member's checksums of its users, roles and leases.
 func (c Client) TableSums(ctx context.Context, of member.Member) (*statusv1.TableSums, error) {
 	description, err := c.dial(c.URLsOf(of), func(conn grpc.ClientConnInterface) (*statusv1.DescribeResponse, error) {
 		return statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{TableSums: true})
 	})
-	if status.Code(err) == codes.Unimplemented {
-		return nil, nil
-	}
 	return description.GetTableSums(), err
 }
 

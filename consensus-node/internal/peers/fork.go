@@ -52,7 +52,7 @@ type answer struct {
 	// incomplete is set if a process that was asked neither answered nor refused the connection.
 	incomplete bool
 	// removedUs means that their cluster has removed the members of this one; see beganAgain. defers means
-	// the reverse, and that they report themselves as outnumbered, which release 0.8 may not.
+	// the reverse, and that they report themselves as outnumbered.
 	removedUs, defers bool
 }
 

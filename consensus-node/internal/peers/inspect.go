@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
@@ -62,9 +61,6 @@ func (c Client) inspect(ctx context.Context, url string) automember.Report {
 	response, err := c.dial([]string{url}, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
 		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{PeerUrls: c.PeerURLs})
 	})
-	if status.Code(err) == codes.Unimplemented {
-		response, err = c.inspectReleased(ctx, url)
-	}
 	switch {
 	case err == nil:
 		return automember.Report{InspectResponse: response}
@@ -82,28 +78,10 @@ func (c Client) RoleOf(ctx context.Context, peerURLs []string, name string) (ope
 	response, err := c.dial(peerURLs, func(conn grpc.ClientConnInterface) (*peerv1.InspectResponse, error) {
 		return peerv1.NewMembershipClient(conn).Inspect(ctx, &peerv1.InspectRequest{PeerUrls: c.PeerURLs, Name: name})
 	})
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return nil, nil // the role is unknown
-	case err != nil:
+	if err != nil {
 		return nil, err
 	}
 	return response.OperatorsLearner, nil //nolint:protogetter // nil means unknown
-}
-
-// inspectReleased describes a member of a release without the Membership service.
-func (c Client) inspectReleased(ctx context.Context, url string) (*peerv1.InspectResponse, error) {
-	t, err := c.Topology(ctx, url)
-	response := &peerv1.InspectResponse{
-		ClusterId: t.GetClusterId(), MemberId: t.GetMemberId(), Generation: t.GetView().GetLineage(),
-		Term: t.GetTerm(), Leader: t.GetLeader(), Faulty: t.GetUnhealthy(),
-	}
-	for _, m := range t.GetMembers() {
-		if m.GetId() == t.GetLeader() {
-			response.LeaderUrls = m.GetPeerUrls()
-		}
-	}
-	return response, err
 }
 
 // refuses reports whether nothing listens at url. gRPC gives that cause only as text.
@@ -126,10 +104,7 @@ func (c Client) Reconcile(ctx context.Context, leaderURLs []string, request *pee
 	response, err := c.dial(leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
 		return peerv1.NewMembershipClient(conn).Reconcile(ctx, request)
 	})
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return &peerv1.ReconcileResponse{Wait: "the leader runs a release without --auto-membership: upgrade it"}
-	case err != nil:
+	if err != nil {
 		return &peerv1.ReconcileResponse{Wait: "the request to the leader failed: " + status.Convert(err).Message()}
 	}
 	return response

@@ -18,9 +18,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // database is a node's database with what a simulation does to it. What was committed survives every crash, the rest none.
@@ -109,8 +109,8 @@ func (p *picture) apply(b *store.Batch, torn bool) {
 		return
 	}
 	p.index, p.term = b.Index, max(p.term, b.Term)
-	p.put(apply.MetaBucket, []byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, p.index))
-	p.put(apply.MetaBucket, []byte(apply.TermKey), binary.BigEndian.AppendUint64(nil, p.term))
+	p.put(schema.Meta, []byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, p.index))
+	p.put(schema.Meta, []byte(apply.TermKey), binary.BigEndian.AppendUint64(nil, p.term))
 }
 
 // memory is the database in memory. It keeps the real store's rules: what Apply took is visible at once and committed later, up to the end of an entry,
@@ -348,8 +348,8 @@ func batchSum(b *store.Batch) uint64 {
 func contentSum(db node.Store) (uint64, error) {
 	h := uint64(0)
 	for _, bucket := range []string{
-		store.BucketMeta, store.BucketLease, store.BucketAlarm, store.BucketCluster, store.BucketMembers, store.BucketMembersRemoved,
-		lease.ClusterBucket,
+		schema.Meta, schema.Lease, schema.Alarm, schema.Cluster, schema.Members, schema.MembersRemoved,
+		schema.OwnLease,
 	} {
 		err := db.ForEach(bucket, func(key, value []byte) error {
 			if !bytes.Equal(key, []byte("storageVersion")) {

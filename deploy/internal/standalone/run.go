@@ -41,10 +41,10 @@ func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc)
 			"path", path, "data_dir", s.node.DataDir)
 	}
 	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network, Metrics: p.Metrics, Audit: p.Audit}
-	if err := consensus.JoinWith(ctx, s.node, joining); err != nil {
+	if err := consensus.Join(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
 	}
-	if err := s.introduce(); err != nil { // repeated because JoinWith may have found other addresses
+	if err := s.introduce(); err != nil { // repeated because Join may have found other addresses
 		return err
 	}
 	if s.node.FeedBufferBytes == feedBuffer { // the default shrinks with the budget
@@ -149,7 +149,7 @@ func (a *assembly) buildHub(ctx context.Context, peers grpc.ServiceRegistrar) er
 	cfg.Name, cfg.Address, cfg.ConsensusEndpoints = a.settings.node.Name, a.settings.node.AdvertisePeerURLs.DialAddresses()[0], a.settings.proxy.ConsensusEndpoints
 	a.hub, err = hub.New(cfg, hub.Dependencies{
 		Logger: component(a.Logger, hub.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Prefer: cfg.Address, Own: cfg.Address, Memory: a.Memory,
-		Dial: func(address string) (hub.Conn, error) { return a.dial(address) },
+		Dial: func(address string) (cluster.Conn, error) { return a.dial(address) },
 	})
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func (a *assembly) buildLease(ctx context.Context, peers grpc.ServiceRegistrar) 
 	}
 	a.lease, err = lease.New(a.settings.lease, lease.Dependencies{
 		Logger: component(a.Logger, lease.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Memory: a.Memory,
-		Dial: func(address string) (lease.Conn, error) { return a.dial(address) },
+		Dial: func(address string) (cluster.Conn, error) { return a.dial(address) },
 		Own:  a.settings.proxy.Own,
 	})
 	if err != nil {
@@ -186,7 +186,7 @@ func (a *assembly) buildProxy(ctx context.Context, clients []net.Listener) error
 	a.proxy, err = proxy.New(ctx, a.settings.proxy, proxy.Dependencies{
 		Logger: component(a.Logger, proxy.Program), Tracers: tracers, Metrics: a.Metrics,
 		MetricsHandler: telemetry.MetricsHandler(a.Metrics), Network: a.Network, ClientListeners: clients, Buffers: a.buffers, Audit: a.Audit, Memory: a.Memory,
-		Dial: func(address string) (proxy.Conn, error) { return a.dial(address) },
+		Dial: func(address string) (cluster.Conn, error) { return a.dial(address) },
 	})
 	return err
 }

@@ -26,12 +26,14 @@ func (d Drift) Margin(removal time.Duration) time.Duration { return removal * ti
 type Confirmation struct {
 	// Sent was read from the clock before the heartbeat was sent.
 	Sent time.Duration
-	// View and Sequence are those that the consensus tier had applied at a read index taken after the heartbeat arrived.
-	View     *feedv1.View
-	Sequence uint64
+	// LeaseMembership and Sequence are those that the consensus tier had applied at a read index taken after
+	// the heartbeat arrived.
+	LeaseMembership *feedv1.View
+	Sequence        uint64
 	// Removal is the minimum time between Sent and the instance's removal.
 	Removal time.Duration
-	// Standby is set if View omits the instance because it is unreachable or far from the leader. It owns no lease
+	// Standby is set if LeaseMembership omits the instance because it is unreachable or far from the leader.
+	// It owns no lease
 	// in that epoch, but it is in contact, so the time is no outage.
 	Standby bool
 	// Fenced is set if the cluster has the fence of a migration or a promotion.
@@ -70,13 +72,13 @@ func (r *OwnershipLease) Margin(removal time.Duration) time.Duration { return r.
 // passive), one that is older than the last confirmed heartbeat, and one for a heartbeat sent
 // before the last Void.
 func (r *OwnershipLease) Confirm(self Identity, c Confirmation, model timing.Model) {
-	if r.ended || c.Sent < r.voided || !c.Standby && !Contains(c.View, self) {
+	if r.ended || c.Sent < r.voided || !c.Standby && !Contains(c.LeaseMembership, self) {
 		return
 	}
-	if r.held && (c.Sent < r.sent || c.View.GetEpoch() < r.epoch) {
+	if r.held && (c.Sent < r.sent || c.LeaseMembership.GetEpoch() < r.epoch) {
 		return
 	}
-	r.held, r.sent, r.epoch = true, c.Sent, c.View.GetEpoch()
+	r.held, r.sent, r.epoch = true, c.Sent, c.LeaseMembership.GetEpoch()
 	r.fenced = c.Fenced
 	r.sequence = max(r.sequence, c.Sequence)
 	r.covered = c.Sent + c.Removal - r.Margin(c.Removal)

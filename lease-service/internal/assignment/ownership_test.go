@@ -20,7 +20,8 @@ func TestDriftShortensTheOwnershipLease(t *testing.T) {
 		1: 1980 * time.Millisecond, assignment.DriftDefault: 1800 * time.Millisecond, 50: time.Second,
 	} {
 		ownership := assignment.NewOwnershipLease(drift)
-		ownership.Confirm(self, assignment.Confirmation{Sent: sent, View: view, Removal: removal}, timing.Model{})
+		ownership.Confirm(self,
+			assignment.Confirmation{Sent: sent, LeaseMembership: view, Removal: removal}, timing.Model{})
 		require.True(t, ownership.Holds(sent+lasts-1, 1))
 		require.False(t, ownership.Holds(sent+lasts, 1))
 	}

@@ -16,11 +16,11 @@ import (
 
 // Core is the state of one lease-service instance. Create one with New.
 type Core struct {
-	self      assignment.Identity
-	views     *assignment.Views
-	ownership assignment.OwnershipLease
-	clocks    *expiry.Clocks
-	timing    timing.Model
+	self        assignment.Identity
+	memberships *assignment.Memberships
+	ownership   assignment.OwnershipLease
+	clocks      *expiry.Clocks
+	timing      timing.Model
 
 	loaded   bool
 	sequence uint64
@@ -43,7 +43,8 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 	identity := assignment.IdentityOf(self)
 	clocks := expiry.New(checkpoint)
 	return &Core{
-		self: identity, views: assignment.NewViews(identity, rendezvous.RemovalTimeout), ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
+		self: identity, memberships: assignment.NewMemberships(identity, rendezvous.RemovalTimeout),
+		ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
 		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
 	}
 }
@@ -55,11 +56,11 @@ func (c *Core) SetTiming(model timing.Model) { c.timing, c.clocks.Timing = model
 // has been loaded.
 func (c *Core) Sequence() (sequence uint64, ok bool) { return c.sequence, c.loaded }
 
-// View returns the newest known lease-service membership, or nil. The caller must not modify it.
-func (c *Core) View() *feedv1.View { return c.views.View() }
+// LeaseMembership returns the newest known lease-service membership, or nil. The caller must not modify it.
+func (c *Core) LeaseMembership() *feedv1.View { return c.memberships.LeaseMembership() }
 
 // Epoch returns the version number of the newest known lease-service membership.
-func (c *Core) Epoch() uint64 { return c.views.View().GetEpoch() }
+func (c *Core) Epoch() uint64 { return c.memberships.LeaseMembership().GetEpoch() }
 
 // Owned returns the number of leases that the instance owns.
 func (c *Core) Owned() int { return c.clocks.Running() }
@@ -73,14 +74,14 @@ func (c *Core) Known() int { return c.clocks.Len() }
 // Holds reports whether the instance's ownership lease, its permission to acknowledge keepalives, is valid at
 // now.
 func (c *Core) Holds(now time.Duration) bool {
-	epoch, ok := c.views.Epoch()
+	epoch, ok := c.memberships.Epoch()
 	return ok && c.ownership.Holds(now, epoch)
 }
 
 // Serving reports whether the instance is in the lease-service membership, has loaded the lease table and has
 // a valid ownership lease (its permission to acknowledge keepalives).
 func (c *Core) Serving(now time.Duration) bool {
-	return c.loaded && c.views.Present() && c.Holds(now)
+	return c.loaded && c.memberships.Present() && c.Holds(now)
 }
 
 // HeartbeatAge returns the time since the last confirmed heartbeat was sent, and false if there is
@@ -89,7 +90,7 @@ func (c *Core) HeartbeatAge(now time.Duration) (time.Duration, bool) { return c.
 
 // Confirmed applies a heartbeat response at now.
 func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation) {
-	if c.views.Lengthen(now, confirmation.Removal) {
+	if c.memberships.Lengthen(now, confirmation.Removal) {
 		c.clocks.Each(func(lease expiry.Lease) {
 			c.clocks.SetLimit(lease.ID, c.limit(now, lease.ID, lease.TTLS, lease.RemainingS))
 		})
@@ -127,7 +128,7 @@ func (c *Core) Leave() { c.ownership.End() }
 // this instance owned, and the grants of those it owns now. The revokes and expiries carry the table's
 // sequence number, because their own is unknown.
 func (c *Core) Load(now time.Duration, table *sequencer.Table) (events []Event) {
-	sequence, view, leases := table.Sequence, table.View, table.Leases
+	sequence, view, leases := table.Sequence, table.LeaseMembership, table.Leases
 	if c.loaded && sequence <= c.sequence {
 		return nil
 	}
@@ -142,7 +143,7 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table) (events []Event) 
 		c.cancelStaleDecisions()
 	}
 	if table.SettledInMs != nil {
-		c.views.SettledBy(now + time.Duration(*table.SettledInMs)*time.Millisecond)
+		c.memberships.SettledBy(now + time.Duration(*table.SettledInMs)*time.Millisecond)
 	}
 	c.clocks.BeginLoad()
 	for _, entry := range leases {
@@ -213,7 +214,7 @@ func (c *Core) Apply(now time.Duration, change *feedv1.LeaseChange, events []Eve
 	case change.GetRevoked() != nil:
 		events = c.revoked(now, change.GetRevoked(), change.GetSpanContext(), events)
 	case change.GetView() != nil:
-		events = c.viewed(now, change.GetView(), events)
+		events = c.changeMembership(now, change.GetView(), events)
 	case change.GetCheckpoint() != nil:
 		c.checkpointed(now, change.GetCheckpoint())
 	}
@@ -223,8 +224,8 @@ func (c *Core) Apply(now time.Duration, change *feedv1.LeaseChange, events []Eve
 func (c *Core) granted(now time.Duration, id, ttlS int64, span []byte, events []Event) []Event {
 	c.clocks.Put(id, c.sequence, ttlS, 0)
 	event := Event{Kind: leasev1.Kind_KIND_GRANTED, Lease: id, Sequence: c.sequence, TTLS: ttlS, RemainingS: ttlS, Span: span}
-	if !c.views.Mine(id) {
-		c.recent.remember(c.views, now, event)
+	if !c.memberships.Mine(id) {
+		c.recent.remember(c.memberships, now, event)
 		return events
 	}
 	// Another instance may have acknowledged a keepalive for this lease, mistaking it for an
@@ -250,7 +251,7 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 			Kind: kind, Lease: id, Sequence: c.sequence, TTLS: lease.TTLS, Revision: revoked.GetRevision(), Span: span,
 		}
 		if lease.State == expiry.Foreign {
-			c.recent.remember(c.views, now, event)
+			c.recent.remember(c.memberships, now, event)
 			continue
 		}
 		event.RemainingS = remainingS(now, lease.Deadline)
@@ -259,19 +260,19 @@ func (c *Core) revoked(now time.Duration, revoked *feedv1.LeaseRevoked, span []b
 	return events
 }
 
-// adopt wraps Views.Adopt; leases is the number of leases. If there are none and the sequence has
+// adopt wraps Memberships.Adopt; leases is the number of leases. If there are none and the sequence has
 // contained only views, no lease ever existed, so the instances of a new cluster need not wait for
 // each other as they join.
 func (c *Core) adopt(now time.Duration, view *feedv1.View, leases int) (news, contiguous bool) {
-	news, contiguous = c.views.Adopt(now, view)
+	news, contiguous = c.memberships.Adopt(now, view)
 	if news && leases == 0 && c.sequence == view.GetEpoch() {
-		c.views.Blank()
+		c.memberships.Blank()
 	}
 	return news, contiguous
 }
 
-// viewed applies a view change.
-func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Event {
+// changeMembership applies a change of the lease-service membership.
+func (c *Core) changeMembership(now time.Duration, view *feedv1.View, events []Event) []Event {
 	news, contiguous := c.adopt(now, view, c.clocks.Len())
 	if !news {
 		return events
@@ -280,7 +281,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 	clear(c.clears)
 	c.reassign(now, contiguous)
 	c.planCheckpoints(now)
-	return c.recent.inherited(c.views, now-c.timing.Of(recentFor), view, events)
+	return c.recent.inherited(c.memberships, now-c.timing.Of(recentFor), view, events)
 }
 
 // reassign updates ownership for the newest view. If that is the known view or its successor
@@ -289,7 +290,7 @@ func (c *Core) viewed(now time.Duration, view *feedv1.View, events []Event) []Ev
 // owner, so all of this instance's leases count as newly taken over.
 func (c *Core) reassign(now time.Duration, contiguous bool) {
 	c.clocks.Each(func(lease expiry.Lease) {
-		switch mine, had := c.views.Mine(lease.ID), lease.State != expiry.Foreign; {
+		switch mine, had := c.memberships.Mine(lease.ID), lease.State != expiry.Foreign; {
 		case mine && (!had || !contiguous):
 			c.takeOver(now, lease)
 		case !mine && had:
@@ -344,7 +345,7 @@ func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
 // base returns the time from which to count the TTL of a lease whose last keepalive is unknown:
 // when no other instance can acknowledge one any more.
 func (c *Core) base(now time.Duration, id int64) time.Duration {
-	return max(now, c.views.Settled(id))
+	return max(now, c.memberships.Settled(id))
 }
 
 // remainingS returns the remaining TTL in whole seconds, rounded down as in etcd, or 0 if overdue.

@@ -29,7 +29,7 @@ type Decision struct {
 // tick invalidates the ownership lease until another heartbeat is confirmed, because a process that
 // was paused cannot trust its clock.
 func (c *Core) Tick(now time.Duration) (late bool) {
-	late = c.ticked > 0 && now-c.ticked > TickEvery+c.ownership.Margin(c.views.Removal())
+	late = c.ticked > 0 && now-c.ticked > TickEvery+c.ownership.Margin(c.memberships.Removal())
 	c.ticked = now
 	if late {
 		c.ownership.Void(now)

@@ -66,7 +66,7 @@ func (r *recent) all() iter.Seq[*recentEvent] {
 }
 
 // remember stores an event that another instance should publish.
-func (r *recent) remember(views *assignment.Views, now time.Duration, event Event) {
+func (r *recent) remember(views *assignment.Memberships, now time.Duration, event Event) {
 	if owner, ok := views.Owner(event.Lease); ok {
 		r.add(recentEvent{event, now, owner})
 	}
@@ -74,7 +74,9 @@ func (r *recent) remember(views *assignment.Views, now time.Duration, event Even
 
 // inherited appends the recent events of leases that this instance has taken over from departed owners,
 // because those owners may have died before publishing them.
-func (r *recent) inherited(views *assignment.Views, since time.Duration, view *feedv1.View, events []Event) []Event {
+func (r *recent) inherited(
+	views *assignment.Memberships, since time.Duration, view *feedv1.View, events []Event,
+) []Event {
 	for recent := range r.all() {
 		departed := slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool {
 			return d.GetName() == recent.owner.Name && d.GetIncarnation() == recent.owner.Incarnation

@@ -13,8 +13,8 @@ import (
 // Many leases of others end at once: what is remembered of them is bounded, and each costs the same, however many came before.
 func TestEventsOfOthersAreRememberedCheaply(t *testing.T) {
 	c := New(&feedv1.Instance{Name: "self", Incarnation: 1}, 0, 0)
-	c.views.Adopt(0, &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "other", Incarnation: 2}}})
-	remember := func(id int) { c.recent.remember(c.views, time.Second, Event{Lease: int64(id)}) }
+	c.memberships.Adopt(0, &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "other", Incarnation: 2}}})
+	remember := func(id int) { c.recent.remember(c.memberships, time.Second, Event{Lease: int64(id)}) }
 	const many = 100 * recentMax
 	for id := range recentMax {
 		remember(id + 1)

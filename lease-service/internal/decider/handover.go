@@ -68,7 +68,7 @@ func (c *Core) HandoverPending() int { return c.clocks.Leaving() }
 // planCheckpoints schedules earlier checkpoints of this instance's leases when the membership has changed or
 // is about to.
 func (c *Core) planCheckpoints(now time.Duration) {
-	c.handover.plan(now, c.View())
+	c.handover.plan(now, c.LeaseMembership())
 	c.clocks.Each(func(lease expiry.Lease) {
 		switch {
 		case lease.State == expiry.Foreign:

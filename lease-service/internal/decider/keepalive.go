@@ -67,7 +67,7 @@ func (c *Core) Remaining(now time.Duration, id int64) (Verdict, int64) {
 func (c *Core) judge(now time.Duration, id int64) (expiry.Lease, Verdict) {
 	lease, ok := c.clocks.Get(id)
 	if !ok || lease.State == expiry.Foreign {
-		owner, known := c.views.Owner(id)
+		owner, known := c.memberships.Owner(id)
 		switch {
 		case !c.loaded || !known:
 			return lease, Wait

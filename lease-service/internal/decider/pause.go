@@ -8,13 +8,13 @@ import (
 
 // paused reports whether another cluster decides when the leases end: the source of an import, or the cluster that
 // has fenced this one. A renewal here would then protect nothing.
-func (c *Core) paused() bool { return c.View().GetExpiryPaused() || c.ownership.Fenced() }
+func (c *Core) paused() bool { return c.LeaseMembership().GetExpiryPaused() || c.ownership.Fenced() }
 
 // restartAfterFence gives each lease its full TTL, because its client could renew it only at the other cluster. That
 // one may acknowledge keepalives for one more removal timeout.
 func (c *Core) restartAfterFence(now time.Duration) {
 	c.clocks.Each(func(lease expiry.Lease) {
-		deadline := expiry.Deadline(now+c.views.Removal(), lease.TTLS)
+		deadline := expiry.Deadline(now+c.memberships.Removal(), lease.TTLS)
 		c.clocks.SetLimit(lease.ID, deadline)
 		if lease.State == expiry.Foreign {
 			return

@@ -49,7 +49,7 @@ func (c *Core) Stop(now time.Duration, id int64, ticket uint64, revoke time.Dura
 	switch {
 	case verdict != Known:
 		return verdict, nil
-	case c.Epoch() > 1 && now < c.views.Settled(id):
+	case c.Epoch() > 1 && now < c.memberships.Settled(id):
 		return Wait, nil // a former owner may still acknowledge; epoch 1 has none
 	}
 	blocks, until := c.blocks.byLease[id], now+max(revoke, StoppedFor)

@@ -158,7 +158,7 @@ func (p *process) awaitHandover(deadline time.Duration, done func()) {
 
 // join asks the instances of the view for a handover, and then sends the first heartbeat.
 func (p *process) join() {
-	w, start, peers := p.world, p.starts, p.core.View().GetInstances()
+	w, start, peers := p.world, p.starts, p.core.LeaseMembership().GetInstances()
 	p.joining = true
 	done := func() {
 		if p.starts == start && !p.joined {
@@ -240,7 +240,9 @@ func (p *process) beat() {
 			if !w.majority {
 				return
 			}
-			confirmation := assignment.Confirmation{Sent: sent, View: w.view, Sequence: w.sequence(), Removal: removal}
+			confirmation := assignment.Confirmation{
+				Sent: sent, LeaseMembership: w.view, Sequence: w.sequence(), Removal: removal,
+			}
 			confirmation.Standby = !slices.ContainsFunc(w.view.GetInstances(), func(i *feedv1.Instance) bool { return i.GetName() == p.name }) && p.unreachable
 			w.after(p.distance, func() {
 				w.toStart(p, start, func() {
@@ -411,7 +413,7 @@ func (p *process) page(build *sequencer.Build, least uint64) {
 			limit = 10
 		}
 		withAges := !w.faults || w.chance(70) // an older node reports none
-		response := &consensusv1.LeaseTableResponse{Sequence: w.sequence(), View: w.view}
+		response := &consensusv1.LeaseTableResponse{Sequence: w.sequence(), LeaseMembership: w.view}
 		if withAges {
 			response.SettledInMs = new(uint32(max(max(w.settled, w.nodeStarted+removal)-w.now, 0).Milliseconds() + 1))
 		}

@@ -147,7 +147,8 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 	sequence := a.number("seq")
 	switch command {
 	case "load":
-		return s.mine(core, core.Load(now, &sequencer.Table{Sequence: sequence, View: a.view(), Leases: a.leases()})...)
+		return s.mine(core,
+			core.Load(now, &sequencer.Table{Sequence: sequence, LeaseMembership: a.view(), Leases: a.leases()})...)
 	case "granted":
 		return s.apply(now, core, &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_Granted{
 			Granted: &feedv1.LeaseGranted{Id: a.ids[0], TtlS: int64(a.number("ttl"))},
@@ -164,12 +165,15 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 		return s.apply(now, core, &feedv1.LeaseChange{Sequence: sequence, Change: &feedv1.LeaseChange_View{View: a.view()}})
 	case "beat":
 		core.Confirmed(now, assignment.Confirmation{
-			Sent: a.duration("sent", now), View: a.view(), Sequence: sequence, Removal: a.duration("removal", 2*time.Second),
+			Sent: a.duration("sent", now), LeaseMembership: a.view(),
+			Sequence: sequence, Removal: a.duration("removal", 2*time.Second),
 		})
 		return fmt.Sprintf("holds=%v", core.Holds(now))
 	case "awake": // confirmed each second since a time
 		for at := a.duration("since", now); at <= now; at += time.Second {
-			core.Confirmed(at, assignment.Confirmation{Sent: at, View: a.view(), Sequence: sequence, Removal: 2 * time.Second})
+			core.Confirmed(at, assignment.Confirmation{
+				Sent: at, LeaseMembership: a.view(), Sequence: sequence, Removal: 2 * time.Second,
+			})
 		}
 		return fmt.Sprintf("holds=%v", core.Holds(now))
 	case "rhythm":
@@ -189,7 +193,8 @@ func (s *script) rhythm(now time.Duration, name string, a args) string {
 	for at := now; at <= a.duration("until", now); at += decider.TickEvery {
 		if (at-now)%a.duration("every", time.Second) == 0 {
 			core.Confirmed(at, assignment.Confirmation{
-				Sent: at, View: a.view(), Sequence: a.number("seq"), Removal: 2 * time.Second, Fenced: a.values["fenced"] != "",
+				Sent: at, LeaseMembership: a.view(), Sequence: a.number("seq"),
+				Removal: 2 * time.Second, Fenced: a.values["fenced"] != "",
 			})
 			core.KeepAlive(at, at, int64(a.number("keep")))
 		}

@@ -11,10 +11,10 @@ import (
 
 // Table is the lease table as of one lease sequence number.
 type Table struct {
-	Sequence uint64
-	View     *feedv1.View
-	Leases   []*consensusv1.LeaseEntry
-	// SettledInMs is the longest time, in milliseconds, for which an owner under a membership older than View
+	Sequence        uint64
+	LeaseMembership *feedv1.View
+	Leases          []*consensusv1.LeaseEntry
+	// SettledInMs is the longest time, in milliseconds, for which an owner under an older membership
 	// may still acknowledge keepalives; nil if unknown.
 	SettledInMs *uint32
 }
@@ -23,7 +23,7 @@ type Table struct {
 type Build struct {
 	pages []page
 	// view and settledInMs come from the first page.
-	view        *feedv1.View
+	membership  *feedv1.View
 	settledInMs *uint32
 	// leases accumulates the entries of all pages.
 	leases []*consensusv1.LeaseEntry
@@ -60,7 +60,7 @@ func (b *Build) After() int64 {
 // Add appends the next page.
 func (b *Build) Add(response *consensusv1.LeaseTableResponse) {
 	if len(b.pages) == 0 {
-		b.view, b.settledInMs = response.GetView(), response.SettledInMs
+		b.membership, b.settledInMs = response.GetLeaseMembership(), response.SettledInMs
 	}
 	next := page{last: ^uint64(0), sequence: response.GetSequence()}
 	if n := len(response.GetLeases()); response.GetMore() && n > 0 {
@@ -111,7 +111,7 @@ func (f *Follower) Finish() (table *Table, changes []*feedv1.LeaseChange, ok boo
 // that older pages lack. It returns false if one of those changes is missing.
 func (f *Follower) compose(b *Build) (*Table, bool) {
 	first, last := b.Span()
-	table := &Table{Sequence: last, View: b.view, Leases: b.leases, SettledInMs: b.settledInMs}
+	table := &Table{Sequence: last, LeaseMembership: b.membership, Leases: b.leases, SettledInMs: b.settledInMs}
 	if first == last {
 		return table, true
 	}
@@ -127,7 +127,7 @@ func (f *Follower) compose(b *Build) (*Table, bool) {
 			return nil, false
 		}
 		if change.GetView() != nil && sequence > viewAt {
-			table.View, table.SettledInMs = change.GetView(), nil
+			table.LeaseMembership, table.SettledInMs = change.GetView(), nil
 		}
 		b.replay(change, leases)
 	}

@@ -41,7 +41,9 @@ func sequences(changes []*feedv1.LeaseChange) []uint64 {
 }
 
 func page(sequence, epoch uint64, more bool, idsAndTTLs ...int64) *consensusv1.LeaseTableResponse {
-	response := &consensusv1.LeaseTableResponse{Sequence: sequence, View: &feedv1.View{Epoch: epoch}, More: more}
+	response := &consensusv1.LeaseTableResponse{
+		Sequence: sequence, LeaseMembership: &feedv1.View{Epoch: epoch}, More: more,
+	}
 	for i := 0; i < len(idsAndTTLs); i += 2 {
 		response.Leases = append(response.Leases, &consensusv1.LeaseEntry{Id: idsAndTTLs[i], TtlS: idsAndTTLs[i+1]})
 	}
@@ -50,7 +52,7 @@ func page(sequence, epoch uint64, more bool, idsAndTTLs ...int64) *consensusv1.L
 
 func text(table *sequencer.Table) string {
 	slices.SortFunc(table.Leases, func(a, b *consensusv1.LeaseEntry) int { return int(a.GetId() - b.GetId()) })
-	out := fmt.Sprintf("sequence %d epoch %d:", table.Sequence, table.View.GetEpoch())
+	out := fmt.Sprintf("sequence %d epoch %d:", table.Sequence, table.LeaseMembership.GetEpoch())
 	for _, entry := range table.Leases {
 		out += fmt.Sprintf(" %d/%d/%d", entry.GetId(), entry.GetTtlS(), entry.GetRemainingTtlS())
 		if granted := entry.GetGrantedSequence(); granted != 0 {
@@ -223,7 +225,7 @@ func apply(table map[int64]grant, change *feedv1.LeaseChange) {
 
 // readPage reads 4 leases in the order of the ids' bits.
 func readPage(table map[int64]grant, sequence uint64, after int64) *consensusv1.LeaseTableResponse {
-	response := &consensusv1.LeaseTableResponse{Sequence: sequence, View: &feedv1.View{}}
+	response := &consensusv1.LeaseTableResponse{Sequence: sequence, LeaseMembership: &feedv1.View{}}
 	var ids []uint64
 	for id := range table {
 		if uint64(id) > uint64(after) {

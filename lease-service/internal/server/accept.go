@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -20,10 +18,8 @@ const (
 	// acceptsPerNode is the number of idle streams at each node, and so the number of calls that it
 	// can forward per round trip.
 	acceptsPerNode = 4
-	// acceptRetry is the wait after a failed stream, and acceptRetryOlder that for an older node, which
-	// forwards nothing.
-	acceptRetry      = 100 * time.Millisecond
-	acceptRetryOlder = time.Second
+	// acceptRetry is the wait after a failed stream.
+	acceptRetry = 100 * time.Millisecond
 )
 
 // runAccepts keeps streams open at every node until the context ends. On them the nodes forward the
@@ -59,12 +55,9 @@ func (s *Service) acceptAt(ctx context.Context, address string, running *sync.Wa
 	for range acceptsPerNode {
 		running.Go(func() {
 			for ctx.Err() == nil {
-				switch call, err := s.accept(ctx, address); {
-				case err == nil:
+				if call, err := s.accept(ctx, address); err == nil {
 					running.Go(func() { s.serveForwarded(call) }) //nolint:contextcheck // its stream has the context
-				case status.Code(err) == codes.Unimplemented:
-					s.pause(ctx, acceptRetryOlder)
-				default:
+				} else {
 					s.pause(ctx, acceptRetry)
 				}
 			}

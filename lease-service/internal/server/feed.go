@@ -226,10 +226,12 @@ func (s *Service) applyLocked(now time.Duration, changes []*feedv1.LeaseChange) 
 	}
 	if s.core.Epoch() != epoch {
 		log := s.cfg.Logger.Info
-		if view := s.core.View(); len(view.GetInstances())+len(view.GetDeparted()) <= 1 { // no lease has moved
+		if view := s.core.LeaseMembership(); len(view.GetInstances())+len(view.GetDeparted()) <= 1 {
+			// no lease has moved
 			log = s.cfg.Logger.Debug
 		}
-		log("lease-service membership changed", "epoch", s.core.Epoch(), "instances", len(s.core.View().GetInstances()), "owned", s.core.Owned())
+		log("lease-service membership changed", "epoch", s.core.Epoch(), "instances",
+			len(s.core.LeaseMembership().GetInstances()), "owned", s.core.Owned())
 		await.Notify(s.beatNow)
 	}
 	s.announceLocked(events)

@@ -58,11 +58,15 @@ func TestChangesCountFromTheirTurn(t *testing.T) {
 				Nodes: nodeclient.New(cluster.Config{}),
 			})
 			view := &feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{a}}
-			s.follower.Begin().Add(&consensusv1.LeaseTableResponse{Sequence: 1, View: view, Leases: []*consensusv1.LeaseEntry{{Id: id, TtlS: ttl}}})
+			s.follower.Begin().Add(&consensusv1.LeaseTableResponse{
+				Sequence: 1, LeaseMembership: view, Leases: []*consensusv1.LeaseEntry{{Id: id, TtlS: ttl}},
+			})
 			table, _, _ := s.follower.Finish()
 			s.take(now.now, table)
 			now.now += time.Minute // what was before the start no longer counts
-			s.confirm(assignment.Confirmation{Sent: now.now, View: view, Sequence: 1, Removal: 2 * time.Second})
+			s.confirm(assignment.Confirmation{
+				Sent: now.now, LeaseMembership: view, Sequence: 1, Removal: 2 * time.Second,
+			})
 			renewed := now.now
 			renew := func() {
 				now.now += time.Second

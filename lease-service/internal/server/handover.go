@@ -36,7 +36,7 @@ func (s *Service) Prepare(ctx context.Context, request *leasev1.PrepareRequest) 
 // prepareJoin asks the current lease-service instances to checkpoint the leases that will move here. Leases
 // of an instance that fails to do so restart with their full TTL.
 func (s *Service) prepareJoin(ctx context.Context) {
-	name, instances := s.cfg.Instance.GetName(), s.View().GetInstances()
+	name, instances := s.cfg.Instance.GetName(), s.LeaseMembership().GetInstances()
 	if slices.ContainsFunc(instances, func(i *feedv1.Instance) bool { return i.GetName() == name }) {
 		return // this instance replaces a crashed one and takes only its leases
 	}

@@ -126,7 +126,7 @@ func (s *Service) beat(ctx context.Context, periodic bool) (assignment.Confirmat
 	}
 	s.cfg.Metrics.heartbeats.WithLabelValues("confirmed").Inc()
 	return assignment.Confirmation{
-		Sent: sent, View: response.GetView(), Sequence: response.GetSequence(),
+		Sent: sent, LeaseMembership: response.GetLeaseMembership(), Sequence: response.GetSequence(),
 		Removal: time.Duration(response.GetRemovalMs()) * time.Millisecond, Standby: response.GetStandby(),
 		Fenced: response.GetFenced(),
 	}, nil
@@ -162,7 +162,7 @@ func (s *Service) leave(ctx context.Context) error {
 	s.mu.Unlock()
 	for ctx.Err() == nil {
 		response, err := s.consensus.heartbeat(ctx, beatKind{leave: true})
-		if err == nil && !assignment.Contains(response.GetView(), assignment.IdentityOf(s.cfg.Instance)) {
+		if err == nil && !assignment.Contains(response.GetLeaseMembership(), assignment.IdentityOf(s.cfg.Instance)) {
 			return nil
 		}
 		s.pause(ctx, beatRetry)

@@ -186,7 +186,7 @@ func (s *Service) considerLocked(now time.Duration, q *question) {
 	case decider.Known:
 		answer.Outcome = outcome
 	case decider.NotOwner:
-		answer.Outcome, answer.View = leasev1.Outcome_OUTCOME_NOT_OWNER, s.core.View()
+		answer.Outcome, answer.LeaseMembership = leasev1.Outcome_OUTCOME_NOT_OWNER, s.core.LeaseMembership()
 	case decider.Unknown:
 		if len(s.existenceChecks) >= s.waitingMax {
 			answer.Outcome = leasev1.Outcome_OUTCOME_UNAVAILABLE

@@ -10,7 +10,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/internal/cause"
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
@@ -20,6 +19,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/timing"
@@ -87,7 +87,6 @@ type Service struct {
 
 	source    source
 	consensus consensusClient
-	relays    relayPool
 	inbound   inbound
 	usage     usage
 	// loaded is closed once the lease table has been read.
@@ -105,7 +104,6 @@ func New(cfg Config) *Service {
 	s := &Service{
 		cfg: cfg, core: decider.New(cfg.Instance, checkpointEvery, cfg.Drift), pacing: pace{leases: decisionLeast},
 		consensus: consensusClient{nodes: cfg.Nodes, instance: cfg.Instance, address: cfg.Address, clock: cfg.Clock},
-		relays:    relayPool{dial: cfg.Nodes.Dial, open: map[string]*relay{}},
 		loaded:    make(chan struct{}), beatNow: signal(), tickNow: signal(), readNow: signal(), fixNow: signal(),
 		waitingMax: cfg.Memory.Scale(waitingMax), streams: map[*stream]struct{}{},
 		expiries: newExpiryTracer(cfg.Tracer),
@@ -146,7 +144,7 @@ func (s *Service) Unreachable() error {
 		return nil
 	}
 	err := fmt.Errorf("%s at %s: %s", unreachableProblem, s.consensus.advertised(), unreachableRemedy)
-	return cause.Wrap(err, &consensusv1.Causes{Relayed: true})
+	return cluster.WithCauses(err, &consensusv1.Causes{Relayed: true})
 }
 
 // Lag returns how many lease changes are known to exist and have not been applied here.
@@ -157,11 +155,11 @@ func (s *Service) Lag() uint64 {
 	return max(s.follower.Head(), position) - position
 }
 
-// View returns the newest known lease-service membership, or nil. The caller must not modify it.
-func (s *Service) View() *feedv1.View {
+// LeaseMembership returns the newest known lease-service membership, or nil. The caller must not modify it.
+func (s *Service) LeaseMembership() *feedv1.View {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.core.View()
+	return s.core.LeaseMembership()
 }
 
 // changedLocked retries the waiting keepalives after a state change. While this instance may not acknowledge

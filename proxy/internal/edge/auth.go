@@ -10,12 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/access"
 )
 
@@ -101,44 +99,8 @@ func (e *Edge) authenticate(ctx context.Context, call *calls.Call) (*consensusv1
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	}
 	answer, err := e.config.Calls.Do(ctx, call)
-	if status.Code(err) == codes.Unimplemented { // the leader's release has no auth
-		return nil, rpctypes.ErrGRPCAuthNotEnabled
-	}
 	if clients.NeedsRepeatedLogin(ctx, err) { // at worst, the first attempt has created an unused token
 		return nil, clients.ErrRepeat
 	}
 	return answer, err
-}
-
-func authDisable(h *pb.ResponseHeader) proto.Message { return &pb.AuthDisableResponse{Header: h} }
-
-func authStatus(h *pb.ResponseHeader) proto.Message {
-	return &pb.AuthStatusResponse{Header: h, AuthRevision: 1}
-}
-
-// orAuthOff returns a handler that forwards an auth call to a node. A node of a release without auth returns
-// Unimplemented. Auth is then off, so the handler builds the response itself, with the header of a
-// linearizable read.
-func (e *Edge) orAuthOff(response func(*pb.ResponseHeader) proto.Message) answering {
-	return func(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
-		answer, err := e.config.Calls.Do(ctx, call)
-		if status.Code(err) != codes.Unimplemented {
-			return answer, err
-		}
-		answer, err = e.config.Calls.Do(ctx, &calls.Call{
-			Method: readbarrier.Method, Class: routing.Linearizable,
-			SpanContext: call.SpanContext, RequireLeader: call.RequireLeader,
-		})
-		if err != nil {
-			return nil, err
-		}
-		var barrier readbarrier.Response
-		if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
-			return nil, err
-		}
-		data, err := proto.Marshal(response(&pb.ResponseHeader{
-			ClusterId: barrier.GetClusterId(), MemberId: barrier.GetMemberId(), Revision: barrier.GetRevision(), RaftTerm: barrier.GetTerm(),
-		}))
-		return &consensusv1.Answer{Response: data, Revision: barrier.GetRevision()}, err
-	}
 }

@@ -57,8 +57,8 @@ func (e *Edge) routes() map[string]route {
 		"Changes":    {describe: reads},
 
 		"Authenticate":         {describe: writes, serve: e.answer(e.authenticate)},
-		"AuthStatus":           {describe: reads, serve: e.answer(e.orAuthOff(authStatus))},
-		"AuthDisable":          {describe: writes, serve: e.answer(e.orAuthOff(authDisable))},
+		"AuthStatus":           {describe: reads},
+		"AuthDisable":          {describe: writes},
 		"AuthEnable":           {describe: writes},
 		"UserAdd":              {describe: writes},
 		"UserGet":              {describe: reads},

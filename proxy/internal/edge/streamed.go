@@ -42,7 +42,7 @@ func (e *Edge) describeSnapshot(ctx context.Context, call *calls.Call) error {
 	barrier.RequireLeader = call.RequireLeader
 	switch answer, err := e.config.Calls.DoWithQuorum(ctx, barrier); {
 	case err == nil:
-		call.MinRevision = answer.GetRevision() // for a node of an earlier release, which may send its state without a read index
+		call.MinRevision = answer.GetRevision()
 	case errors.Is(err, calls.ErrQuorumLost), errors.Is(err, rpctypes.ErrGRPCCorrupt): // members that differ have no quorum either
 		call.Class = routing.Serializable
 	case ctx.Err() != nil || call.RequireLeader:

@@ -5,8 +5,8 @@
 //
 //   - Responses for one lease on one client stream stay in order.
 //   - A dead owner delays only its own leases, until a membership change reassigns them.
-//   - An owner that the proxy cannot reach is contacted through a consensus node or another
-//     instance within about 0.3 s, and directly again as soon as that works.
+//   - An owner that the proxy cannot reach is contacted through a consensus node
+//     within about 0.3 s, and directly again as soon as that works.
 //   - A client's stream ends with Unavailable only when no instance is reachable or a keepalive
 //     times out.
 //   - On a standby, the target of a migration or a fenced cluster, a keepalive ends the stream with

@@ -40,7 +40,7 @@ func (d *distance) far() bool { return time.Duration(d.shortest.Load()) >= farFr
 func (r *revoking) atLeader(ctx context.Context) (*consensusv1.Answer, error) {
 	s := r.service
 	to, err := s.instances.owner(r.lease)
-	if err != nil || s.revoking.Load() > farRevokesMax || s.caller.LeaderIsOlder() || !s.instances.far(to) {
+	if err != nil || s.revoking.Load() > farRevokesMax || !s.instances.far(to) {
 		return nil, nil //nolint:nilerr,nilnil // see above
 	}
 	call := *r.call
@@ -53,7 +53,7 @@ func (r *revoking) atLeader(ctx context.Context) (*consensusv1.Answer, error) {
 	}
 	r.stopped = &to // it may receive the request whatever the outcome
 	answer, err := s.caller.Do(ctx, &call)
-	if status.Code(err) == codes.Unimplemented || err == nil && answer.GetBlockedEpoch() == 0 {
+	if err == nil && answer.GetBlockedEpoch() == 0 {
 		return nil, nil //nolint:nilnil // see above
 	}
 	r.epoch = answer.GetBlockedEpoch()

@@ -33,8 +33,8 @@ type Instances struct {
 	routes map[instance]*route
 	closed bool
 	// owners is the hash set built from view, for owner lookups.
-	view   *feedv1.View
-	owners rendezvous.Set
+	membership *feedv1.View
+	owners     rendezvous.Set
 	// waiting holds the renewals that are waiting to retry.
 	waiting map[*renewal]*time.Timer
 }
@@ -85,8 +85,8 @@ func (i *Instances) Run(ctx context.Context) {
 	for {
 		table, changed := i.topology.Changed()
 		i.mu.Lock()
-		if table.View != i.view {
-			i.adopt(table.View)
+		if table.LeaseMembership != i.membership {
+			i.adopt(table.LeaseMembership)
 		}
 		i.follow()
 		i.mu.Unlock()
@@ -111,9 +111,9 @@ func (i *Instances) Close() {
 
 // owner returns the instance that owns a lease in the newest lease-service membership, or errNoInstance.
 func (i *Instances) owner(lease int64) (instance, error) {
-	view := i.topology.Table().View
+	view := i.topology.Table().LeaseMembership
 	i.mu.Lock()
-	if view != i.view {
+	if view != i.membership {
 		i.adopt(view)
 	}
 	owners := i.owners
@@ -135,12 +135,12 @@ func (i *Instances) adopt(view *feedv1.View) {
 		names = append(names, one.GetName())
 		live[instanceOf(one)] = true
 	}
-	for _, one := range i.view.GetInstances() {
+	for _, one := range i.membership.GetInstances() {
 		if !live[instanceOf(one)] {
 			i.drop(instanceOf(one))
 		}
 	}
-	i.view, i.owners = view, rendezvous.New(names)
+	i.membership, i.owners = view, rendezvous.New(names)
 	if len(i.waiting) > 0 {
 		go i.again(i.waiting)
 		i.waiting = map[*renewal]*time.Timer{}
@@ -160,7 +160,7 @@ func (i *Instances) follow() {
 		}
 	}
 	wanted := map[instance]bool{}
-	for _, one := range i.view.GetInstances() {
+	for _, one := range i.membership.GetInstances() {
 		delete(running, instance{name: one.GetName(), incarnation: one.GetIncarnation()})
 		wanted[instanceOf(one)] = true
 	}
@@ -232,7 +232,7 @@ func (i *Instances) stream(to instance) (*keepStream, error) {
 // reachable reports whether any instance in the lease-service membership is reachable. It tries to connect to
 // those without a stream.
 func (i *Instances) reachable() bool {
-	for _, one := range i.topology.Table().View.GetInstances() {
+	for _, one := range i.topology.Table().LeaseMembership.GetInstances() {
 		if _, err := i.stream(instanceOf(one)); err == nil {
 			return true
 		}

@@ -18,9 +18,6 @@ const (
 	hopNone hop = iota
 	// hopNode dials a consensus node, which uses a connection that the target opened.
 	hopNode
-	// hopInstance dials another instance, which dials the target. It is the only detour if the target or
-	// the nodes are of an older release.
-	hopInstance
 )
 
 // path is one way to an instance.
@@ -36,12 +33,8 @@ func (p path) keepAlives(ctx context.Context, pool *cluster.Pool) (leasev1.Keepe
 		return nil, err
 	}
 	call := leasev1.NewKeeperClient(conn).KeepAlives
-	switch p.hop {
-	case hopNode:
+	if p.hop == hopNode {
 		call = leasev1.NewForwarderClient(conn).KeepAlives
-	case hopInstance:
-		call = leasev1.NewKeeperClient(conn).PassKeepAlives
-	case hopNone:
 	}
 	return call(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 }
@@ -53,12 +46,8 @@ func (p path) remaining(ctx context.Context, pool *cluster.Pool, to instance, le
 		return nil, err
 	}
 	call := leasev1.NewKeeperClient(conn).Remaining
-	switch p.hop {
-	case hopNode:
+	if p.hop == hopNode {
 		call = leasev1.NewForwarderClient(conn).Remaining
-	case hopInstance:
-		call = leasev1.NewKeeperClient(conn).PassRemaining
-	case hopNone:
 	}
 	return call(ctx, &leasev1.RemainingRequest{Leases: leases, Instance: to.name, Incarnation: to.incarnation})
 }

@@ -73,7 +73,7 @@ func (r *renewal) attempt() {
 	if r.attempts++; r.attempts == 1 {
 		r.began = time.Now()
 	}
-	if table := r.instances.topology.Table(); table.Fenced || table.View.GetExpiryPaused() {
+	if table := r.instances.topology.Table(); table.Fenced || table.LeaseMembership.GetExpiryPaused() {
 		go r.sendIfPrimary(keepAlive)
 		return
 	}
@@ -124,7 +124,7 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 	case leasev1.Outcome_OUTCOME_NOT_FOUND:
 		r.done(outcome{revision: answer.GetRevision()})
 	case leasev1.Outcome_OUTCOME_NOT_OWNER:
-		r.instances.topology.Viewed(answer.GetView())
+		r.instances.topology.ObserveLeaseMembership(answer.GetLeaseMembership())
 		r.later()
 	case leasev1.Outcome_OUTCOME_UNAVAILABLE, leasev1.Outcome_OUTCOME_UNSPECIFIED, leasev1.Outcome_OUTCOME_DONE:
 		r.later()
@@ -139,7 +139,7 @@ func (r *renewal) later() {
 		return
 	}
 	backoff := retryBackoff
-	if epoch := uint32(r.instances.topology.Table().View.GetEpoch()); r.attempts == 1 || epoch != r.epoch {
+	if epoch := uint32(r.instances.topology.Table().LeaseMembership.GetEpoch()); r.attempts == 1 || epoch != r.epoch {
 		r.epoch, backoff = epoch, movedBackoff
 	}
 	r.instances.after(backoff.Delay(int(r.attempts)-1), r)

@@ -57,7 +57,7 @@ func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
 			return nil, errors.New("no way there")
 		})
 		follower := topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})
-		follower.Viewed(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{
+		follower.ObserveLeaseMembership(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{
 			{Name: "near", Incarnation: 1, Address: "near"}, {Name: "far", Incarnation: 1, Address: "far"},
 		}})
 		i := NewInstances(pool, follower, batch.DefaultLimits())

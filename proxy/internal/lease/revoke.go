@@ -1,10 +1,8 @@
 package lease
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"time"
 
@@ -142,7 +140,7 @@ func (r *revoking) conclude(ctx context.Context, answer *consensusv1.Answer, err
 
 // follow runs after a revoke that was applied in the given epoch of the lease-service membership or an
 // earlier one. If renewals were blocked in an older epoch, the lease may have moved, and its new owner may
-// not know yet that it is gone. The leader usually prevents that, but one of an earlier release does not.
+// not know yet that it is gone. The leader prevents that, except in the cases in lease-service/DESIGN.md.
 // follow blocks renewals there too before the client gets its response. The resume that it then sends lifts
 // the block as soon as that owner's table has caught up. follow gives up after the removal time, by which
 // the owner has caught up anyway.
@@ -188,7 +186,7 @@ func (r *revoking) stop(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, r.service.removal+r.service.topology.Timing().Of(stopMargin))
 	defer cancel()
 	for {
-		epoch := r.service.topology.Table().View.GetEpoch()
+		epoch := r.service.topology.Table().LeaseMembership.GetEpoch()
 		to, err := r.service.instances.owner(r.lease)
 		if errors.Is(err, errNoInstance) {
 			r.epoch = max(r.epoch, epoch)
@@ -237,11 +235,11 @@ func (r *revoking) stopAt(ctx context.Context, to instance) leasev1.Outcome {
 	select {
 	case answer := <-answered:
 		if answer.GetOutcome() == leasev1.Outcome_OUTCOME_DONE {
-			r.epoch = cmp.Or(max(r.epoch, answer.GetEpoch()), math.MaxUint64) // older versions report no epoch
+			r.epoch = max(r.epoch, answer.GetEpoch())
 			r.confirmed, r.granted = true, answer.GetGrantedSequence()
 		}
 		if answer.GetOutcome() == leasev1.Outcome_OUTCOME_NOT_OWNER {
-			r.service.topology.Viewed(answer.GetView())
+			r.service.topology.ObserveLeaseMembership(answer.GetLeaseMembership())
 		}
 		return answer.GetOutcome()
 	case <-ctx.Done():

@@ -24,8 +24,6 @@ import (
 // failing answers each call with an error.
 type failing struct{ err error }
 
-func (failing) LeaderIsOlder() bool { return false }
-
 func (f failing) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) { return nil, f.err }
 
 // The owner may acknowledge keepalives again as soon as it is certain that a revoke came to nothing, and not before.
@@ -93,8 +91,6 @@ func (h nextOwner) KeepAlives(stream leasev1.Keeper_KeepAlivesServer) error {
 // carriedOut has every call succeed.
 type carriedOut struct{}
 
-func (carriedOut) LeaderIsOlder() bool { return false }
-
 func (carriedOut) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 	return &consensusv1.Answer{LeaseEpoch: 1}, nil
 }
@@ -146,8 +142,6 @@ type granted struct {
 	// blockedEpoch is that of the last call.
 	blockedEpoch uint64
 }
-
-func (*granted) LeaderIsOlder() bool { return false }
 
 func (g *granted) Do(_ context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	var request consensusv1.LeaseRevoke

@@ -116,13 +116,13 @@ func (w *route) run(ctx context.Context) {
 	}
 }
 
-// paths returns the paths in groups, the most preferred first: the direct one, those through nodes,
-// and those through instances. The node in use precedes the others, so that the route stays with it.
+// paths returns the paths in groups, the most preferred first: the direct one, then those through nodes.
+// The node in use precedes the others, so that the route stays with it.
 func (w *route) paths(address string) [][]path {
 	table, chosen := w.instances.topology.Table(), w.chosen.Load().path
 	state, _ := w.instances.topology.State()
 	address = state.ServiceAddress(w.to.incarnation, address)
-	var inUse, nodes, relays []path
+	var inUse, nodes []path
 	for _, node := range table.Nodes {
 		switch p := (path{hopNode, node.Endpoint}); {
 		case address == table.Own: // it would take this for a proxy that cannot dial it
@@ -132,17 +132,7 @@ func (w *route) paths(address string) [][]path {
 			nodes = append(nodes, p)
 		}
 	}
-	for _, other := range table.View.GetInstances() {
-		// An instance in this process has the same connectivity as the proxy, so it is useless as a relay.
-		switch p := (path{hopInstance, state.ServiceAddress(other.GetIncarnation(), other.GetAddress())}); {
-		case other.GetName() == w.to.name || p.address == table.Own:
-		case p == chosen:
-			nodes = append(nodes, p) // no head start over the nodes, so that the route returns to one
-		default:
-			relays = append(relays, p)
-		}
-	}
-	return [][]path{{{hopNone, address}}, inUse, nodes, relays}
+	return [][]path{{{hopNone, address}}, inUse, nodes}
 }
 
 // reply is the outcome of one probe.

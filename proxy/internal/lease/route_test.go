@@ -1,23 +1,28 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // owning is an instance that owns every lease that it is asked for. It does all that is asked of it beside renewals, and keeps it in did.
@@ -60,18 +65,31 @@ func (*owning) Remaining(_ context.Context, request *leasev1.RemainingRequest) (
 	return response, nil
 }
 
-// passing is an instance that reaches another one.
-type passing struct {
-	*owning
+// forwarding is a consensus node that reaches the owner.
+type forwarding struct {
+	consensusv1.UnimplementedConsensusServer
+	leasev1.UnimplementedForwarderServer
 	owner *owning
 }
 
-func (p passing) PassKeepAlives(stream leasev1.Keeper_PassKeepAlivesServer) error {
-	return p.owner.KeepAlives(stream)
+func (forwarding) Join(stream consensusv1.Consensus_JoinServer) error {
+	for {
+		err := stream.Send(&consensusv1.Topology{
+			Release: version.Holdfast, ClusterId: 1, MemberId: 1, Leader: 1, Term: 1,
+			Members: []*consensusv1.Member{{Id: 1, PeerUrls: []string{"http://node:1"}}},
+		})
+		if err = cmp.Or(err, clock.Pause(stream.Context(), time.Second)); err != nil {
+			return err
+		}
+	}
 }
 
-func (p passing) PassRemaining(ctx context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
-	return p.owner.Remaining(ctx, request)
+func (f forwarding) KeepAlives(stream leasev1.Forwarder_KeepAlivesServer) error {
+	return f.owner.KeepAlives(stream)
+}
+
+func (f forwarding) Remaining(ctx context.Context, r *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
+	return f.owner.Remaining(ctx, r)
 }
 
 // link is a connection on which the network may drop everything.
@@ -123,7 +141,9 @@ func only(t *testing.T, server leasev1.KeeperServer) (*Instances, *link) {
 	t.Helper()
 	l := serve(t, server)
 	follower := topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})
-	follower.Viewed(&feedv1.View{Epoch: 1, Instances: []*feedv1.Instance{{Name: "only", Incarnation: 1, Address: "only"}}})
+	follower.ObserveLeaseMembership(&feedv1.View{
+		Epoch: 1, Instances: []*feedv1.Instance{{Name: "only", Incarnation: 1, Address: "only"}},
+	})
 	i := NewInstances(cluster.NewPool(func(string) (cluster.Conn, error) { return l, nil }), follower, batch.DefaultLimits())
 	t.Cleanup(i.Close)
 	return i, l
@@ -148,28 +168,30 @@ func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
 	})
 }
 
-// An owner that the proxy alone does not reach is reached through another instance, not the one in the proxy's process,
-// until the direct way works again.
-func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
+// An owner that the proxy alone does not reach is reached through a node, until the direct path works again.
+func TestAnOwnerIsReachedThroughANode(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		owner, nobody := &owning{}, &owning{}
-		links := map[string]*link{
-			"own": serve(t, passing{&owning{}, nobody}), "far": serve(t, owner), "near": serve(t, passing{&owning{}, owner}),
-		}
-		pool := cluster.NewPool(func(address string) (cluster.Conn, error) { return links[address], nil })
-		follower := topology.New(topology.Config{Own: "own", Log: slog.New(slog.DiscardHandler)})
-		names := []string{"own", "far", "near"}
-		view := &feedv1.View{Epoch: 1}
-		for _, name := range names {
-			view.Instances = append(view.Instances, &feedv1.Instance{Name: name, Incarnation: 1, Address: name})
-		}
-		follower.Viewed(view)
-		i := NewInstances(pool, follower, batch.DefaultLimits())
+		owner, node := &owning{}, direct.New("node")
+		defer node.Close()
+		consensusv1.RegisterConsensusServer(node, forwarding{})
+		leasev1.RegisterForwarderServer(node, forwarding{owner: owner})
+		links := map[string]*link{"far": serve(t, owner), "node:1": {Conn: node}}
+		dial := func(address string) (cluster.Conn, error) { return links[address], nil }
+		log := slog.New(slog.DiscardHandler)
+		follower := topology.New(topology.Config{
+			Endpoints: []string{"http://node:1"}, Dial: dial, Log: log, Announcement: &consensusv1.Announcement{},
+		})
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- lifecycle.NewGroup(log, 0, follower.Parts()...).Run(ctx) }()
+		defer func() { stop(); require.NoError(t, <-ended) }()
+		synctest.Wait()
+		follower.ObserveLeaseMembership(&feedv1.View{
+			Epoch: 1, Instances: []*feedv1.Instance{{Name: "far", Incarnation: 1, Address: "far"}},
+		})
+		i := NewInstances(cluster.NewPool(dial), follower, batch.DefaultLimits())
 		defer i.Close()
-		lease := int64(1)
-		for rendezvous.Owner(lease, names) != 1 {
-			lease++
-		}
+		const lease = 1
 		// renewed returns how long a keepalive takes.
 		renewed := func() time.Duration {
 			outcomes := make(chan outcome, 1)
@@ -212,6 +234,5 @@ func TestAnOwnerIsReachedThroughAnother(t *testing.T) {
 		links["far"].drops.Store(true)
 		require.Less(t, remaining(), RemovalTimeDefault, "a question for the rest finds it out too")
 		require.Zero(t, renewed())
-		require.Zero(t, nobody.asked.Load())
 	})
 }

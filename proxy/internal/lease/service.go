@@ -23,7 +23,6 @@ const RemovalTimeDefault = rendezvous.RemovalTimeout
 // Caller sends calls to the consensus tier. calls.Client implements it.
 type Caller interface {
 	Do(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error)
-	LeaderIsOlder() bool
 }
 
 // Rights checks the permissions of clients. rights.Authorizer implements it.

@@ -34,8 +34,6 @@ func (gone) Remaining(_ context.Context, request *leasev1.RemainingRequest) (*le
 // until is a consensus tier that has a lease before a revision. Each question finds it one revision further.
 type until struct{ revision, end int64 }
 
-func (*until) LeaderIsOlder() bool { return false }
-
 func (u *until) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 	response := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{Revision: u.revision}, ID: 1, TTL: -1}
 	if u.revision < u.end {
@@ -97,8 +95,6 @@ type delayed struct {
 	granted uint64
 	delay   time.Duration
 }
-
-func (delayed) LeaderIsOlder() bool { return false }
 
 func (d delayed) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 	time.Sleep(d.delay)

@@ -37,8 +37,6 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 		switch code := status.Code(err); {
 		case errors.Is(err, errUnderestimated):
 			bytes = f.total
-		case code == codes.Unimplemented: // the node runs an earlier release
-			return r.repeat(ctx, call, r.config.Calls.Do, bytes)
 		case code == codes.Unavailable && f.begun && restarts < restartsMax:
 			restarts++
 		default:

@@ -25,7 +25,7 @@ type PageSink = func(frame *wire.Frame, revision int64) error
 // Pages serves a RangeStream. It fetches each page with a call of its own, once send has accepted the
 // previous one. So a stream holds two pages at most, and nothing at a node, however slowly its client reads.
 //
-// A node sends all pages in one call if they are not in key order, or if it runs an earlier release. The
+// A node sends all pages in one call if they are not in key order. The
 // stream then reserves the memory that the node expects it to hold at a time.
 func (r *Reader) Pages(ctx context.Context, call *calls.Call, conn *transit.Conn, send PageSink) error {
 	s := pageStream{reader: r, call: *call, conn: conn, send: send}
@@ -119,7 +119,7 @@ func (s *pageStream) sendPage(part *consensusv1.StreamPart, reserved *budget.Res
 	case len(page) <= SmallBytesMax:
 		return s.send(&wire.Frame{Data: page}, revision)
 	}
-	adopted := s.reader.config.Responses.Adopt(page) // the node runs an earlier release
+	adopted := s.reader.config.Responses.Adopt(page) // a page that exceeds its estimate is charged too
 	defer adopted.Release()
 	return s.send(&wire.Frame{Pooled: adopted.Send(s.conn)}, revision)
 }

@@ -3,8 +3,8 @@ package watch
 import (
 	"sort"
 
-	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 // Response is one response to the client: Head followed by Parts. The parts are shared and

@@ -3,7 +3,7 @@ package watch
 import (
 	"slices"
 
-	"github.com/holdfastdb/holdfast/internal/invariants"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 )
 
 // state says from where a watch expects its next events. Buffered events are sent in any state but canceled.

@@ -34,12 +34,11 @@ func (e *Exporter) keepCleaning(ctx context.Context, clean func(context.Context)
 	return func() { cancel(); <-stopped }
 }
 
-// sweep removes the temporary files that crashes have left, locally and in the bucket.
+// sweep removes the temporary files that crashes have left in the bucket.
 func (e *Exporter) sweep(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, cleanEvery)
 	defer cancel()
 	cutoff := time.Now().Add(-abandonedAfter)
-	e.Source.RemoveDownloads(cutoff)
 	// Without retention, the credentials need no right to delete.
 	if err := e.Archive.Sweep(limited, cutoff); !errors.Is(err, bucket.ErrRefused) {
 		e.report(ctx, "delete unfinished objects", err)

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 
-	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/internal/transit"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 	"github.com/holdfastdb/holdfast/services/codec"
 	"github.com/holdfastdb/holdfast/services/fair"
 	"github.com/holdfastdb/holdfast/services/grpcserver"

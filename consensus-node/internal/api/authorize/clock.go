@@ -41,7 +41,7 @@ func (c *TokenClock) Read() (nowMs int64, inUse bool) {
 // Merge takes the result of Read at another member. A clock that is in use replaces one that is not. Otherwise
 // the later one counts, so a clock that is in use never goes back.
 func (c *TokenClock) Merge(nowMs int64, inUse bool) {
-	if nowMs == 0 { // the member issues no simple tokens, or is of an earlier release
+	if nowMs == 0 { // the member issues no simple tokens
 		return
 	}
 	theirs := c.originOf(nowMs)

@@ -8,8 +8,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
@@ -35,8 +33,6 @@ type Service struct {
 	Backend   *backend.Backend
 	Tokens    Tokens
 	Passwords *password.Hasher
-	// UnsafeProxies returns the names of the connected proxies that do not enforce auth.
-	UnsafeProxies func() []string
 
 	refusals refusalLog
 }
@@ -156,18 +152,7 @@ func (s *Service) prepare(ctx context.Context, request *pb.InternalRaftRequest) 
 		change.HashedPassword, err = s.hash(ctx, change.GetPassword())
 		change.Password = ""
 	}
-	if request.GetAuthEnable() != nil {
-		return s.CheckProxies()
-	}
 	return err
-}
-
-// CheckProxies returns an error if a connected proxy would not enforce auth.
-func (s *Service) CheckProxies() error {
-	if names := s.UnsafeProxies(); len(names) > 0 {
-		return status.Errorf(codes.FailedPrecondition, "holdfast: upgrade the proxies %q first: their release does not enforce auth", names)
-	}
-	return nil
 }
 
 func (s *Service) hash(ctx context.Context, text string) (string, error) {

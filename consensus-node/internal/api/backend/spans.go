@@ -34,8 +34,17 @@ func (b *Backend) startSampled(
 	ctx := trace.ContextWithRemoteSpanContext(context.Background(), parent)
 	_, span := b.Tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindServer), //nolint:spancheck // the caller ends it
 		trace.WithTimestamp(arrived),
-		trace.WithAttributes(telemetry.RPCAttributes("")...), trace.WithAttributes(attribute.String("holdfast.method", call.GetMethod().String())))
+		trace.WithAttributes(telemetry.RPCAttributes("")...),
+		trace.WithAttributes(attribute.String("holdfast.method", tracedName(call.GetMethod()))))
 	return span //nolint:spancheck // as above
+}
+
+// tracedName returns the name of a method in spans, which users' queries depend on.
+func tracedName(method consensusv1.Method) string {
+	if method == consensusv1.Method_METHOD_READ_BARRIER {
+		return "METHOD_FENCE"
+	}
+	return method.String()
 }
 
 // EncodeSpan returns the span context that the change feed carries with the write's revisions.

@@ -92,16 +92,10 @@ func (p processes) add(label string, start process) {
 
 // addServices adds the services of the split system. The services of a standalone member share its fate.
 func (p processes) addServices(registrations []*statusv1.Registration, silence time.Duration) {
-	standalone := map[string]bool{} // in older releases, only the proxy announces the member's ID
-	for _, r := range registrations {
-		if r.GetAnnouncement().GetMemberId() != 0 {
-			standalone[r.GetAnnouncement().GetName()] = true
-		}
-	}
 	slices.SortFunc(registrations, func(a, b *statusv1.Registration) int { return int(b.GetAgeMs()) - int(a.GetAgeMs()) })
 	for _, r := range registrations {
 		a := r.GetAnnouncement()
-		if a.GetVersion() == "" || standalone[a.GetName()] { // a service without a version announces no heartbeats
+		if a.GetMemberId() != 0 {
 			continue
 		}
 		responds := !r.GetEnded() && time.Duration(r.GetAgeMs())*time.Millisecond < silence

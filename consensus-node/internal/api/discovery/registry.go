@@ -152,17 +152,3 @@ func (r *Registry) list() []*consensusv1.Announcement {
 		return cmp.Or(cmp.Compare(a.GetKind(), b.GetKind()), cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetAddress(), b.GetAddress()))
 	})
 }
-
-// UnsafeProxies returns the names of the joined proxies that do not enforce auth.
-func (r *Registry) UnsafeProxies() (names []string) {
-	for _, a := range r.list() {
-		if unsafeProxy(a) {
-			names = append(names, a.GetName())
-		}
-	}
-	return names
-}
-
-func unsafeProxy(a *consensusv1.Announcement) bool {
-	return a.GetKind() == consensusv1.ServiceKind_SERVICE_KIND_PROXY && !a.GetEnforcesAuth()
-}

@@ -68,9 +68,8 @@ func TestEndedStreamsAreKeptWithinLimits(t *testing.T) {
 	})
 }
 
-func TestOlderServicesGetTheWholeTopologyAgain(t *testing.T) {
-	topology, current := &consensusv1.Topology{ClusterId: 9}, &consensusv1.Announcement{AcceptsUnchanged: true}
-	require.EqualValues(t, 9, message(topology, true, &consensusv1.Announcement{}).GetClusterId())
-	require.EqualValues(t, 9, message(topology, false, current).GetClusterId())
-	require.True(t, message(topology, true, current).GetUnchanged())
+func TestAnUnchangedTopologyIsNotSentAgain(t *testing.T) {
+	topology := &consensusv1.Topology{ClusterId: 9}
+	require.EqualValues(t, 9, message(topology, false).GetClusterId())
+	require.True(t, message(topology, true).GetUnchanged())
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 const refusalLogInterval = 10 * time.Second
@@ -27,7 +27,7 @@ const refusalLogInterval = 10 * time.Second
 type Service struct {
 	backend  *backend.Backend
 	registry *Registry
-	// refusals limits the warnings about proxies that do not enforce auth, because they retry forever.
+	// refusals limits the warnings about services that are too old, because they retry forever.
 	refusals rate.Sometimes
 }
 
@@ -49,6 +49,9 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 	}
 	var id uint64
 	if first.GetName() != "" { // other callers only ask for the topology
+		if err := s.checkRelease(first); err != nil {
+			return err
+		}
 		id = s.registry.add(first)
 		defer s.registry.remove(id)
 	}
@@ -64,10 +67,22 @@ func (s *Service) Join(stream consensusv1.Consensus_JoinServer) error {
 			s.registry.set(id, next)
 		}
 	}()
-	return backend.EndOfStream(s.sendTopologies(ctx, stream, first))
+	return backend.EndOfStream(s.sendTopologies(ctx, stream))
 }
 
-func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer, caller *consensusv1.Announcement) error {
+// checkRelease refuses a service that is too old. Without a topology, that service serves no client.
+func (s *Service) checkRelease(service *consensusv1.Announcement) error {
+	err := version.CheckPeer(service.GetVersion())
+	if err == nil {
+		return nil
+	}
+	s.refusals.Do(func() { // the service may not log the error
+		s.backend.Logger.Warn("refused a service that is too old", "service", service.GetName(), "reason", err)
+	})
+	return status.Error(codes.FailedPrecondition, err.Error())
+}
+
+func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consensus_JoinServer) error {
 	select {
 	case <-s.backend.Compared:
 	case <-s.backend.Raft.Stopped():
@@ -85,17 +100,8 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 		if err != nil {
 			return err
 		}
-		if topology.GetLineagePending() && caller.GetName() != "" && !caller.GetAwaitsLineage() {
-			topology.Members = nil
-		}
-		if unsafeProxy(caller) && access.Version(topology.GetAuthVersion()).Enabled() {
-			s.refusals.Do(func() { // such a proxy does not log the error
-				s.backend.Logger.Warn("refused a proxy whose release does not enforce auth: upgrade the proxy", "proxy", caller.GetName())
-			})
-			return status.Error(codes.FailedPrecondition, "auth is enabled, and this proxy's release does not enforce it: upgrade the proxy")
-		}
 		if unchanged := proto.Equal(topology, last); !unchanged || due {
-			if err := stream.Send(message(topology, unchanged, caller)); err != nil {
+			if err := stream.Send(message(topology, unchanged)); err != nil {
 				return fmt.Errorf("sending a topology: %w", err)
 			}
 		}
@@ -114,8 +120,8 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 }
 
 // message returns what to send to the caller for a topology. The receiver owns it.
-func message(topology *consensusv1.Topology, unchanged bool, caller *consensusv1.Announcement) *consensusv1.Topology {
-	if unchanged && caller.GetAcceptsUnchanged() {
+func message(topology *consensusv1.Topology, unchanged bool) *consensusv1.Topology {
+	if unchanged {
 		return &consensusv1.Topology{Unchanged: true}
 	}
 	return proto.CloneOf(topology)
@@ -130,9 +136,10 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 	raft, model := s.backend.Raft.Status(), s.backend.Limits.Timing
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
-		Services: s.registry.list(), View: view.Leases.Cluster(),
+		Services: s.registry.list(), LeaseMembership: view.Leases.Cluster(),
 		Busy: s.registry.busy.Load(), Unhealthy: s.backend.Raft.Fault() != nil, Stalled: s.backend.Raft.Stalled(),
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
+		Release:         version.Holdfast,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
 		Fenced:          view.Alarms.Fenced(),
 		WritesStalled:   s.backend.Raft.WritesStalled(),

@@ -22,7 +22,7 @@ import (
 var errVerifyOnly = status.Error(codes.Unknown, "auth: token signing attempted with verify-only key")
 
 // generationClaim ties a token to one generation of the cluster, because a restored cluster reuses auth
-// revisions. It is a string, which JSON keeps exact. etcd and earlier releases ignore it.
+// revisions. It is a string, which JSON keeps exact. etcd ignores it.
 const generationClaim = "holdfast_generation"
 
 // Claims are the contents of a valid token.

@@ -49,7 +49,7 @@ func (c *Coordinator) RunLeases(ctx context.Context) error {
 		c.tracker.observeCurrent(c.backend.Node, c.backend.Raft.Status().Leader != 0)
 		runner.follow(ctx, term, c.inherit)
 		if term != 0 {
-			_ = c.changeView(ctx, term) // the next tick retries
+			_ = c.changeMembership(ctx, term) // the next tick retries
 		} else {
 			c.tracker.at(0, func(*liveness.Detector, time.Duration) {})
 		}
@@ -100,11 +100,11 @@ func (c *Coordinator) inherit(ctx context.Context, term uint64) {
 	c.tracker.at(term, func(detector *liveness.Detector, _ time.Duration) { detector.Inherit(at) })
 }
 
-// changeView proposes the change of the lease-service membership that is due in term, if any, and waits for
+// changeMembership proposes the change of the lease-service membership that is due in term, if any, and waits for
 // its outcome. If the proposal is lost, a later call decides again. An error means that a change may still be
 // in flight, so no heartbeat may be confirmed: the change could remove the sender for its earlier silence,
 // and other instances would take over its leases as if it had renewed none since.
-func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
+func (c *Coordinator) changeMembership(ctx context.Context, term uint64) error {
 	bounded, cancel := context.WithTimeout(ctx, c.backend.Limits.RequestTimeout)
 	defer cancel()
 	select {
@@ -145,7 +145,7 @@ func (c *Coordinator) changeView(ctx context.Context, term uint64) error {
 }
 
 // logFailure warns if a change of the lease-service membership has failed. lease.ErrEpoch is no fault: the start of
-// a generation and a migration also advance the epoch, and the next call of changeView decides again.
+// a generation and a migration also advance the epoch, and the next call of changeMembership decides again.
 func logFailure(logger *slog.Logger, change *journalv1.ViewChange, err error) {
 	if err != nil && !errors.Is(err, lease.ErrEpoch) {
 		logger.Warn("failed to change the lease-service membership", "epoch", change.GetFromEpoch(), "error", err)
@@ -180,7 +180,7 @@ func (c *Coordinator) LeaseHeartbeat(
 	})
 	bounded, cancel := c.backend.Within(ctx, confirmTimeout)
 	defer cancel()
-	if err := c.changeView(bounded, term); err != nil {
+	if err := c.changeMembership(bounded, term); err != nil {
 		return nil, c.backend.MapError(ctx, "LeaseHeartbeat", err)
 	}
 	view, err := c.backend.Linearize(bounded, request.GetPeriodic())
@@ -199,9 +199,11 @@ func (c *Coordinator) LeaseHeartbeat(
 		return i.GetName() == instance.GetName() && i.GetAddress() != instance.GetAddress()
 	})
 	return &consensusv1.LeaseHeartbeatResponse{
-		Sequence: view.Leases.Sequence(), View: view.Leases.Cluster(), RemovalMs: uint32(liveness.Removal.Milliseconds()),
-		Standby: !member && (displaced || request.Reachable != nil && !request.GetReachable() || request.RoundTripUs != nil),
-		Fenced:  view.Alarms.Fenced(),
-		HeldUs:  new(uint32((c.tracker.now() - arrived).Microseconds())),
+		Sequence: view.Leases.Sequence(), LeaseMembership: view.Leases.Cluster(),
+		RemovalMs: uint32(liveness.Removal.Milliseconds()),
+		Standby: !member &&
+			(displaced || request.Reachable != nil && !request.GetReachable() || request.RoundTripUs != nil),
+		Fenced: view.Alarms.Fenced(),
+		HeldUs: new(uint32((c.tracker.now() - arrived).Microseconds())),
 	}, nil
 }

@@ -84,7 +84,8 @@ func (t *tracker) observeCurrent(n *node.Node, hasLeader bool) {
 func (t *tracker) page(table *lease.View, after int64, limit int) *consensusv1.LeaseTableResponse {
 	leases, more := table.Page(after, limit)
 	response := &consensusv1.LeaseTableResponse{
-		Sequence: table.Sequence(), View: table.Cluster(), More: more, Leases: make([]*consensusv1.LeaseEntry, len(leases)),
+		Sequence: table.Sequence(), LeaseMembership: table.Cluster(),
+		More: more, Leases: make([]*consensusv1.LeaseEntry, len(leases)),
 	}
 	for i, row := range leases {
 		response.Leases[i] = &consensusv1.LeaseEntry{

@@ -27,8 +27,8 @@ type Ages struct {
 	// HasLeases says whether the lease table that is passed to Observe next holds a lease.
 	HasLeases bool
 
-	samples []sample // in sequence order
-	view    *feedv1.View
+	samples    []sample // in sequence order
+	membership *feedv1.View
 	// settled is the time after which no instance can still acknowledge keepalives under an earlier
 	// lease-service membership.
 	settled time.Duration
@@ -57,11 +57,11 @@ func (t *Ages) Observe(now time.Duration, sequence uint64, view *feedv1.View, ha
 	}
 	t.trackOutage(now, !hasLeader || len(view.GetInstances()) == 0)
 	settled := t.settled
-	if last == nil || view.GetEpoch() != t.view.GetEpoch() {
+	if last == nil || view.GetEpoch() != t.membership.GetEpoch() {
 		if t.leavesOwnership(sequence, view) {
 			t.settled = now + Removal
 		}
-		t.view = view
+		t.membership = view
 	}
 	switch {
 	case last != nil && sequence == last.sequence:
@@ -81,10 +81,10 @@ func (t *Ages) leavesOwnership(sequence uint64, view *feedv1.View) bool {
 	switch {
 	case sequence == view.GetEpoch() && !t.HasLeases: // the end of an import skips an epoch, which hides one grant
 		return false // all changes so far were membership changes, so there has never been a lease
-	case t.view == nil || view.GetEpoch() != t.view.GetEpoch()+1:
+	case t.membership == nil || view.GetEpoch() != t.membership.GetEpoch()+1:
 		return true
 	}
-	stayed := len(t.view.GetInstances()) - len(view.GetDeparted())
+	stayed := len(t.membership.GetInstances()) - len(view.GetDeparted())
 	joined := len(view.GetInstances()) - stayed
 	return stayed > 0 && joined > 0 || slices.ContainsFunc(view.GetDeparted(), func(d *feedv1.Departed) bool { return !d.GetReleased() })
 }

@@ -62,7 +62,7 @@ type heard struct {
 	instance *feedv1.Instance
 	at       time.Duration
 	leaving  bool
-	// Neither is set for an older instance, which does not report whether proxies reach it.
+	// Neither is set if the instance does not report whether proxies reach it.
 	reachable, unreachable bool
 	// trip is the instance's round trip to the leader, if measured is set.
 	trip     time.Duration

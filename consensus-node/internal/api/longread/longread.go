@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/internal/fit"
-	"github.com/holdfastdb/holdfast/internal/invariants"
 	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 	"github.com/holdfastdb/holdfast/services/fair"
 )
 

@@ -103,7 +103,7 @@ var errOutdated = errors.New("the member list or the leader has changed")
 
 // errSecondLearner replaces apply's "too many learner members", which suggests that --max-learners is too low.
 var errSecondLearner = errors.New("this join adds a second learner, and not every member has confirmed that it " +
-	"supports one: start each member that is down, or remove it and add it again later; upgrade any that runs 0.1")
+	"supports one: start each member that is down, or remove it and add it again later")
 
 // execute carries out a decision, unless the observation is outdated. Unlike a client's change, it is not
 // proposed again when Raft refuses it, because the change in its way may invalidate it.

@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/methods"
 )
@@ -72,7 +71,7 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 // usesKeys reports whether the outcome of the call depends on this member's keys or its revision.
 func usesKeys(call *consensusv1.Call) bool {
 	m := call.GetMethod()
-	return readsKeys(call) || methods.ByID(m).BarredByCorrupt || m == readbarrier.Method ||
+	return readsKeys(call) || methods.ByID(m).BarredByCorrupt || m == consensusv1.Method_METHOD_READ_BARRIER ||
 		m == consensusv1.Method_METHOD_LIST_CHANGES || m == consensusv1.Method_METHOD_RESOLVE_TIME
 }
 

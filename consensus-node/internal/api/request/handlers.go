@@ -15,7 +15,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -89,7 +88,7 @@ func (d *Dispatcher) newHandlers(m *maintenance.Service, a *authorize.Service) [
 		consensusv1.Method_METHOD_IMPORT:        {parse: decoded(p.importStep)},
 		consensusv1.Method_METHOD_IMPORT_STATUS: {parse: decoded(importStatus)},
 
-		readbarrier.Method:                      {parse: p.barrier},
+		consensusv1.Method_METHOD_READ_BARRIER:  {parse: p.barrier},
 		consensusv1.Method_METHOD_CHECK:         {parse: d.parseCheck},
 		consensusv1.Method_METHOD_AUTHORIZE:     {parse: d.parseAuthorize},
 		consensusv1.Method_METHOD_EXTEND_TOKENS: {parse: decoded(extendTokens)},
@@ -148,7 +147,7 @@ type (
 
 // revisionOf returns the revision that a response shows to the client, or 0.
 func revisionOf(response proto.Message) int64 {
-	if barrier, ok := response.(*readbarrier.Response); ok {
+	if barrier, ok := response.(*consensusv1.ReadBarrierResponse); ok {
 		return barrier.GetRevision()
 	}
 	return backend.HeaderOf(response).GetRevision()

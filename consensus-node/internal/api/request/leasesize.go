@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/internal/fit"
-	"github.com/holdfastdb/holdfast/internal/invariants"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
 	"github.com/holdfastdb/holdfast/services/buffers"
 )
 

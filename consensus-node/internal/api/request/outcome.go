@@ -19,11 +19,11 @@ const outcomeBytesMax = 64 << 10
 // write's response if this member applies it successfully, and Aborted in every other case. The leader checks,
 // counts and answers the write as usual.
 func (a *arrival) answerOutcome(call *consensusv1.Call) {
-	b, ticket := a.dispatcher.backend, string(call.GetOutcomeOf())
+	b, writeID := a.dispatcher.backend, string(call.GetOutcomeOf())
 	own := a.long.isolate(call.GetId(), a, b.Timeout(call))
 	var once sync.Once
 	giveUp := func() { own.reply(call, &consensusv1.Answer{Id: call.GetId(), Code: uint32(codes.Aborted)}) }
-	b.Node.Tickets.Await(ticket, func(outcome apply.Outcome) {
+	b.Node.WriteIDs.Await(writeID, func(outcome apply.Outcome) {
 		once.Do(func() {
 			if outcome.Err != nil || b.Disputed() || b.Verified() != nil || b.Raft.Fault() != nil ||
 				proto.Size(outcome.Response) > outcomeBytesMax {
@@ -34,7 +34,7 @@ func (a *arrival) answerOutcome(call *consensusv1.Call) {
 		})
 	})
 	context.AfterFunc(own.ctx, func() {
-		b.Node.Tickets.Forget(ticket)
+		b.Node.WriteIDs.Forget(writeID)
 		once.Do(giveUp)
 	})
 }

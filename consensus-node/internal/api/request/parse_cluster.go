@@ -10,21 +10,21 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // barrier parses the read barrier that a proxy uses for watches: a read that returns only the current
 // revision and the compact revision, with this member's IDs and term.
 func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	return work{linear: !call.GetLocal(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
-		if call.GetChecked() == readbarrier.PrimaryCheck {
+		if call.GetChecked() == methods.PrimaryCheck {
 			if err := checkRenewals(view.View); err != nil {
 				return nil, err
 			}
 		}
-		return &readbarrier.Response{
+		return &consensusv1.ReadBarrierResponse{
 			ClusterId: p.backend.ClusterID, MemberId: p.backend.MemberID, Term: p.backend.Raft.Status().Term,
 			Revision: view.KV.Revision(), CompactRevision: max(0, view.KV.CompactRevision()),
 		}, nil

@@ -37,11 +37,6 @@ func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportR
 		if err := p.checkFirstImportStep(ctx, request); err != nil {
 			return b.Failed(ctx, call, err)
 		}
-		if request.GetClaim().GetPurpose() != migrationv1.Purpose_PURPOSE_UNSPECIFIED && request.GetTake() != nil {
-			if err := p.auth.CheckProxies(); err != nil { // the import may enable auth
-				return b.Failed(ctx, call, err)
-			}
-		}
 		command := &journalv1.Command{Command: &journalv1.Command_ImportStep{ImportStep: call.GetRequest()}}
 		if request.GetClaim().GetStandby() {
 			command.StandbyUnixMs = host.Now().UnixMilli()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -49,7 +48,7 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	if barrier, ok := response.(*readbarrier.Response); ok && r.index != 0 {
+	if barrier, ok := response.(*consensusv1.ReadBarrierResponse); ok && r.index != 0 {
 		// A watch starts after this revision, and should miss no write that was sent after its request.
 		barrier.Revision = r.dispatcher.backend.Node.RevisionAt(view, r.index)
 	}

@@ -24,7 +24,7 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 		return
 	}
 	if w.returns == nil || call.GetResponseBytesMax() != 0 { // a follower has no memory reserved for a large response
-		w.write.Ticket = call.GetTicket()
+		w.write.WriteId = call.GetWriteId()
 	}
 	a.progress.write.Call = a.progress
 	a.progress.submitted.Pass(stage.Now())

@@ -178,15 +178,8 @@ func (m Members) tableSums(ctx context.Context, other member.Member) (own, their
 }
 
 // compareTables compares two members' sums. Leases may change too often for two members to have the same
-// version, so they count only if they do. theirs is nil for an earlier release.
+// version, so they count only if they do.
 func compareTables(own, theirs *statusv1.TableSums) (same, known bool) {
-	if theirs == nil {
-		return true, true
-	}
-	sameSum := own.GetLeases() == theirs.GetLeases()
-	if theirs.AllLeases != nil { // 0.8 and earlier lack it
-		sameSum = own.GetAllLeases() == theirs.GetAllLeases()
-	}
-	sameLeases := sameSum || own.GetLeaseSequence() != theirs.GetLeaseSequence()
+	sameLeases := own.GetAllLeases() == theirs.GetAllLeases() || own.GetLeaseSequence() != theirs.GetLeaseSequence()
 	return own.GetAuth() == theirs.GetAuth() && sameLeases, own.GetAuthVersion() == theirs.GetAuthVersion()
 }

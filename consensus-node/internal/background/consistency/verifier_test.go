@@ -8,17 +8,15 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
-func TestLeasesAreComparedByTheSumThatBothMembersHave(t *testing.T) {
-	own := &statusv1.TableSums{LeaseSequence: 7, Leases: 1, AllLeases: new(uint32(2))}
+func TestLeasesAreComparedAtTheSameSequence(t *testing.T) {
+	own := &statusv1.TableSums{LeaseSequence: 7, AllLeases: new(uint32(2))}
 	for name, c := range map[string]struct {
 		theirs *statusv1.TableSums
 		same   bool
 	}{
 		"equal":            {own, true},
-		"edited":           {&statusv1.TableSums{LeaseSequence: 7, Leases: 1, AllLeases: new(uint32(0))}, false},
+		"edited":           {&statusv1.TableSums{LeaseSequence: 7, AllLeases: new(uint32(0))}, false},
 		"another sequence": {&statusv1.TableSums{LeaseSequence: 8, AllLeases: new(uint32(3))}, true},
-		"0.8":              {&statusv1.TableSums{LeaseSequence: 7, Leases: 1}, true},
-		"0.8, edited":      {&statusv1.TableSums{LeaseSequence: 7, Leases: 5}, false},
 	} {
 		same, known := compareTables(own, c.theirs)
 		require.True(t, known, name)

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // etcdDatabase returns a data directory whose database is at index and has the members 1 to n.
@@ -34,13 +35,13 @@ func etcdDatabase(t *testing.T, index, n uint64) (dir string) {
 			require.NoError(t, err)
 			return b
 		}
-		bucket(store.BucketKey)
+		bucket(schema.Key)
 		for id := range n {
 			urls := []string{fmt.Sprint("http://m:", id+1)}
 			key, value := member.Row(member.Member{ID: id + 1, Name: "m", PeerURLs: urls})
-			require.NoError(t, bucket(member.Bucket).Put(key, value))
+			require.NoError(t, bucket(schema.Members).Put(key, value))
 		}
-		return bucket(store.BucketMeta).Put([]byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, index))
+		return bucket(schema.Meta).Put([]byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, index))
 	}), db.Close()))
 	return dir
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // indexShift is added to each of etcd's log indexes.
@@ -84,7 +85,7 @@ func (s *source) openDatabase(name string) error {
 	case err != nil:
 		return s.unreadable(err)
 	}
-	index, err := database.Get(store.BucketMeta, apply.ConsistentIndexKey)
+	index, err := database.Get(schema.Meta, apply.ConsistentIndexKey)
 	s.close()
 	s.database, s.path, s.index = database, path, 0
 	if len(index) == binary.Size(s.index) {
@@ -134,7 +135,7 @@ func (s *source) selectEntries() error {
 // readMembers takes the membership from where etcd would. Before 3.6 that is the v2 store, and the
 // database's copy can be stale: a restore by 3.4 leaves the old cluster's members in it.
 func (s *source) readMembers() error {
-	version, versionErr := s.database.Get(member.ClusterBucket, member.VersionKey)
+	version, versionErr := s.database.Get(schema.Cluster, member.VersionKey)
 	members, membersErr := member.Read(s.database.Rows)
 	removed, removedErr := member.ReadRemoved(s.database.Rows)
 	if err := cmp.Or(versionErr, membersErr, removedErr); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal/etcdwaltest"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // oldDatabase returns a directory of a cluster version whose database lists the members 1 to n, and
@@ -30,9 +31,9 @@ func oldDatabase(t *testing.T, version string, index, n uint64) string {
 	db, err := bbolt.Open(filepath.Join(snapDirOf(dir), "db"), 0o600, &bbolt.Options{NoSync: true})
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(db.Update(func(tx *bbolt.Tx) error {
-		cluster, err := tx.CreateBucket([]byte(member.ClusterBucket))
+		cluster, err := tx.CreateBucket([]byte(schema.Cluster))
 		require.NoError(t, err)
-		removed, err := tx.CreateBucket([]byte(member.RemovedBucket))
+		removed, err := tx.CreateBucket([]byte(schema.MembersRemoved))
 		require.NoError(t, err)
 		return errors.Join(cluster.Put([]byte(member.VersionKey), []byte(version)), removed.Put(member.RowKey(5), []byte(member.RemovedValue)))
 	}), db.Close()))

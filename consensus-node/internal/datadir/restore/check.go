@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // A saved snapshot is a database, whose size is a multiple of sectorBytes, followed by its SHA-256.
@@ -79,14 +80,14 @@ const (
 
 // checkContent rejects a snapshot that a node could not serve correctly.
 func checkContent(path string, source *store.Foreign) error {
-	known, err := source.Has(store.BucketKey)
+	known, err := source.Has(schema.Key)
 	switch {
 	case err != nil:
 		return unreadable(path, err)
 	case !known:
-		return refuse("snapshot %s is not an etcd or Holdfast database: it has no bucket %q", path, store.BucketKey)
+		return refuse("snapshot %s is not an etcd or Holdfast database: it has no bucket %q", path, schema.Key)
 	}
-	level, err := source.Get(feature.Bucket, feature.Key) // etcd's snapshots have none
+	level, err := source.Get(schema.OwnMeta, schema.OwnMetaFormat) // etcd's snapshots have none
 	if err != nil {
 		return unreadable(path, err)
 	}
@@ -96,7 +97,7 @@ func checkContent(path string, source *store.Foreign) error {
 	if err := checkImport(path, source); err != nil {
 		return err
 	}
-	version, err := source.Get(store.BucketMeta, storageVersionKey)
+	version, err := source.Get(schema.Meta, storageVersionKey)
 	if err != nil {
 		return unreadable(path, err)
 	}
@@ -109,7 +110,7 @@ func checkContent(path string, source *store.Foreign) error {
 // checkImport rejects a snapshot that was saved before a live migration had copied the source's first snapshot. A
 // restore ends the migration, so the cluster would serve an old state of the source, or a part of its keys.
 func checkImport(path string, source *store.Foreign) error {
-	row, rowErr := source.Get(migration.Bucket, migration.IncompleteKey)
+	row, rowErr := source.Get(schema.OwnImport, migration.IncompleteKey)
 	imported, err := migration.Restore(source.Rows)
 	behind := false
 	if err == nil && imported.Active() {

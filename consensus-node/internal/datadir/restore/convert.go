@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // firstTerm is the term of the snapshot record that a restored log starts with.
@@ -32,11 +33,11 @@ func (c *conversion) importOf(ctx context.Context) store.Import {
 	var rows []store.Row
 	for _, m := range c.plan.Members {
 		key, value := member.Row(m)
-		rows = append(rows, store.Row{Bucket: member.Bucket, Key: key, Value: value})
+		rows = append(rows, store.Row{Bucket: schema.Members, Key: key, Value: value})
 	}
 	for _, id := range c.start.Removed {
 		key := member.RowKey(id)
-		rows = append(rows, store.Row{Bucket: member.RemovedBucket, Key: key, Value: []byte(member.RemovedValue)})
+		rows = append(rows, store.Row{Bucket: schema.MembersRemoved, Key: key, Value: []byte(member.RemovedValue)})
 	}
 	return store.Import{
 		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
@@ -81,7 +82,7 @@ func (c *conversion) confState() *raftpb.ConfState {
 // row converts one row of the snapshot and reports whether to keep it.
 func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep bool, err error) {
 	switch bucket {
-	case store.BucketKey:
+	case schema.Key:
 		rev, _, err := mvcc.ParseBucketKey(key)
 		if err != nil {
 			return nil, false, err
@@ -90,7 +91,7 @@ func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep 
 		if c.latest.Main > math.MaxInt64/2-c.plan.bump() { // leave headroom for future revisions
 			return nil, false, refuse("--bump-revision %d is too large: the latest revision is %d", c.plan.BumpRevision, rev.Main)
 		}
-	case lease.Bucket:
+	case schema.Lease:
 		l, err := lease.ParseRow(key, value)
 		if err != nil {
 			return nil, false, err
@@ -99,9 +100,9 @@ func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep 
 		// cluster.
 		_, stored = lease.Row(lease.Lease{ID: l.ID, TTLS: l.TTLS})
 		return stored, true, nil
-	case auth.Bucket:
+	case schema.Auth:
 		return value, true, c.auth.Row(key, value)
-	case member.Bucket, member.RemovedBucket, member.ClusterBucket:
+	case schema.Members, schema.MembersRemoved, schema.Cluster:
 		return nil, false, nil // the new cluster has its own members and version
 	}
 	return value, true, nil
@@ -116,7 +117,7 @@ func (c *conversion) raised() []store.Row {
 	}
 	rev := mvcc.Revision{Main: c.latest.Main + c.plan.bump()}
 	return []store.Row{
-		{Bucket: store.BucketKey, Key: mvcc.AppendBucketKey(nil, rev, false), Value: []byte{}},
+		{Bucket: schema.Key, Key: mvcc.AppendBucketKey(nil, rev, false), Value: []byte{}},
 		store.ScheduledCompact(rev.Main),
 	}
 }

@@ -10,10 +10,10 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // exportedVersion is the storage version of an exported snapshot. etcd refuses a later version than its own, and
@@ -58,7 +58,7 @@ func Export(ctx context.Context, snapshot, output string, skipHash bool) (lost [
 
 // expand copies etcd's buckets to a new database, and of Holdfast's own rows those that a restore reads.
 func expand(ctx context.Context, source *store.Foreign, path string) (lost []store.LostValue, err error) {
-	view, err := source.Get(lease.ClusterBucket, lease.ViewKey) // has the generation
+	view, err := source.Get(schema.OwnLease, lease.ViewKey) // has the generation
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 	}
 	kept = append(kept, ancestors...)
 	if view != nil {
-		kept = append(kept, store.Row{Bucket: lease.ClusterBucket, Key: []byte(lease.ViewKey), Value: view})
+		kept = append(kept, store.Row{Bucket: schema.OwnLease, Key: []byte(lease.ViewKey), Value: view})
 	}
 	var users auth.Import
 	err = source.Import(path, store.Import{
@@ -80,11 +80,11 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 		Lost:   func(values []store.LostValue) { lost = values },
 		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
 			switch {
-			case bucket == auth.Bucket:
+			case bucket == schema.Auth:
 				return value, true, users.Row(key, value)
-			case bucket == store.BucketMeta && string(key) == storageVersionKey:
+			case bucket == schema.Meta && string(key) == storageVersionKey:
 				return []byte(exportedVersion), true, nil
-			case bucket == member.ClusterBucket: // etcd refuses a later cluster version, and decides on its own
+			case bucket == schema.Cluster: // etcd refuses a later cluster version, and decides on its own
 				return nil, false, nil
 			}
 			return value, true, ctx.Err()

@@ -6,13 +6,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // learnerRows returns rows that record the learners that an operator added to the snapshot's cluster as former members,
 // so that automatic membership does not make voters of them. It leaves out those whose names are among members.
 func learnerRows(source *store.Foreign, members []member.Member) (rows []store.Row, _ error) {
 	var listed []member.Member
-	err := source.Rows(member.Bucket, func(key, value []byte) error {
+	err := source.Rows(schema.Members, func(key, value []byte) error {
 		if m, err := member.ParseRow(key, value); err == nil { // a restore does not otherwise need these rows
 			listed = append(listed, m)
 		}
@@ -32,7 +33,7 @@ func learnerRows(source *store.Foreign, members []member.Member) (rows []store.R
 			continue
 		}
 		key, value := member.FormerRow(m)
-		rows = append(rows, store.Row{Bucket: member.FormerBucket, Key: key, Value: value})
+		rows = append(rows, store.Row{Bucket: schema.OwnMeta, Key: key, Value: value})
 	}
 	return rows, nil
 }

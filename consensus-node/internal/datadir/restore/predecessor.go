@@ -3,12 +3,12 @@ package restore
 import (
 	"encoding/binary"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/internal/ancestry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // predecessorKey is the row of feature.Bucket that holds the generation of the snapshot from which the database
@@ -17,7 +17,7 @@ const predecessorKey = ancestry.PredecessorKey
 
 // predecessorRows returns that row, or none for a snapshot of etcd.
 func predecessorRows(source *store.Foreign) ([]store.Row, error) {
-	value, err := source.Get(lease.ClusterBucket, lease.ViewKey)
+	value, err := source.Get(schema.OwnLease, lease.ViewKey)
 	if err != nil || value == nil {
 		return nil, err
 	}
@@ -25,7 +25,10 @@ func predecessorRows(source *store.Foreign) ([]store.Row, error) {
 	if err := view.UnmarshalVT(value); err != nil {
 		return nil, err
 	}
-	return []store.Row{{Bucket: feature.Bucket, Key: []byte(predecessorKey), Value: binary.BigEndian.AppendUint64(nil, view.GetLineage())}}, nil
+	return []store.Row{{
+		Bucket: schema.OwnMeta, Key: []byte(predecessorKey),
+		Value: binary.BigEndian.AppendUint64(nil, view.GetLineage()),
+	}}, nil
 }
 
 // ancestorRows returns the rows that record the snapshot's generation, its ancestors, and the generation that it
@@ -45,14 +48,14 @@ func ancestorRows(source *store.Foreign) ([]store.Row, error) {
 	rows := make([]store.Row, len(generations))
 	for i, generation := range generations {
 		key, value := ancestry.Row(generation)
-		rows[i] = store.Row{Bucket: feature.Bucket, Key: key, Value: value}
+		rows[i] = store.Row{Bucket: schema.OwnMeta, Key: key, Value: value}
 	}
 	return rows, nil
 }
 
 // Predecessor returns the generation from which a database was restored, or nil.
 func Predecessor(rows ancestry.Rows) (generation *uint64, _ error) {
-	err := rows(feature.Bucket, func(key, value []byte) error {
+	err := rows(schema.OwnMeta, func(key, value []byte) error {
 		if string(key) == predecessorKey && len(value) == 8 {
 			generation = new(binary.BigEndian.Uint64(value))
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Status summarizes a snapshot file. Its fields are named and computed as in etcdutl.
@@ -44,7 +45,7 @@ func ReadStatus(path string) (Status, error) {
 	if s.TotalSize, err = source.Size(); err != nil {
 		return Status{}, unreadable(path, err)
 	}
-	version, err := source.Get(store.BucketMeta, storageVersionKey)
+	version, err := source.Get(schema.Meta, storageVersionKey)
 	if err != nil {
 		return Status{}, unreadable(path, err)
 	}
@@ -60,7 +61,7 @@ func checkRows(source *store.Foreign) error {
 	if _, err := source.CheckValues(); err != nil {
 		return err
 	}
-	leaseErr := source.Rows(lease.Bucket, func(key, value []byte) error {
+	leaseErr := source.Rows(schema.Lease, func(key, value []byte) error {
 		_, err := lease.ParseRow(key, value)
 		return err
 	})
@@ -87,7 +88,7 @@ func (s *Status) sum(source *store.Foreign) error {
 	}, func(bucket string, key, value []byte) error {
 		_, _ = hash.Write(key) // cannot fail
 		_, _ = hash.Write(value)
-		if bucket != store.BucketKey {
+		if bucket != schema.Key {
 			return nil
 		}
 		rev, tombstone, err := mvcc.ParseBucketKey(key)

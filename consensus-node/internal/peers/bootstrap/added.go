@@ -49,7 +49,7 @@ func (e *entrant) findAdded(ctx context.Context, reports automember.Reports) (_ 
 }
 
 // keepRole keeps the process from replacing a learner that an operator added. It returns a reason to wait, or an error if
-// the process has that learner's data. The leader refuses such a join too, unless it runs an earlier release.
+// the process has that learner's data. The leader refuses such a join too.
 //
 // The leader's knowledge of the role takes precedence over the directory's, which may be a copy from before a promotion.
 func (e *entrant) keepRole(ctx context.Context, leader *automember.Report) (wait string, _ error) {

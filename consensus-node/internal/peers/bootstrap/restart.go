@@ -77,7 +77,8 @@ func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.To
 		t := replies[url]
 		outside := len(s.members) == 1 && s.members[0].ID != t.GetMemberId()
 		ranThere := !d.Dir.HasRun() && peers.FindByID(peers.MembersOf(t), s.self.ID).HasRun() &&
-			d.restoredFrom(t.GetView().GetLineage()) // a database that lags behind its log has not run either
+			// a database that lags behind its log has not run either
+			d.restoredFrom(t.GetLeaseMembership().GetLineage())
 		if t.GetLeader() != 0 && (outside || ranThere) {
 			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
 				"to replace that cluster, stop all its members first; to join it, move the data directory away and replace this member",

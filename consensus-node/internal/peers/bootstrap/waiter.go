@@ -53,7 +53,7 @@ func (*waiter) Reconcile(context.Context, *peerv1.ReconcileRequest) (*peerv1.Rec
 	return nil, errNotMember
 }
 
-// refuse answers all other calls. Unimplemented would make the caller take this process for an older release.
+// refuse answers all other calls. Unimplemented would make the caller take this process for another program.
 func (w *waiter) refuse(_ any, stream grpc.ServerStream) error {
 	if method, _ := grpc.MethodFromServerStream(stream); method == peerv1.Peer_Identify_FullMethodName {
 		request := &peerv1.IdentifyRequest{}

@@ -13,7 +13,7 @@ import (
 // intervals that do not grow with the tick.
 const periodicTickMax = 100 * time.Millisecond
 
-// periodicMark follows the ID of a request that the leader may hold until its next tick. An older leader answers at once.
+// periodicMark follows the ID of a request that the leader may hold until its next tick.
 const periodicMark = 'p'
 
 // PeriodicReadIndex is [Node.ReadIndex] for checks that run on a timer. It shares the heartbeats that the leader

@@ -10,7 +10,7 @@ import (
 const clockOffsetMax = time.Second
 
 // ClockOffset returns how far the wall clock of member id is ahead of this member's at least. It is negative for a
-// clock that is behind, and 0 if the member is not connected or of an earlier release.
+// clock that is behind, and 0 if the member is not connected.
 func (t *Transport) ClockOffset(id uint64) time.Duration { return t.link(id).clockOffset }
 
 // observeClock records the member's wall clock. It was read at an unknown moment of the round trip that has just

@@ -15,6 +15,7 @@ import (
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // Version is the peer protocol version that this package implements.
@@ -64,7 +65,7 @@ type Witness interface {
 	// Ask returns the indexes to send to member id, and Answer the response to those of another member.
 	Ask(id uint64) []uint64
 	Answer(asked []uint64) *peerv1.History
-	// Check takes the response of member id, which is nil for an earlier release. An error disconnects that member.
+	// Check takes the response of member id. An error disconnects that member.
 	Check(id uint64, theirs *peerv1.History) error
 	// Forget reports that member id does not answer.
 	Forget(id uint64)
@@ -122,6 +123,8 @@ type Config struct {
 	// identifyEvery. An error disconnects the member. It is not called for a member that reports that its generation has
 	// not begun. It may block until ctx ends, and is called concurrently.
 	Admit func(ctx context.Context, id uint64, peerURLs []string) error
+	// CheckRelease is Transport.CheckRelease. The Server needs it for members whose hello names no release.
+	CheckRelease func(id uint64) error
 	// OnOtherGeneration is called with the advertised URLs of each caller that belongs to another cluster or
 	// generation. It must not block.
 	OnOtherGeneration func(peerURLs []string)
@@ -159,6 +162,7 @@ func (c Config) withDefaults() Config {
 // hello returns the handshake that opens a stream to member to.
 func (c *Config) hello(to uint64) *peerv1.Hello {
 	h := &peerv1.Hello{Version: Version, ClusterId: c.ClusterID, From: c.ID, To: to, PeerUrls: c.PeerURLs}
+	h.Release = version.Holdfast
 	h.Lineage, h.Predecessor = c.Generation()
 	return h
 }
@@ -185,6 +189,9 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	case h.GetFrom() == 0 || h.GetFrom() == c.ID:
 		return refuse("invalid sender member ID %x", h.GetFrom())
 	}
+	if err := c.checkRelease(h); err != nil {
+		return err
+	}
 	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
 	// generation does not: a restore can give it an ID that this generation has removed.
 	own := c.hello(h.GetFrom())
@@ -195,6 +202,17 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	if otherGeneration(own, h) || otherGeneration(h, own) {
 		return refuse("member %x belongs to another generation of the cluster than member %x: "+
 			"keep the data of both until holdfast status has shown which is wanted", h.GetFrom(), c.ID)
+	}
+	return nil
+}
+
+// checkRelease returns FailedPrecondition if the sender of h is known to be too old.
+func (c *Config) checkRelease(h *peerv1.Hello) error {
+	if h.GetRelease() != "" { // only releases after 0.9 set it
+		return nil
+	}
+	if err := c.CheckRelease(h.GetFrom()); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return nil
 }

@@ -21,6 +21,9 @@ func withFakes(c Config) Config {
 	c.OnHints = func(uint64, *peerv1.Hints) {}
 	c.OnOtherGeneration = func([]string) {}
 	c.Generation = func() (own, predecessor *uint64) { return nil, nil }
+	if c.CheckRelease == nil {
+		c.CheckRelease = func(uint64) error { return nil }
+	}
 	if c.Reporter == nil {
 		c.Reporter = &fakeNode{}
 	}
@@ -39,7 +42,7 @@ func withFakes(c Config) Config {
 	return c
 }
 
-// noWitness has no running hash, like a member of an earlier release.
+// noWitness has no running hash.
 type noWitness struct{}
 
 func (noWitness) Ask(uint64) []uint64                 { return nil }

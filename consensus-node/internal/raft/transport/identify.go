@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	nodes "github.com/holdfastdb/holdfast/services/cluster"
 )
 
-// RunningHash returns the running hash that member id reports at one of urls, which is nil for an earlier release. It works
-// before AddPeer, and does not pass the report to the Witness.
+// RunningHash returns the running hash that member id reports at one of urls. It works before AddPeer,
+// and does not pass the report to the Witness.
 func (t *Transport) RunningHash(ctx context.Context, id uint64, urls []string) (*peerv1.History, error) {
 	targets, err := parseTargets(urls)
 	for _, to := range targets {
@@ -28,10 +31,31 @@ func (t *Transport) RunningHash(ctx context.Context, id uint64, urls []string) (
 	return nil, err
 }
 
+// CheckRelease returns an error if the last attempt to connect to member id has found its release too old.
+func (t *Transport) CheckRelease(id uint64) error {
+	t.mu.RLock()
+	p := t.peers[id]
+	t.mu.RUnlock()
+	if p == nil {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.tooOld
+}
+
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
-// one, and that the member has applied the same entries as this one.
-func (p *peer) identify(ctx context.Context, client peerv1.PeerClient, to target) error {
-	who, err := p.ask(ctx, client, to)
+// one, that the member's release is supported, and that the member has applied the same entries as this one.
+func (p *peer) identify(ctx context.Context, conn grpc.ClientConnInterface, to target) error {
+	who, err := p.ask(ctx, peerv1.NewPeerClient(conn), to)
+	var tooOld error
+	if err == nil {
+		tooOld = nodes.CheckRelease(ctx, conn, who.GetRelease(), p.cfg.Timing.Of(dialTimeout))
+		err = tooOld
+	}
+	p.mu.Lock()
+	p.tooOld = tooOld
+	p.mu.Unlock()
 	if err != nil {
 		p.cfg.Witness.Forget(p.id)
 		return err
@@ -88,7 +112,7 @@ func (p *peer) question() *peerv1.IdentifyRequest {
 
 // check returns the error of the Witness or of Config.Admit for the member that has answered at an address.
 func (p *peer) check(ctx context.Context, who *peerv1.IdentifyResponse, to target) error {
-	history := who.GetHistory() // nil for an earlier release
+	history := who.GetHistory()
 	if err := p.cfg.Witness.Check(p.id, history); err != nil {
 		return err
 	}

@@ -52,6 +52,7 @@ type peer struct {
 	next    int    // index of the one to try next, modulo len(targets)
 	moved   context.CancelFunc
 	link    link
+	tooOld  error // see Transport.CheckRelease
 
 	clockWarnings logging.Limiter
 	refusals      int              // consecutive sessions whose connection was refused
@@ -122,7 +123,7 @@ func (p *peer) session(ctx context.Context) error {
 	}
 	defer conn.Close() //nolint:errcheck // a close error is not actionable
 	client := peerv1.NewPeerClient(conn)
-	if err := p.identify(ctx, client, to); err != nil {
+	if err := p.identify(ctx, conn, to); err != nil {
 		p.noteRefused(refused.Load())
 		return err
 	}
@@ -133,7 +134,7 @@ func (p *peer) session(ctx context.Context) error {
 	}
 	defer bulk.Close() //nolint:errcheck // as above
 	bulkClient := peerv1.NewPeerClient(bulk)
-	if err := p.identify(ctx, bulkClient, to); err != nil {
+	if err := p.identify(ctx, bulk, to); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // stranger is a peer that behaves as its fields say.
@@ -27,7 +28,7 @@ type stranger struct {
 }
 
 func (s *stranger) Identify(context.Context, *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
-	return &peerv1.IdentifyResponse{Version: s.version, ClusterId: cluster, MemberId: 2}, nil
+	return &peerv1.IdentifyResponse{Version: s.version, ClusterId: cluster, MemberId: 2, Release: version.Holdfast}, nil
 }
 
 func (s *stranger) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck]) error {

@@ -50,7 +50,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, img raf
 	}
 	defer conn.Close() //nolint:errcheck // a close error is not actionable
 	client := peerv1.NewPeerClient(conn)
-	if err := p.identify(ctx, client, to); err != nil {
+	if err := p.identify(ctx, conn, to); err != nil {
 		return fmt.Errorf("send a snapshot to %s: %w", to.url, err)
 	}
 	var watching sync.WaitGroup

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -19,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/compression"
 	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // Server is the receiving side of the transport. Register it on the gRPC server for the peer URLs;
@@ -31,9 +31,6 @@ type Server struct {
 	reception reception // admits one snapshot at a time
 	refusals  logging.Limiter
 	evictions evictions
-	// recent has the IDs of the members that have sent a hello with Identify. Their releases name the generation in
-	// each hello once it has begun.
-	recent sync.Map
 }
 
 var _ peerv1.PeerServer = (*Server)(nil)
@@ -48,7 +45,7 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	offerEncodings(ctx)
 	response := &peerv1.IdentifyResponse{
 		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name, FeatureLevel: uint32(feature.Supported),
-		Replica: s.cfg.Replica,
+		Replica: s.cfg.Replica, Release: version.Holdfast,
 	}
 	hello := request.GetHello()
 	if hello == nil {
@@ -56,7 +53,6 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	}
 	response.History = s.cfg.Witness.Answer(request.GetIndexes())
 	if s.cfg.checkHello(hello) == nil {
-		s.recent.Store(hello.GetFrom(), true)
 		s.cfg.OnHints(hello.GetFrom(), request.GetHints())
 		response.Hints, response.WallMs = s.cfg.Hints(), host.Now().UnixMilli()
 	}
@@ -99,7 +95,7 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- s.takeAll(stream, hello.GetFrom(), batch) }() // ends with the stream
+	go func() { ended <- s.takeAll(stream, hello, batch) }() // ends with the stream
 	select {
 	case err := <-ended:
 		return err
@@ -109,12 +105,20 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 }
 
 // takeAll delivers and acknowledges batches until the stream ends.
-func (s *Server) takeAll(stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck], from uint64, batch *peerv1.MessageBatch) (err error) {
+func (s *Server) takeAll(
+	stream grpc.BidiStreamingServer[peerv1.MessageBatch, peerv1.MessageAck],
+	hello *peerv1.Hello, batch *peerv1.MessageBatch,
+) (err error) {
+	from := hello.GetFrom()
 	var unacked window
 	var decoder compression.Decoder
 	defer decoder.Restart()
 	bytes, failed := s.cfg.Metrics.receivedBytes.WithLabelValues(label(from)), s.cfg.Metrics.receivedFailed.WithLabelValues(label(from))
 	for taken := uint64(1); ; taken++ {
+		// The stream may have opened before this member learned the sender's release.
+		if err := s.cfg.checkRelease(hello); err != nil {
+			return err
+		}
 		bytes.Add(float64(batchBytes(batch.GetMessages()) + len(batch.GetCompressed())))
 		if batch, err = expand(&decoder, batch); err == nil {
 			err = s.take(stream.Context(), from, batch)
@@ -144,7 +148,7 @@ func (s *Server) accept(ctx context.Context, h *peerv1.Hello) error {
 	if err := s.checkHello(h); err != nil {
 		return err
 	}
-	if _, recent := s.recent.Load(h.GetFrom()); recent && h.Lineage == nil {
+	if h.Lineage == nil { // its generation has not begun
 		return nil
 	}
 	if err := s.cfg.Admit(ctx, h.GetFrom(), h.GetPeerUrls()); err != nil {

@@ -13,9 +13,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// AlarmBucket is etcd's alarm bucket. Each key is an encoded AlarmMember; values are empty.
-const AlarmBucket = schema.Alarm
-
 // Alarm is one alarm that a member raised.
 type Alarm struct {
 	Member uint64
@@ -87,12 +84,12 @@ func (s *step) alarm(req *pb.AlarmRequest) (Outcome, error) {
 	case req.Action == pb.AlarmRequest_ACTIVATE:
 		if !active {
 			m.alarms = slices.Insert(slices.Clone(m.alarms), at, al)
-			s.res.Batch.Put(AlarmBucket, al.row(), nil)
+			s.res.Batch.Put(schema.Alarm, al.row(), nil)
 		}
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	case req.Action == pb.AlarmRequest_DEACTIVATE && active:
 		m.alarms = slices.Delete(slices.Clone(m.alarms), at, at+1)
-		s.res.Batch.Remove(AlarmBucket, al.row())
+		s.res.Batch.Remove(schema.Alarm, al.row())
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	}
 	return s.answered(resp, resp.Header), nil

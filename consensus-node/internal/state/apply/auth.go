@@ -3,8 +3,8 @@ package apply
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // identify sets the caller of a command. Each kind of command then checks the caller's permission.
@@ -20,7 +20,7 @@ func (s *step) changeAuth(req *pb.InternalRaftRequest) (Outcome, error) {
 		return refused(err), nil
 	}
 	if req.GetAuthEnable() != nil { // the store refuses to enable auth unless the batch sets the feature level
-		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), s.m.level.Row())
+		s.res.Batch.Put(schema.OwnMeta, []byte(schema.OwnMetaFormat), s.m.level.Row())
 	}
 	header := s.header()
 	resp, err := s.m.auth.Change(req, header, &s.res.Batch)

@@ -8,14 +8,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// Rows of etcd's meta bucket that record compaction progress. A compaction that is scheduled but
-// not finished resumes after a restart.
-const (
-	MetaBucket          = schema.Meta
-	ScheduledCompactKey = schema.MetaScheduledCompact
-	FinishedCompactKey  = schema.MetaFinishedCompact
-)
-
 // compactRow encodes a compact revision in etcd's format.
 func compactRow(rev int64) []byte {
 	return mvcc.AppendBucketKey(nil, mvcc.Revision{Main: rev}, false)
@@ -25,7 +17,7 @@ func (s *step) compact(req *pb.CompactionRequest) (Outcome, error) {
 	if err := s.m.kv.Compact(req.Revision); err != nil {
 		return decided(err)
 	}
-	s.res.Batch.Put(MetaBucket, []byte(ScheduledCompactKey), compactRow(req.Revision))
+	s.res.Batch.Put(schema.Meta, []byte(schema.MetaScheduledCompact), compactRow(req.Revision))
 	resp := &pb.CompactionResponse{Header: s.header()}
 	return s.answered(resp, resp.Header), nil
 }
@@ -50,7 +42,7 @@ func (m *Machine) CompactStep(limit, gapsMax int) (b dbformat.Batch, done bool) 
 	b.Drop, done = m.kv.CompactStep(limit, gapsMax)
 	if rev := m.kv.Compacted(); m.finished < rev {
 		m.finished = rev
-		b.Put(MetaBucket, []byte(FinishedCompactKey), compactRow(rev))
+		b.Put(schema.Meta, []byte(schema.MetaFinishedCompact), compactRow(rev))
 	}
 	return b, done
 }

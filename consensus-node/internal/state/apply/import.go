@@ -11,11 +11,11 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // allowedDuringImport reports whether a command leaves the imported keys, leases, users and roles alone.
@@ -172,7 +172,8 @@ func (s *step) importPart(part *migrationv1.Part, next *migrationv1.State) error
 		next.Progress = c.Progress
 	}
 	if c.Auth != nil {
-		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), s.m.level.Row()) // the store requires it before a row that enables auth
+		// the store requires it before a row that enables auth
+		s.res.Batch.Put(schema.OwnMeta, []byte(schema.OwnMetaFormat), s.m.level.Row())
 		s.m.auth.Replace(c.Auth, &s.res.Batch)
 		s.res.AuthImported = true
 	}
@@ -200,7 +201,7 @@ func (s *step) importKeys(c *migration.Changes) {
 		_ = kv.Compact(c.Compact) // Parse has checked that it is not in the future
 	}
 	if kv.CompactRevision() > compacted {
-		b.Put(MetaBucket, []byte(ScheduledCompactKey), compactRow(kv.CompactRevision()))
+		b.Put(schema.Meta, []byte(schema.MetaScheduledCompact), compactRow(kv.CompactRevision()))
 	}
 }
 
@@ -240,6 +241,6 @@ func (s *step) importLease(id, ttlS int64) {
 func (s *step) dropLease(id int64) {
 	if s.m.leases.Exists(id) {
 		s.changed(s.m.leases.Remove(id))
-		s.res.Batch.Remove(lease.Bucket, lease.RowKey(id))
+		s.res.Batch.Remove(schema.Lease, lease.RowKey(id))
 	}
 }

@@ -6,12 +6,12 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/internal/ancestry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 func (s *step) changed(change *feedv1.LeaseChange) {
@@ -25,7 +25,7 @@ func (s *step) changed(change *feedv1.LeaseChange) {
 func (s *step) putLease(id int64) {
 	if l, ok := s.m.leases.Get(id); ok {
 		key, value := lease.Row(l)
-		s.res.Batch.Put(lease.Bucket, key, value)
+		s.res.Batch.Put(schema.Lease, key, value)
 	}
 }
 
@@ -78,7 +78,7 @@ func (s *step) removeLeases(ids []int64, expired bool, revision int64) error {
 	}
 	s.changed(change)
 	for _, id := range ids {
-		s.res.Batch.Remove(lease.Bucket, lease.RowKey(id))
+		s.res.Batch.Remove(schema.Lease, lease.RowKey(id))
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (s *step) changeView(cmd *journalv1.ViewChange) (Outcome, error) {
 	if change.GetView().GetLineage() != before.Generation() && !before.GenerationPending() {
 		s.res.Forced = true
 		key, value := ancestry.Row(before.Generation())
-		s.res.Batch.Put(feature.Bucket, key, value)
+		s.res.Batch.Put(schema.OwnMeta, key, value)
 	}
 	return s.done(change.GetView()), s.putView(change)
 }
@@ -167,6 +167,6 @@ func (s *step) putView(change *feedv1.LeaseChange) error {
 		return err
 	}
 	s.changed(change)
-	s.res.Batch.Put(lease.ClusterBucket, []byte(lease.ViewKey), row)
+	s.res.Batch.Put(schema.OwnLease, []byte(lease.ViewKey), row)
 	return nil
 }

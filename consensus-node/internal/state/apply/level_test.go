@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // rowLoader is a database of rows alone.
@@ -43,7 +44,8 @@ func TestEntryRaisesTheStoredLevel(t *testing.T) {
 	}
 	require.Empty(t, rowsOf(feature.Base))
 	rows := rowsOf(next)
-	require.Equal(t, []dbformat.Row{{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: next.Row()}}, rows)
+	require.Equal(t,
+		[]dbformat.Row{{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: next.Row()}}, rows)
 	require.Empty(t, rowsOf(feature.Base), "the level never falls")
 	require.Equal(t, next, m.View().Level)
 

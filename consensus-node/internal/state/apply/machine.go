@@ -19,6 +19,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // EntryVersion is the version of an entry that uses no feature above feature.Base.
@@ -236,7 +237,7 @@ func (m *Machine) begin(index, term uint64, vals mvcc.Values) *step {
 
 func (s *step) finish() Result {
 	if now := s.m.leases.Sequence(); now != s.sequence {
-		s.res.Batch.Put(lease.ClusterBucket, []byte(lease.SequenceKey), lease.SequenceRow(now))
+		s.res.Batch.Put(schema.OwnLease, []byte(lease.SequenceKey), lease.SequenceRow(now))
 	}
 	s.res.Revisions = s.feed.Runs()
 	return s.res
@@ -246,6 +247,6 @@ func (s *step) finish() Result {
 func (s *step) raiseLevel(level feature.Level) {
 	if level > s.m.level {
 		s.m.level = level
-		s.res.Batch.Put(feature.Bucket, []byte(feature.Key), level.Row())
+		s.res.Batch.Put(schema.OwnMeta, []byte(schema.OwnMetaFormat), level.Row())
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 var errDisk = errors.New("disk on fire")
@@ -97,7 +98,8 @@ func TestCompactionGoesOnAfterRestart(t *testing.T) {
 	require.True(t, n.m.Compacting())
 	n.compactAll(t)
 	require.Len(t, n.db.revs, 1)
-	require.Equal(t, n.db.rows[apply.MetaBucket][apply.ScheduledCompactKey], n.db.rows[apply.MetaBucket][apply.FinishedCompactKey])
+	require.Equal(t, n.db.rows[schema.Meta][schema.MetaScheduledCompact],
+		n.db.rows[schema.Meta][schema.MetaFinishedCompact])
 	n.restart(t)
 	require.False(t, n.m.Compacting())
 }
@@ -105,14 +107,14 @@ func TestCompactionGoesOnAfterRestart(t *testing.T) {
 // A compaction that left nothing to drop is finished too.
 func TestCompactionOfNothingIsFinished(t *testing.T) {
 	n := newNode()
-	n.db.put(apply.MetaBucket, []byte(apply.ScheduledCompactKey), mvcc.AppendBucketKey(nil, mvcc.Revision{Main: 9}, false))
+	n.db.put(schema.Meta, []byte(schema.MetaScheduledCompact), mvcc.AppendBucketKey(nil, mvcc.Revision{Main: 9}, false))
 	var err error
 	n.m, err = apply.Restore(n.db)
 	require.NoError(t, err)
 	require.EqualValues(t, 9, n.m.View().KV.Revision())
 	require.True(t, n.m.Compacting())
 	n.compactAll(t)
-	require.Contains(t, n.db.rows[apply.MetaBucket], apply.FinishedCompactKey)
+	require.Contains(t, n.db.rows[schema.Meta], schema.MetaFinishedCompact)
 }
 
 func TestDamagedRowsAreRefused(t *testing.T) {
@@ -121,13 +123,13 @@ func TestDamagedRowsAreRefused(t *testing.T) {
 		value       []byte
 		err         error
 	}{
-		{apply.MetaBucket, apply.ConsistentIndexKey, []byte("7"), apply.ErrRow},
-		{apply.MetaBucket, apply.ScheduledCompactKey, []byte("7"), apply.ErrRow},
-		{lease.Bucket, "\x00\x00\x00\x00\x00\x00\x00\x05", []byte{8, 6}, lease.ErrRow},
-		{lease.ClusterBucket, lease.SequenceKey, []byte("7"), lease.ErrRow},
-		{lease.ClusterBucket, lease.ViewKey, []byte{0xff}, lease.ErrRow},
-		{member.Bucket, "a", []byte(`{"id":11}`), member.ErrRow},
-		{member.RemovedBucket, "not hex", nil, member.ErrRow},
+		{schema.Meta, apply.ConsistentIndexKey, []byte("7"), apply.ErrRow},
+		{schema.Meta, schema.MetaScheduledCompact, []byte("7"), apply.ErrRow},
+		{schema.Lease, "\x00\x00\x00\x00\x00\x00\x00\x05", []byte{8, 6}, lease.ErrRow},
+		{schema.OwnLease, lease.SequenceKey, []byte("7"), lease.ErrRow},
+		{schema.OwnLease, lease.ViewKey, []byte{0xff}, lease.ErrRow},
+		{schema.Members, "a", []byte(`{"id":11}`), member.ErrRow},
+		{schema.MembersRemoved, "not hex", nil, member.ErrRow},
 	} {
 		db := newDatabase()
 		db.put(row.bucket, []byte(row.key), row.value)
@@ -135,7 +137,7 @@ func TestDamagedRowsAreRefused(t *testing.T) {
 		require.ErrorIs(t, err, row.err, "%s %q", row.bucket, row.key)
 	}
 	db := newDatabase()
-	db.put(apply.AlarmBucket, []byte{0xff}, nil)
+	db.put(schema.Alarm, []byte{0xff}, nil)
 	_, err := apply.Restore(db)
 	require.Error(t, err)
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 func (s *step) putMember(mb member.Member) {
 	key, value := member.Row(mb)
-	s.res.Batch.Put(member.Bucket, key, value)
+	s.res.Batch.Put(schema.Members, key, value)
 }
 
 // ConfResult holds the effects of a configuration change.
@@ -60,8 +61,8 @@ func (s *step) changeMember(res *ConfResult, kind member.Kind, mc *journalv1.Mem
 	}
 	s.m.members = list
 	if kind == member.Remove {
-		s.res.Batch.Remove(member.Bucket, member.RowKey(mb.ID))
-		s.res.Batch.Put(member.RemovedBucket, member.RowKey(mb.ID), []byte(member.RemovedValue))
+		s.res.Batch.Remove(schema.Members, member.RowKey(mb.ID))
+		s.res.Batch.Put(schema.MembersRemoved, member.RowKey(mb.ID), []byte(member.RemovedValue))
 		s.m.members = list.RecordFormer(mb, &s.res.Batch)
 	} else {
 		s.putMember(mb)
@@ -106,6 +107,6 @@ func (s *step) clusterVersion(text string) (Outcome, error) {
 		return refused(err), nil
 	}
 	s.m.members = list
-	s.res.Batch.Put(member.ClusterBucket, []byte(member.VersionKey), []byte(version.String()))
+	s.res.Batch.Put(schema.Cluster, []byte(member.VersionKey), []byte(version.String()))
 	return s.done(nil), nil
 }

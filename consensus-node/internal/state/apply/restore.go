@@ -14,6 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Rows of the meta bucket in which the store keeps a Batch's Index and Term.
@@ -67,21 +68,21 @@ func Restore(l Loader) (*Machine, error) {
 
 func (m *Machine) restoreMeta(l Loader) (scheduled int64, err error) {
 	scheduled = -1
-	err = l.Rows(MetaBucket, func(key, value []byte) (err error) {
+	err = l.Rows(schema.Meta, func(key, value []byte) (err error) {
 		switch string(key) {
 		case ConsistentIndexKey:
 			m.index, err = parseUint64(key, value)
 		case TermKey:
 			m.term, err = parseUint64(key, value)
-		case ScheduledCompactKey:
+		case schema.MetaScheduledCompact:
 			scheduled, err = parseCompact(key, value)
-		case FinishedCompactKey:
+		case schema.MetaFinishedCompact:
 			m.finished, err = parseCompact(key, value)
 		}
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("apply: restoring %s: %w", MetaBucket, err)
+		return 0, fmt.Errorf("apply: restoring %s: %w", schema.Meta, err)
 	}
 	return scheduled, nil
 }
@@ -103,7 +104,7 @@ func parseCompact(key, value []byte) (int64, error) {
 
 func (m *Machine) restoreLeases(l Loader) error {
 	load := lease.Load{Keys: m.kv.Leased}
-	err := l.Rows(lease.Bucket, func(key, value []byte) error {
+	err := l.Rows(schema.Lease, func(key, value []byte) error {
 		row, err := lease.ParseRow(key, value)
 		load.Leases = append(load.Leases, row)
 		return err
@@ -111,12 +112,12 @@ func (m *Machine) restoreLeases(l Loader) error {
 	if err != nil {
 		return fmt.Errorf("apply: restoring the leases: %w", err)
 	}
-	err = l.Rows(lease.ClusterBucket, func(key, value []byte) (err error) {
+	err = l.Rows(schema.OwnLease, func(key, value []byte) (err error) {
 		switch string(key) {
 		case lease.SequenceKey:
 			load.Sequence, err = lease.ParseSequence(value)
 		case lease.ViewKey:
-			load.View, err = lease.ParseView(value)
+			load.LeaseMembership, err = lease.ParseView(value)
 		}
 		return err
 	})
@@ -137,7 +138,7 @@ func (m *Machine) restoreMembers(l Loader) error {
 		return fmt.Errorf("apply: restoring the removed members: %w", err)
 	}
 	var version member.Version
-	err = l.Rows(member.ClusterBucket, func(key, value []byte) (err error) {
+	err = l.Rows(schema.Cluster, func(key, value []byte) (err error) {
 		if string(key) == member.VersionKey {
 			version, err = member.ParseVersion(string(value))
 		}
@@ -155,7 +156,7 @@ func (m *Machine) restoreMembers(l Loader) error {
 }
 
 func (m *Machine) restoreAlarms(l Loader) error {
-	err := l.Rows(AlarmBucket, func(key, _ []byte) error {
+	err := l.Rows(schema.Alarm, func(key, _ []byte) error {
 		al, err := parseAlarm(key)
 		m.alarms = append(m.alarms, al)
 		return err
@@ -178,8 +179,8 @@ func (m *Machine) restoreImport(l Loader) (err error) {
 }
 
 func (m *Machine) restoreLevel(l Loader) error {
-	return l.Rows(feature.Bucket, func(key, value []byte) (err error) {
-		if string(key) == feature.Key {
+	return l.Rows(schema.OwnMeta, func(key, value []byte) (err error) {
+		if string(key) == schema.OwnMetaFormat {
 			m.level, err = feature.Parse(value, m.supported)
 		}
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // database stores batches in memory. What it gives back went through bytes, as
@@ -43,8 +44,8 @@ func (d *database) put(bucket string, key, value []byte) {
 // store takes a batch in and fails the test for one that no store could take.
 func (d *database) store(t *testing.T, b dbformat.Batch) {
 	t.Helper()
-	d.put(apply.MetaBucket, []byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, b.Index))
-	d.put(apply.MetaBucket, []byte(apply.TermKey), binary.BigEndian.AppendUint64(nil, b.Term))
+	d.put(schema.Meta, []byte(apply.ConsistentIndexKey), binary.BigEndian.AppendUint64(nil, b.Index))
+	d.put(schema.Meta, []byte(apply.TermKey), binary.BigEndian.AppendUint64(nil, b.Term))
 	require.Len(t, b.Encoded, len(b.Writes))
 	for i, w := range b.Writes {
 		if n := len(d.revs); n > 0 {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Limits on the auth state imported from another cluster. A name must fit in a database key, and the revision
@@ -82,7 +83,7 @@ func (t *Table) Replace(r *Replacement, b *dbformat.Batch) {
 		t.replaceUsers(r, revision, b)
 	}
 	t.state.revision = revision
-	b.Put(Bucket, []byte(revisionKey), numberRow(revision))
+	b.Put(schema.Auth, []byte(schema.AuthRevision), numberRow(revision))
 	if r.enabled {
 		_ = t.enable(b) // ParseReplacement has checked root
 	}
@@ -97,13 +98,13 @@ func (t *Table) holds(r *Replacement) bool {
 func (t *Table) replaceRoles(r *Replacement, b *dbformat.Batch) {
 	for _, name := range t.state.roles.Keys() {
 		if _, stays := r.roles.Get(name); !stays {
-			b.Remove(RolesBucket, []byte(name))
+			b.Remove(schema.AuthRoles, []byte(name))
 		}
 	}
 	for _, role := range r.roles.Values() {
 		row := messageRow(role)
 		t.state.allocated += int64(len(row) + messageBytes*(1+len(role.GetKeyPermission())))
-		b.Put(RolesBucket, role.GetName(), row)
+		b.Put(schema.AuthRoles, role.GetName(), row)
 	}
 	t.state.roles = r.roles
 }
@@ -120,7 +121,7 @@ func (t *Table) replaceUsers(r *Replacement, revision uint64, b *dbformat.Batch)
 			t.putUser(stored, old.since, b)
 			continue
 		}
-		b.Put(passwordsBucket, stored.GetName(), numberRow(revision))
+		b.Put(schema.OwnAuthPasswords, stored.GetName(), numberRow(revision))
 		t.putUser(stored, revision, b)
 		t.dropTokens(string(stored.GetName()), b)
 	}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 func (t *Table) addRole(name string, b *dbformat.Batch) error {
@@ -32,7 +33,7 @@ func (t *Table) deleteRole(name string, b *dbformat.Batch) error {
 	if _, ok := t.state.roles.Delete(name); !ok {
 		return rpctypes.ErrGRPCRoleNotFound
 	}
-	b.Remove(RolesBucket, []byte(name))
+	b.Remove(schema.AuthRoles, []byte(name))
 	for _, u := range t.holders(name) {
 		t.removeRole(u, name, b)
 	}
@@ -89,7 +90,7 @@ func sameRange(key, end []byte) func(*authpb.Permission) bool {
 func (t *Table) putRole(name string, permissions []*authpb.Permission, b *dbformat.Batch) {
 	role := &authpb.Role{Name: []byte(name), KeyPermission: permissions}
 	t.state.roles.Set(name, role)
-	b.Put(RolesBucket, role.GetName(), messageRow(role))
+	b.Put(schema.AuthRoles, role.GetName(), messageRow(role))
 	t.state.allocated += int64(leafBytes + messageBytes + 2*len(name) + pointerBytes*cap(permissions))
 	merged := map[string]*User{} // by list of roles
 	for _, old := range t.holders(name) {

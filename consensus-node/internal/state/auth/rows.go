@@ -13,26 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// etcd's buckets. Bucket holds enabledKey (one byte) and revisionKey (a number); the others map names to
-// authpb.User and authpb.Role. Numbers have 8 bytes, big-endian.
-const (
-	Bucket      = schema.Auth
-	UsersBucket = schema.AuthUsers
-	RolesBucket = schema.AuthRoles
-	enabledKey  = schema.AuthEnabled
-	revisionKey = schema.AuthRevision
-)
-
-// Holdfast's own buckets, which a restore from a snapshot does not copy.
-const (
-	// ownBucket holds, under sinceKey, the auth revision at which auth was last enabled or restored.
-	ownBucket = schema.OwnAuth
-	sinceKey  = "since"
-	// passwordsBucket maps a user's name to the revision at which the password was set.
-	passwordsBucket = schema.OwnAuthPasswords
-	// tokensBucket maps a TokenHash to the expiry in Unix milliseconds, followed by the user's name.
-	tokensBucket = schema.OwnAuthTokens
-)
+// sinceKey is the row of schema.OwnAuth with the auth revision at which auth was last enabled or restored.
+const sinceKey = "since"
 
 func numberRow(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
@@ -45,8 +27,8 @@ func messageRow(m proto.Message) []byte {
 // enabledRows returns the rows that enable auth at a revision.
 func enabledRows(revision uint64) []dbformat.Row {
 	return []dbformat.Row{
-		{Bucket: Bucket, Key: []byte(enabledKey), Value: []byte{1}},
-		{Bucket: ownBucket, Key: []byte(sinceKey), Value: numberRow(revision)},
+		{Bucket: schema.Auth, Key: []byte(schema.AuthEnabled), Value: []byte{1}},
+		{Bucket: schema.OwnAuth, Key: []byte(sinceKey), Value: numberRow(revision)},
 	}
 }
 
@@ -62,7 +44,8 @@ func (im *Import) Rows() []dbformat.Row {
 		return nil
 	}
 	// Raise the feature level, so that releases without auth support refuse to open the database.
-	return append(enabledRows(im.state.revision), dbformat.Row{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: feature.Auth.Row()})
+	return append(enabledRows(im.state.revision),
+		dbformat.Row{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: feature.Auth.Row()})
 }
 
 // Restore rebuilds a table. rows calls fn for every row of a bucket, and may reuse key and value.
@@ -72,15 +55,15 @@ func Restore(rows func(bucket string, fn func(key, value []byte) error) error) (
 		bucket string
 		read   func(key, value []byte) error
 	}{
-		{Bucket, t.state.setRow},
-		{ownBucket, t.state.setRow},
-		{RolesBucket, t.restoreRole},
-		{passwordsBucket, func(key, value []byte) (err error) {
+		{schema.Auth, t.state.setRow},
+		{schema.OwnAuth, t.state.setRow},
+		{schema.AuthRoles, t.restoreRole},
+		{schema.OwnAuthPasswords, func(key, value []byte) (err error) {
 			since[string(key)], err = parseNumber(value)
 			return err
 		}},
-		{UsersBucket, func(key, value []byte) error { return t.restoreUser(key, value, since[string(key)]) }},
-		{tokensBucket, t.restoreToken},
+		{schema.AuthUsers, func(key, value []byte) error { return t.restoreUser(key, value, since[string(key)]) }},
+		{schema.OwnAuthTokens, t.restoreToken},
 	} {
 		if err := rows(step.bucket, step.read); err != nil {
 			return nil, fmt.Errorf("auth: restoring bucket %s: %w", step.bucket, err)
@@ -98,9 +81,9 @@ func parseNumber(value []byte) (uint64, error) {
 
 func (v *View) setRow(key, value []byte) (err error) {
 	switch string(key) {
-	case enabledKey:
+	case schema.AuthEnabled:
 		v.enabled = string(value) == "\x01"
-	case revisionKey:
+	case schema.AuthRevision:
 		v.revision, err = parseNumber(value)
 		v.revision = max(v.revision, 1)
 	case sinceKey:

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // NameBytesMax limits the name of a user or role, which is a key in the database.
@@ -112,7 +113,7 @@ func (t *Table) disable(b *dbformat.Batch) {
 		return
 	}
 	t.state.enabled = false
-	b.Put(Bucket, []byte(enabledKey), []byte{0})
+	b.Put(schema.Auth, []byte(schema.AuthEnabled), []byte{0})
 	for _, name := range t.state.users.Keys() {
 		t.dropTokens(name, b)
 	}
@@ -122,6 +123,6 @@ func (t *Table) disable(b *dbformat.Batch) {
 // advance raises the revision and returns the new one.
 func (t *Table) advance(b *dbformat.Batch) uint64 {
 	t.state.revision++
-	b.Put(Bucket, []byte(revisionKey), numberRow(t.state.revision))
+	b.Put(schema.Auth, []byte(schema.AuthRevision), numberRow(t.state.revision))
 	return t.state.revision
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 const (
@@ -96,7 +97,7 @@ func (t *Table) firstToken(user string) (first token, ok bool) {
 
 func (t *Table) putToken(added token, b *dbformat.Batch) {
 	t.indexToken(added)
-	b.Put(tokensBucket, []byte(added.hash), append(numberRow(uint64(added.expiresMs)), added.user...))
+	b.Put(schema.OwnAuthTokens, []byte(added.hash), append(numberRow(uint64(added.expiresMs)), added.user...))
 }
 
 func (t *Table) indexToken(added token) {
@@ -116,7 +117,7 @@ func (t *Table) dropToken(old token, b *dbformat.Batch) {
 	if t.tokenCounts[old.user]--; t.tokenCounts[old.user] == 0 {
 		delete(t.tokenCounts, old.user)
 	}
-	b.Remove(tokensBucket, []byte(old.hash))
+	b.Remove(schema.OwnAuthTokens, []byte(old.hash))
 }
 
 func (t *Table) dropTokens(user string, b *dbformat.Batch) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 func (t *Table) addUser(r *pb.AuthUserAddRequest, b *dbformat.Batch) error {
@@ -42,7 +43,7 @@ func (t *Table) setPassword(stored *authpb.User, hash string, b *dbformat.Batch)
 		}
 	}
 	since := t.advance(b)
-	b.Put(passwordsBucket, stored.GetName(), numberRow(since))
+	b.Put(schema.OwnAuthPasswords, stored.GetName(), numberRow(since))
 	t.putUser(stored, since, b)
 	t.dropTokens(string(stored.GetName()), b)
 	return nil
@@ -64,8 +65,8 @@ func (t *Table) dropUser(name string, b *dbformat.Batch) {
 	t.state.users.Delete(name)
 	t.state.storedUsers.Delete(name)
 	t.state.allocated += leafBytes
-	b.Remove(UsersBucket, []byte(name))
-	b.Remove(passwordsBucket, []byte(name))
+	b.Remove(schema.AuthUsers, []byte(name))
+	b.Remove(schema.OwnAuthPasswords, []byte(name))
 	t.dropTokens(name, b)
 }
 
@@ -112,7 +113,7 @@ func (t *Table) putUser(stored *authpb.User, since uint64, b *dbformat.Batch) {
 	row := messageRow(stored)
 	t.setUser(stored, since)
 	t.state.allocated += int64(leafBytes + messageBytes + len(row) + stringBytes*len(stored.GetRoles()))
-	b.Put(UsersBucket, stored.GetName(), row)
+	b.Put(schema.AuthUsers, stored.GetName(), row)
 }
 
 func (t *Table) setUser(stored *authpb.User, since uint64) {

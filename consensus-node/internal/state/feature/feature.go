@@ -20,7 +20,6 @@ import (
 	"strconv"
 
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Level is a feature level. Higher levels include lower ones.
@@ -41,12 +40,6 @@ const (
 	Supported = Standby
 	// unknown is above every level, so a command that Of does not list is never proposed.
 	unknown = ^Level(0)
-)
-
-// The database row that holds the level, in decimal. Every release checks it when opening a database.
-const (
-	Bucket = schema.OwnMeta
-	Key    = schema.OwnMetaFormat
 )
 
 // Of returns the lowest level at which every member applies the command correctly.

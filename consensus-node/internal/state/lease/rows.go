@@ -12,14 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// The buckets and keys that store the lease table.
+// The rows of schema.OwnLease, which hold the lease sequence and the lease-service membership.
 const (
-	// Bucket is etcd's lease bucket, with one row per lease; see Row.
-	Bucket = schema.Lease
-	// ClusterBucket is specific to Holdfast. It holds the lease sequence and the lease-service
-	// membership.
-	ClusterBucket = schema.OwnLease
-	// SequenceKey and ViewKey are the rows of ClusterBucket.
 	SequenceKey = "sequence"
 	ViewKey     = ancestry.ViewKey
 )

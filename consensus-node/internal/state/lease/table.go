@@ -173,8 +173,8 @@ func (t *Table) Detach(id int64, key []byte) {
 // Load is the stored state from which Restore rebuilds a table.
 type Load struct {
 	Sequence uint64
-	// View is the lease-service membership, or nil if none was stored.
-	View *feedv1.View
+	// LeaseMembership is the lease-service membership, or nil if none was stored.
+	LeaseMembership *feedv1.View
 	// Leases may be in any order.
 	Leases []Lease
 	// Keys calls fn for every key that is attached to a lease.
@@ -187,8 +187,8 @@ type Load struct {
 func Restore(l Load) *Table {
 	t := New()
 	t.sequence = l.Sequence
-	if l.View != nil {
-		t.setCluster(l.View)
+	if l.LeaseMembership != nil {
+		t.setCluster(l.LeaseMembership)
 	}
 	for _, lease := range l.Leases {
 		t.leases.Set(uint64(lease.ID), lease)

@@ -8,13 +8,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-const (
-	// FormerBucket holds a row for each member of [List.Former], among others.
-	FormerBucket = schema.OwnMeta
-	// formerPrefix precedes the RowKey. Releases since 0.4 leave keys that begin with dbformat.RunningHashPrefix out of
-	// their hash of the database.
-	formerPrefix = dbformat.RunningHashPrefix + "_member_"
-)
+// formerPrefix precedes the RowKey of each member of [List.Former] in schema.OwnMeta. The hash of the database leaves
+// out keys that begin with dbformat.RunningHashPrefix.
+const formerPrefix = dbformat.RunningHashPrefix + "_member_"
 
 // FormerRow returns the row of FormerBucket that records the ID, name and role of m.
 func FormerRow(m Member) (key, value []byte) {
@@ -30,10 +26,10 @@ func (l *List) RecordFormer(m Member, b *dbformat.Batch) *List {
 	}
 	m = Member{ID: m.ID, Name: m.Name, Learner: m.Learner}
 	key, value := FormerRow(m)
-	b.Put(FormerBucket, key, value)
+	b.Put(schema.OwnMeta, key, value)
 	former := slices.Clone(l.former)
 	if i := slices.IndexFunc(former, func(other Member) bool { return other.Name == m.Name }); i >= 0 {
-		b.Remove(FormerBucket, append([]byte(formerPrefix), RowKey(former[i].ID)...))
+		b.Remove(schema.OwnMeta, append([]byte(formerPrefix), RowKey(former[i].ID)...))
 		former = slices.Delete(former, i, i+1)
 	}
 	former = append(former, m)
@@ -44,7 +40,7 @@ func (l *List) RecordFormer(m Member, b *dbformat.Batch) *List {
 // ReadFormer returns the former members in a database, sorted by ID. rows calls fn for each row of a bucket. It
 // returns the error of rows, or ErrRow, wrapped.
 func ReadFormer(rows func(bucket string, fn func(key, value []byte) error) error) (former []Member, err error) {
-	err = rows(FormerBucket, func(key, value []byte) error {
+	err = rows(schema.OwnMeta, func(key, value []byte) error {
 		key, found := bytes.CutPrefix(key, []byte(formerPrefix))
 		if !found {
 			return nil

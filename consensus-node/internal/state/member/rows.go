@@ -9,13 +9,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// The buckets and keys that store the membership, as in etcd.
+// The constant parts of the rows that store the membership, as in etcd.
 const (
-	Bucket        = schema.Members        // see Row
-	RemovedBucket = schema.MembersRemoved // maps RowKey to RemovedValue
-	ClusterBucket = schema.Cluster        // maps VersionKey to Version.String
-	VersionKey    = "clusterVersion"
-	RemovedValue  = "removed"
+	// VersionKey is the row of schema.Cluster that holds Version.String.
+	VersionKey = "clusterVersion"
+	// RemovedValue is the value of each RowKey in schema.MembersRemoved.
+	RemovedValue = "removed"
 )
 
 // ErrRow is returned, wrapped, for a row that cannot be parsed. The database is corrupt.
@@ -69,7 +68,7 @@ func ParseRow(key, value []byte) (Member, error) {
 // Read returns the members in a database. rows calls fn for each row of a bucket. Read returns the error of rows, or
 // ErrRow, wrapped, together with the members that it has read until then.
 func Read(rows func(bucket string, fn func(key, value []byte) error) error) (members []Member, err error) {
-	err = rows(Bucket, func(key, value []byte) error {
+	err = rows(schema.Members, func(key, value []byte) error {
 		m, err := ParseRow(key, value)
 		members = append(members, m)
 		return err
@@ -79,7 +78,7 @@ func Read(rows func(bucket string, fn func(key, value []byte) error) error) (mem
 
 // ReadRemoved is like [Read] for the IDs of the removed members.
 func ReadRemoved(rows func(bucket string, fn func(key, value []byte) error) error) (removed []uint64, err error) {
-	err = rows(RemovedBucket, func(key, _ []byte) error {
+	err = rows(schema.MembersRemoved, func(key, _ []byte) error {
 		id, err := ParseRowKey(key)
 		removed = append(removed, id)
 		return err

@@ -24,16 +24,12 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// The buckets and keys that store the state of an import. A restore from a snapshot copies none of them.
+// The rows of schema.OwnImport.
 const (
-	// Bucket holds stateKey and IncompleteKey.
-	Bucket   = schema.OwnImport
 	stateKey = "state"
 	// IncompleteKey exists while keys may be missing, because the import has not yet reached the source's
 	// compact revision (the base revision).
 	IncompleteKey = "incomplete"
-	// partsBucket holds the parts received so far of a Changes message, keyed by big-endian part number.
-	partsBucket = schema.OwnImportParts
 )
 
 const (
@@ -150,20 +146,20 @@ func (im *Import) Commit(r *migrationv1.ImportRequest, next *migrationv1.State, 
 	part := r.GetPart()
 	if part == nil || part.GetFirst() || part.GetLast() {
 		for i := range im.parts {
-			b.Remove(partsBucket, partKey(i))
+			b.Remove(schema.OwnImportParts, partKey(i))
 		}
 		im.parts = nil
 	}
 	if part != nil && !part.GetLast() {
-		b.Put(partsBucket, partKey(len(im.parts)), part.GetData())
+		b.Put(schema.OwnImportParts, partKey(len(im.parts)), part.GetData())
 		im.parts = append(im.parts, part.GetData())
 	}
 	row, _ := proto.MarshalOptions{Deterministic: true}.Marshal(next) // cannot fail: State has only numbers
-	b.Put(Bucket, []byte(stateKey), row)
+	b.Put(schema.OwnImport, []byte(stateKey), row)
 	if revision < next.GetBaseRevision() {
-		b.Put(Bucket, []byte(IncompleteKey), []byte{1})
+		b.Put(schema.OwnImport, []byte(IncompleteKey), []byte{1})
 	} else {
-		b.Remove(Bucket, []byte(IncompleteKey))
+		b.Remove(schema.OwnImport, []byte(IncompleteKey))
 	}
 	im.state = next
 }
@@ -173,7 +169,7 @@ func partKey(position int) []byte { return binary.BigEndian.AppendUint32(nil, ui
 // Restore rebuilds the state. rows calls fn for every row of a bucket, and may reuse key and value.
 func Restore(rows func(bucket string, fn func(key, value []byte) error) error) (Import, error) {
 	var im Import
-	err := rows(Bucket, func(key, value []byte) error {
+	err := rows(schema.OwnImport, func(key, value []byte) error {
 		if string(key) != stateKey {
 			return nil
 		}
@@ -181,7 +177,7 @@ func Restore(rows func(bucket string, fn func(key, value []byte) error) error) (
 		return proto.Unmarshal(value, im.state)
 	})
 	if err == nil {
-		err = rows(partsBucket, func(_, value []byte) error {
+		err = rows(schema.OwnImportParts, func(_, value []byte) error {
 			im.parts = append(im.parts, bytes.Clone(value))
 			return nil
 		})

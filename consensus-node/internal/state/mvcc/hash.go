@@ -12,9 +12,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/schema"
 )
 
-// bucketName is hashed first, as in etcd.
-const bucketName = schema.Key
-
 // KVHash is the result of HashKV.
 type KVHash struct {
 	Hash            uint32
@@ -42,7 +39,7 @@ func (v *View) Hash(rev int64, stored iter.Seq2[[]byte, []byte]) (KVHash, error)
 		sum: crc32.New(crc32.MakeTable(crc32.Castagnoli)), compact: v.compact,
 		rev: rev, kept: v.kept(rev), seq: sequenceFrom(max(v.compact+1, 2)),
 	}
-	h.sum.Write([]byte(bucketName))
+	h.sum.Write([]byte(schema.Key))
 	for k, val := range stored {
 		if err := h.add(k, val); err != nil {
 			return KVHash{}, err

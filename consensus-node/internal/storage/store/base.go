@@ -11,7 +11,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/internal/invariants"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -53,9 +54,12 @@ func openBase(f *file, generation uint64) (*base, error) {
 		return nil, err
 	}
 	f.acquire()
-	b := &base{file: f, tx: tx, keys: tx.Bucket([]byte(BucketKey)), meta: meta, sealed: lastWriterOf(tx) == writerStore, generation: generation}
-	b.bases, b.compressible = tx.Bucket([]byte(bucketBases)), allowsCompression(tx)
-	b.saved = readNumber(tx.Bucket([]byte(bucketBaseUses)), []byte(savedKey))
+	b := &base{
+		file: f, tx: tx, keys: tx.Bucket([]byte(schema.Key)), meta: meta,
+		sealed: lastWriterOf(tx) == writerStore, generation: generation,
+	}
+	b.bases, b.compressible = tx.Bucket([]byte(schema.OwnBases)), allowsCompression(tx)
+	b.saved = readNumber(tx.Bucket([]byte(schema.OwnBaseUses)), []byte(savedKey))
 	stats := f.db.Stats()
 	b.size = tx.Size()
 	b.sizeInUse = b.size - int64(stats.FreePageN+stats.PendingPageN)*int64(f.db.Info().PageSize)
@@ -184,7 +188,7 @@ func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone
 	for ; err == nil && k != nil; err = b.file.guard(next) {
 		rev, tombstone, err := mvcc.ParseBucketKey(k)
 		if err != nil {
-			return b.damaged(BucketKey, k, err)
+			return b.damaged(schema.Key, k, err)
 		}
 		if to.Less(rev) {
 			return nil

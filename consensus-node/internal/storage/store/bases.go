@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -31,7 +32,8 @@ func (s *Store) releaseIsDue(g *generation, loss int64) bool {
 		return true
 	}
 	return (loss > 0 || s.SizeInUse() < s.opts.LargeBytes) &&
-		slices.ContainsFunc(g.rows, func(r Row) bool { return r.Bucket == BucketMeta && string(r.Key) == keyFinishedCompact })
+		slices.ContainsFunc(g.rows,
+			func(r Row) bool { return r.Bucket == schema.Meta && string(r.Key) == schema.MetaFinishedCompact })
 }
 
 // releaseBases releases costly bases in tx if that is due, and updates sums.

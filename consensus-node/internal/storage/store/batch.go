@@ -9,6 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Batch holds the changes of one log entry. Apply takes ownership of its contents and shares the
@@ -54,12 +55,12 @@ func checkLevel(rows []Row) error {
 	raised := false
 	for i := range rows {
 		switch r := &rows[i]; {
-		case r.Bucket == markerBucket && string(r.Key) == markerFormat:
+		case r.Bucket == schema.OwnMeta && string(r.Key) == schema.OwnMetaFormat:
 			level, err := feature.Parse(r.Value, math.MaxUint32)
 			if raised = err == nil && level > feature.Base && !r.Delete; !raised {
 				return fmt.Errorf("%w: the feature level can only be raised", ErrBatch)
 			}
-		case r.Bucket == BucketAuth && string(r.Key) == keyAuthEnabled && isAuthEnabled(r.Value) && !raised:
+		case r.Bucket == schema.Auth && string(r.Key) == schema.AuthEnabled && isAuthEnabled(r.Value) && !raised:
 			return fmt.Errorf("%w: enabling authentication must write a feature level above %d first", ErrBatch, feature.Base)
 		}
 	}

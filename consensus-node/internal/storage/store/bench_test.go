@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 func benchOptions() Options { return Options{MapBytes: 8 << 30} }
@@ -85,7 +86,10 @@ func BenchmarkCommitRows(b *testing.B) {
 	s := open(b, filepath.Join(b.TempDir(), "db"), opts)
 	batch := Batch{Term: 1, Rows: make([]Row, rows)}
 	for i := range batch.Rows {
-		batch.Rows[i] = Row{Bucket: BucketLease, Key: binary.BigEndian.AppendUint64(nil, uint64(i)*0x9e3779b97f4a7c15), Value: make([]byte, 40)}
+		batch.Rows[i] = Row{
+			Bucket: schema.Lease, Key: binary.BigEndian.AppendUint64(nil, uint64(i)*0x9e3779b97f4a7c15),
+			Value: make([]byte, 40),
+		}
 	}
 	b.ReportAllocs()
 	for b.Loop() {

@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -52,7 +54,7 @@ func rowChecksum(bucket string, key, value []byte) uint64 {
 
 // sumOf returns the sum that covers a bucket other than BucketKey.
 func (c *checksum) sumOf(bucket string) *uint64 {
-	if bucket == BucketMeta {
+	if bucket == schema.Meta {
 		return &c.Meta
 	}
 	return &c.Others
@@ -60,7 +62,7 @@ func (c *checksum) sumOf(bucket string) *uint64 {
 
 func (c *checksum) add(bucket string, key, value []byte) {
 	switch {
-	case bucket == BucketKey:
+	case bucket == schema.Key:
 		c.Revisions.add(key, value)
 	case !isSealRow(bucket, key):
 		*c.sumOf(bucket) += rowChecksum(bucket, key, value)

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 const sealedIndex = 0x1122334455
@@ -20,7 +21,8 @@ const sealedIndex = 0x1122334455
 // sealedContent returns texts that sealedFile stores, by their place.
 func sealedContent() map[string]string {
 	return map[string]string{
-		BucketKey: "first value", BucketLease: "lease value", BucketAuthUsers: "user value", BucketMembers: "member value",
+		schema.Key: "first value", schema.Lease: "lease value",
+		schema.AuthUsers: "user value", schema.Members: "member value",
 		OwnPrefix + "view": "view value", "row key": "row key", "index": "\x11\x22\x33\x44\x55", "checksum key": sealKey,
 	}
 }
@@ -30,8 +32,10 @@ func sealedFile(t *testing.T) string {
 	t.Helper()
 	path, texts := filepath.Join(t.TempDir(), "db"), sealedContent()
 	s := open(t, path, testOptions())
-	b := Batch{Index: sealedIndex, Term: 1, Writes: []mvcc.Write{putAt(rev(2, 0), "k", texts[BucketKey]), putAt(rev(3, 0), "k", "second")}}
-	for _, bucket := range []string{BucketLease, BucketAuthUsers, BucketMembers, OwnPrefix + "view"} {
+	b := Batch{Index: sealedIndex, Term: 1, Writes: []mvcc.Write{
+		putAt(rev(2, 0), "k", texts[schema.Key]), putAt(rev(3, 0), "k", "second"),
+	}}
+	for _, bucket := range []string{schema.Lease, schema.AuthUsers, schema.Members, OwnPrefix + "view"} {
 		b.Put(bucket, []byte("row key"), []byte(texts[bucket]))
 	}
 	require.NoError(t, s.Apply(b))
@@ -81,9 +85,9 @@ func applyElsewhere(t *testing.T, path string) {
 	writeBolt(t, path, func(tx *bbolt.Tx) error {
 		b := Batch{Writes: []mvcc.Write{putAt(rev(4, 0), "k", "third")}}
 		return writeRows(tx, []Row{
-			{Bucket: BucketKey, Key: mvcc.AppendBucketKey(nil, rev(4, 0), false), Value: encodeWrites(&b)[0]},
-			{Bucket: BucketLease, Key: []byte("row key"), Delete: true},
-			numberRow(keyConsistentIndex, sealedIndex+1),
+			{Bucket: schema.Key, Key: mvcc.AppendBucketKey(nil, rev(4, 0), false), Value: encodeWrites(&b)[0]},
+			{Bucket: schema.Lease, Key: []byte("row key"), Delete: true},
+			numberRow(schema.MetaConsistentIndex, sealedIndex+1),
 		}, &checksum{})
 	})
 }
@@ -92,7 +96,9 @@ func applyElsewhere(t *testing.T, path string) {
 func compactElsewhere(t *testing.T, path string) {
 	t.Helper()
 	writeBolt(t, path, func(tx *bbolt.Tx) error {
-		return writeRows(tx, []Row{{Bucket: BucketKey, Key: mvcc.AppendBucketKey(nil, rev(2, 0), false), Delete: true}, finishedCompact(3)}, &checksum{})
+		return writeRows(tx, []Row{
+			{Bucket: schema.Key, Key: mvcc.AppendBucketKey(nil, rev(2, 0), false), Delete: true}, finishedCompact(3),
+		}, &checksum{})
 	})
 }
 
@@ -122,7 +128,8 @@ func TestAnotherProgramsWritesAreNoDamage(t *testing.T) {
 	type write = func(*testing.T, string)
 	commit := func(t *testing.T, path string) { writeBolt(t, path, func(*bbolt.Tx) error { return nil }) }
 	unseal := func(t *testing.T, path string) {
-		writeBolt(t, path, func(tx *bbolt.Tx) error { return tx.Bucket([]byte(markerBucket)).Delete([]byte(sealKey)) })
+		writeBolt(t, path,
+			func(tx *bbolt.Tx) error { return tx.Bucket([]byte(schema.OwnMeta)).Delete([]byte(sealKey)) })
 	}
 	for name, test := range map[string]struct {
 		writes []write
@@ -131,11 +138,11 @@ func TestAnotherProgramsWritesAreNoDamage(t *testing.T) {
 	}{
 		"an empty commit":         {writes: []write{commit}},
 		"no checksum":             {writes: []write{unseal, copyRowsOf}},
-		"a copy":                  {[]write{copyRowsOf}, []string{BucketKey, BucketAuthUsers}},
-		"an entry":                {[]write{applyElsewhere}, []string{BucketKey}},
-		"an entry and a copy":     {[]write{applyElsewhere, copyRowsOf}, []string{BucketKey}},
+		"a copy":                  {[]write{copyRowsOf}, []string{schema.Key, schema.AuthUsers}},
+		"an entry":                {[]write{applyElsewhere}, []string{schema.Key}},
+		"an entry and a copy":     {[]write{applyElsewhere, copyRowsOf}, []string{schema.Key}},
 		"a compaction":            {writes: []write{compactElsewhere}},
-		"a compaction and a copy": {[]write{compactElsewhere, copyRowsOf}, []string{BucketAuthUsers}},
+		"a compaction and a copy": {[]write{compactElsewhere, copyRowsOf}, []string{schema.AuthUsers}},
 	} {
 		written := func() string {
 			path := sealedFile(t)
@@ -167,9 +174,9 @@ func TestAnotherProgramsWritesAreNoDamage(t *testing.T) {
 func TestNoWriteHidesDamage(t *testing.T) {
 	t.Parallel()
 	for place, b := range map[string]Batch{
-		BucketKey:       {Drop: []mvcc.Drop{{Rev: rev(2, 0)}}},
-		BucketLease:     {Rows: []Row{{Bucket: BucketLease, Key: []byte("row key"), Delete: true}}},
-		BucketAuthUsers: {Rows: []Row{{Bucket: BucketAuthUsers, Key: []byte("row key"), Value: []byte("new")}}},
+		schema.Key:       {Drop: []mvcc.Drop{{Rev: rev(2, 0)}}},
+		schema.Lease:     {Rows: []Row{{Bucket: schema.Lease, Key: []byte("row key"), Delete: true}}},
+		schema.AuthUsers: {Rows: []Row{{Bucket: schema.AuthUsers, Key: []byte("row key"), Value: []byte("new")}}},
 	} {
 		path := sealedFile(t)
 		s := open(t, path, testOptions())
@@ -184,7 +191,7 @@ func TestNoWriteHidesDamage(t *testing.T) {
 	s := open(t, path, testOptions())
 	s.onStep = func(step string) {
 		if step == "round" { // after the verification, before the rows are copied
-			changeText(t, path, sealedContent()[BucketLease])
+			changeText(t, path, sealedContent()[schema.Lease])
 		}
 	}
 	require.NoError(t, s.Defragment(t.Context()))
@@ -200,7 +207,7 @@ func TestAnImportedDatabaseHasAChecksum(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	require.NoError(t, source.Import(path, Import{
 		Row:   func(_ string, _, value []byte) ([]byte, bool, error) { return value, true, nil },
-		End:   func() []Row { return []Row{{Bucket: BucketLease, Key: []byte("row key"), Value: []byte("replaced")}} },
+		End:   func() []Row { return []Row{{Bucket: schema.Lease, Key: []byte("row key"), Value: []byte("replaced")}} },
 		Index: 1, Term: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1}},
 	}))
 	_, err = VerifyFile(path, nil)
@@ -265,7 +272,7 @@ func TestTheScrubFollowsWritesAndFindsDamage(t *testing.T) {
 					droppable = append(droppable, mvcc.Drop{Rev: rev(last+1, 0)})
 				}
 			}
-			b.Put(BucketLease, []byte("id"), fmt.Append(nil, "lease value", last))
+			b.Put(schema.Lease, []byte("id"), fmt.Append(nil, "lease value", last))
 			require.NoError(t, s.Apply(b))
 			require.NoError(t, s.Flush(t.Context()))
 		}

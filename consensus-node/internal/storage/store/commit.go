@@ -15,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // fillPercent packs the revision bucket tightly, because new keys are only appended.
@@ -235,10 +236,10 @@ func (s *Store) transact(f *file, g *generation, lastTx int, sums *checksums) (t
 	}
 	revisions := newRevisionWriter(tx, &sums.seal.Sum)
 	if err := writeRevisions(revisions, encoder, &g.segment, sums); err != nil {
-		return times, fmt.Errorf("bucket %s: %w", BucketKey, err)
+		return times, fmt.Errorf("bucket %s: %w", schema.Key, err)
 	}
 	if err := s.releaseBases(tx, g, sums); err != nil {
-		return times, fmt.Errorf("bucket %s: %w", bucketBases, err)
+		return times, fmt.Errorf("bucket %s: %w", schema.OwnBases, err)
 	}
 	if err := writeProgress(tx, g, &sums.seal); err != nil {
 		return times, err
@@ -343,7 +344,7 @@ func writeBucket(bucket *bbolt.Bucket, rows []Row, sum *checksum) error {
 
 // writeProgress stores the index, term and ConfState of the transaction's last entry, and then the seal.
 func writeProgress(tx *bbolt.Tx, g *generation, s *seal) error {
-	rows := []Row{numberRow(keyConsistentIndex, g.index)}
+	rows := []Row{numberRow(schema.MetaConsistentIndex, g.index)}
 	if g.term > 0 {
 		rows = append(rows, numberRow(keyTerm, g.term))
 	}
@@ -358,5 +359,5 @@ func writeProgress(tx *bbolt.Tx, g *generation, s *seal) error {
 }
 
 func numberRow(key string, number uint64) Row {
-	return Row{Bucket: BucketMeta, Key: []byte(key), Value: binary.BigEndian.AppendUint64(nil, number)}
+	return Row{Bucket: schema.Meta, Key: []byte(key), Value: binary.BigEndian.AppendUint64(nil, number)}
 }

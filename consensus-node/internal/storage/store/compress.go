@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -19,7 +20,7 @@ type finder struct {
 }
 
 func newFinder(tx *bbolt.Tx) finder {
-	return finder{keys: tx.Bucket([]byte(BucketKey)).Cursor(), bases: tx.Bucket([]byte(bucketBases))}
+	return finder{keys: tx.Bucket([]byte(schema.Key)).Cursor(), bases: tx.Bucket([]byte(schema.OwnBases))}
 }
 
 // keyOf returns the key of a put, which is valid until the next call of a method.
@@ -60,11 +61,13 @@ func plainRow(decoder *compressed.Decoder, row []byte) ([]byte, error) {
 }
 
 // isCompressionBucket reports whether a bucket describes how the revisions are stored, which differs between members.
-func isCompressionBucket(name string) bool { return name == bucketBases || name == bucketBaseUses }
+func isCompressionBucket(name string) bool {
+	return name == schema.OwnBases || name == schema.OwnBaseUses
+}
 
 // allowsCompression reports whether the feature level of a database keeps out the releases that cannot read compressed rows.
 func allowsCompression(tx *bbolt.Tx) bool {
-	level, _ := feature.Parse(tx.Bucket([]byte(markerBucket)).Get([]byte(markerFormat)), math.MaxUint32)
+	level, _ := feature.Parse(tx.Bucket([]byte(schema.OwnMeta)).Get([]byte(schema.OwnMetaFormat)), math.MaxUint32)
 	return level >= feature.Compression
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -45,7 +46,9 @@ func compressing() Options {
 
 func allowCompression(t *testing.T, s *Store, index uint64) {
 	t.Helper()
-	require.NoError(t, s.Apply(Batch{Index: index, Term: 1, Rows: []Row{{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: feature.Compression.Row()}}}))
+	require.NoError(t, s.Apply(Batch{Index: index, Term: 1, Rows: []Row{
+		{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: feature.Compression.Row()},
+	}}))
 	require.NoError(t, s.Flush(t.Context()))
 }
 
@@ -60,20 +63,20 @@ func requireAccounts(t *testing.T, s *Store) {
 				require.NoError(t, b.ForEach(func(k, v []byte) error { fn(k, v); return nil }))
 			}
 		}
-		each(BucketKey, func(_, row []byte) {
+		each(schema.Key, func(_, row []byte) {
 			parsed, err := compressed.Parse(row)
 			require.NoError(t, err)
 			if saved += int64(parsed.Size - len(row)); parsed.Base != (compressed.Revision{}) {
 				uses[string(mvcc.AppendBucketKey(nil, mvcc.Revision(parsed.Base), false))]++
 			}
 		})
-		each(bucketBases, func(key, row []byte) {
+		each(schema.OwnBases, func(key, row []byte) {
 			require.Positive(t, uses[string(key)], "base %x is kept although no row needs it", key)
 			saved -= int64(len(row))
 		})
-		each(bucketBaseUses, func(key, _ []byte) {
+		each(schema.OwnBaseUses, func(key, _ []byte) {
 			if string(key) != savedKey {
-				counted[string(key)] = readNumber(tx.Bucket([]byte(bucketBaseUses)), key)
+				counted[string(key)] = readNumber(tx.Bucket([]byte(schema.OwnBaseUses)), key)
 			}
 		})
 		return nil
@@ -179,7 +182,7 @@ func TestDefragmentationPurgesABase(t *testing.T) {
 	require.NoError(t, s.Apply(Batch{Index: 52, Drop: []mvcc.Drop{{Rev: rev(2, 0)}}}))
 	requireAccounts(t, s)
 	bases := 0
-	require.NoError(t, s.ForEach(bucketBases, func(_, row []byte) error {
+	require.NoError(t, s.ForEach(schema.OwnBases, func(_, row []byte) error {
 		bases += bytes.Count(row, []byte(secret))
 		return nil
 	}))
@@ -201,7 +204,8 @@ func TestIncompressibleValuesAreStoredAsTheyAre(t *testing.T) {
 	for i := range int64(50) {
 		putSiblings(t, s, 1+i, 1, randomText(rng, 1000))
 	}
-	require.NoError(t, s.ForEach(bucketBaseUses, func(key, _ []byte) error { return fmt.Errorf("unexpected row %x", key) }))
+	require.NoError(t,
+		s.ForEach(schema.OwnBaseUses, func(key, _ []byte) error { return fmt.Errorf("unexpected row %x", key) }))
 }
 
 func TestAcceptedChangeOfACompressedValueAffectsOnlyItsDependents(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // copyRevisions copies the revisions above d.last. Revisions only increase, so none is ever added
@@ -19,7 +20,7 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 	w := &chunkWriter{d: d, throttled: throttled}
 	defer w.abandon()
 	d.dst.encoder.followPermissions(src)
-	c, source := src.Bucket([]byte(BucketKey)).Cursor(), newSourceRows(src)
+	c, source := src.Bucket([]byte(schema.Key)).Cursor(), newSourceRows(src)
 	next := mvcc.Revision{Main: d.last.Main, Sub: d.last.Sub + 1}
 	for k, v := c.Seek(mvcc.AppendBucketKey(nil, next, false)); k != nil; k, v = c.Next() {
 		rev, _, err := mvcc.ParseBucketKey(k)
@@ -31,7 +32,7 @@ func (d *defragmentation) copyRevisions(src *bbolt.Tx, throttled bool) (bytes in
 		if err != nil {
 			return 0, d.src.markDamaged(fmt.Errorf("%w: revision %d_%d: %w", errChanged, rev.Main, rev.Sub, err))
 		}
-		if err := w.put(BucketKey, k, plain, origin); err != nil {
+		if err := w.put(schema.Key, k, plain, origin); err != nil {
 			return 0, err
 		}
 		bytes += len(k) + len(plain)
@@ -56,7 +57,7 @@ func (d *defragmentation) copyRows(src *bbolt.Tx) (err error) {
 		if err := w.open(string(name)); err != nil { // create empty buckets too
 			return err
 		}
-		if string(name) == BucketKey {
+		if string(name) == schema.Key {
 			return nil
 		}
 		return b.ForEach(func(k, v []byte) error {
@@ -123,7 +124,7 @@ func (w *chunkWriter) put(name string, key, value []byte, origin delta.Origin) e
 
 // write adds a row to the selected bucket.
 func (w *chunkWriter) write(key, value []byte, origin delta.Origin) error {
-	if w.name != BucketKey {
+	if w.name != schema.Key {
 		w.d.written.add(w.name, key, value)
 		return w.bucket.Put(key, value)
 	}

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // newSuffix is the suffix of a database file being created. A file left by a crash is overwritten.
@@ -46,7 +47,7 @@ func createFile(path string, opts Options) (f *file, err error) {
 }
 
 func initialize(tx *bbolt.Tx) error {
-	for _, name := range append(etcdBuckets(), markerBucket) {
+	for _, name := range append(etcdBuckets(), schema.OwnMeta) {
 		if _, err := tx.CreateBucket([]byte(name)); err != nil {
 			return fmt.Errorf("bucket %s: %w", name, err)
 		}
@@ -56,8 +57,8 @@ func initialize(tx *bbolt.Tx) error {
 
 func initialRows() []Row {
 	return []Row{
-		{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)},
-		{Bucket: markerBucket, Key: []byte(markerFormat), Value: feature.Base.Row()},
+		{Bucket: schema.Meta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)},
+		{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: feature.Base.Row()},
 	}
 }
 

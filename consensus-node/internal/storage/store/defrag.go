@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // copySuffix is the suffix of the copy that Defragment writes. Open removes a copy left by a crash.
@@ -326,7 +327,7 @@ func (d *defragmentation) copyPause() (seal, error) {
 		return seal{}, err
 	}
 	// The consistent index, term and ConfState are not recorded as rows.
-	if err := src.Bucket([]byte(BucketMeta)).ForEach(tx.Bucket([]byte(BucketMeta)).Put); err != nil {
+	if err := src.Bucket([]byte(schema.Meta)).ForEach(tx.Bucket([]byte(schema.Meta)).Put); err != nil {
 		return seal{}, err
 	}
 	// The copy differs from its checksum by as much as the source did, so damage after the verification still shows.

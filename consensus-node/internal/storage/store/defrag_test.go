@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
@@ -197,7 +198,7 @@ func TestDefragmentCatchesUp(t *testing.T) {
 	row := func(key string, remove bool) {
 		index++
 		b := crashEntry(index)
-		b.Rows = append(b.Rows, Row{Bucket: BucketLease, Key: []byte(key), Value: []byte("v"), Delete: remove})
+		b.Rows = append(b.Rows, Row{Bucket: schema.Lease, Key: []byte(key), Value: []byte("v"), Delete: remove})
 		require.NoError(t, s.Apply(b))
 		require.NoError(t, s.Flush(t.Context()))
 	}
@@ -228,7 +229,7 @@ func TestDefragmentCatchesUp(t *testing.T) {
 	s = open(t, s.path, testOptions())
 	requirePrefix(t, s, index)
 	var rows []string
-	require.NoError(t, s.ForEach(BucketLease, func(k, _ []byte) error { rows = append(rows, string(k)); return nil }))
+	require.NoError(t, s.ForEach(schema.Lease, func(k, _ []byte) error { rows = append(rows, string(k)); return nil }))
 	require.Equal(t, []string{"again", "chunk", "round", "rows"}, rows)
 }
 
@@ -380,7 +381,7 @@ func TestHash(t *testing.T) {
 		s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())
 		for i, index := range indices {
 			require.NoError(t, s.Apply(Batch{Index: index, Term: index, Rows: []Row{
-				{Bucket: BucketLease, Key: fmt.Appendf(nil, "%d", i), Value: []byte("v")},
+				{Bucket: schema.Lease, Key: fmt.Appendf(nil, "%d", i), Value: []byte("v")},
 			}}))
 		}
 		sum, err := s.Hash(t.Context())

@@ -22,7 +22,7 @@ type encoder struct {
 // if they have changed.
 func (e *encoder) followPermissions(tx *bbolt.Tx) {
 	revision := ""
-	if b := tx.Bucket([]byte(BucketAuth)); b != nil && isAuthEnabled(b.Get([]byte(keyAuthEnabled))) {
+	if b := tx.Bucket([]byte(schema.Auth)); b != nil && isAuthEnabled(b.Get([]byte(schema.AuthEnabled))) {
 		revision = "enabled at " + string(b.Get([]byte(schema.AuthRevision)))
 	}
 	if revision == e.authRevision {

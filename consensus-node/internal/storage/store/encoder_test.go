@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // users changes the auth state of a history.
@@ -31,7 +32,9 @@ func withAuth(h *history) users {
 }
 
 func (u users) change(request *pb.InternalRaftRequest) {
-	b := Batch{Rows: []Row{{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: feature.Compression.Row()}}}
+	b := Batch{
+		Rows: []Row{{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: feature.Compression.Row()}},
+	}
 	_, err := u.table.Change(request, nil, &b)
 	require.NoError(u.h.t, err)
 	u.h.apply(b)

@@ -17,7 +17,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/internal/invariants"
+	"github.com/holdfastdb/holdfast/services/base/invariants"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // file is an open database file. The Store and every shared read transaction (base) hold a reference.
@@ -176,11 +177,11 @@ func damaged(path string, err error) error { return fmt.Errorf("%s: %w: %w", pat
 
 // checkMarker rejects a database that etcd or a later Holdfast release wrote, or that lacks a bucket.
 func checkMarker(path string, tx *bbolt.Tx) error {
-	marker := tx.Bucket([]byte(markerBucket))
+	marker := tx.Bucket([]byte(schema.OwnMeta))
 	if marker == nil {
 		return fmt.Errorf("%s: %w", path, ErrForeign)
 	}
-	level, err := feature.Parse(marker.Get([]byte(markerFormat)), feature.Supported)
+	level, err := feature.Parse(marker.Get([]byte(schema.OwnMetaFormat)), feature.Supported)
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", path, ErrFormat, err)
 	}
@@ -189,7 +190,7 @@ func checkMarker(path string, tx *bbolt.Tx) error {
 			return damaged(path, fmt.Errorf("bucket %q is missing", name))
 		}
 	}
-	if level < feature.Auth && isAuthEnabled(tx.Bucket([]byte(BucketAuth)).Get([]byte(keyAuthEnabled))) {
+	if level < feature.Auth && isAuthEnabled(tx.Bucket([]byte(schema.Auth)).Get([]byte(schema.AuthEnabled))) {
 		return fmt.Errorf("%s: %w: authentication is enabled at feature level %d, which no release writes", path, ErrFormat, level)
 	}
 	return nil

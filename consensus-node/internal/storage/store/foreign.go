@@ -11,6 +11,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // ErrUnreadable is wrapped by errors for a file that is not an intact database.
@@ -125,7 +126,7 @@ func (f *Foreign) CheckValues() (lost []LostValue, err error) {
 }
 
 func (f *Foreign) checkValues(tx *bbolt.Tx) ([]LostValue, error) {
-	lost, err := findLost(tx.Bucket([]byte(BucketKey)), newDecoder(tx), func() error { return nil })
+	lost, err := findLost(tx.Bucket([]byte(schema.Key)), newDecoder(tx), func() error { return nil })
 	if len(lost) > 0 && !Accepts(f.path) {
 		return nil, fmt.Errorf("%w (%w)", ErrUnreadable, acceptHint(f.path, LostError(lost)))
 	}

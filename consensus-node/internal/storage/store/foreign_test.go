@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // A row that cannot be read when the import is committed ends it with an error: the transaction under way holds up nobody.
@@ -16,7 +18,7 @@ func TestImportOfARowThatFaults(t *testing.T) {
 	db, err := bbolt.Open(path, 0o600, nil)
 	require.NoError(t, err)
 	require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
-		b, err := tx.CreateBucket([]byte(BucketKey))
+		b, err := tx.CreateBucket([]byte(schema.Key))
 		require.NoError(t, err)
 		return b.Put([]byte("k"), []byte("v"))
 	}))

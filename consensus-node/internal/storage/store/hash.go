@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Hash commits everything applied before the call and returns the CRC-32C of all bucket names, keys
@@ -41,11 +42,12 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 				switch {
 				case r.v.base.file.ending.Load():
 					return ErrClosed
-				case string(name) == BucketMeta && (string(k) == keyConsistentIndex || string(k) == keyTerm):
+				case string(name) == schema.Meta && (string(k) == schema.MetaConsistentIndex || string(k) == keyTerm):
 					return ctx.Err()
-				case isSealRow(string(name), k), string(name) == markerBucket && bytes.HasPrefix(k, []byte(dbformat.RunningHashPrefix)):
+				case isSealRow(string(name), k), string(name) == schema.OwnMeta &&
+					bytes.HasPrefix(k, []byte(dbformat.RunningHashPrefix)):
 					return nil
-				case string(name) == BucketKey:
+				case string(name) == schema.Key:
 					if v, err = plainRow(decoder, v); err != nil {
 						return f.markDamaged(err)
 					}

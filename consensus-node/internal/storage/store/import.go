@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Import describes how to convert a Foreign database.
@@ -105,7 +106,7 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 	if err := w.db.Update(initialize); err != nil {
 		return err
 	}
-	if !im.Expand && source.Bucket([]byte(bucketBaseUses)) != nil {
+	if !im.Expand && source.Bucket([]byte(schema.OwnBaseUses)) != nil {
 		var e encoder
 		e.followPermissions(source)
 		w.rewriter = delta.NewRewriter(&e.Encoder)
@@ -120,7 +121,7 @@ func (w *importer) run(source *bbolt.Tx, im Import) error {
 			return nil
 		}
 		var origin delta.Origin
-		if bucket == BucketKey {
+		if bucket == schema.Key {
 			row := value
 			if value, origin, err = revisions.read(key, row); err != nil {
 				if err := w.checkLost(source); err != nil {
@@ -156,12 +157,13 @@ func (w *importer) checkLost(source *bbolt.Tx) (err error) {
 func (w *importer) end(im Import) error {
 	rows := im.End()
 	if im.ConfState != nil {
-		rows = append(rows, numberRow(keyConsistentIndex, im.Index), numberRow(keyTerm, im.Term),
+		rows = append(rows, numberRow(schema.MetaConsistentIndex, im.Index), numberRow(keyTerm, im.Term),
 			confStateRow(im.ConfState),
-			Row{Bucket: BucketMeta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)})
+			Row{Bucket: schema.Meta, Key: []byte(keyStorageVersion), Value: []byte(storageVersion)})
 	}
 	if w.rewriter != nil {
-		rows = append(rows, Row{Bucket: markerBucket, Key: []byte(markerFormat), Value: feature.Compression.Row()})
+		rows = append(rows,
+			Row{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: feature.Compression.Row()})
 	}
 	for _, row := range rows {
 		if err := w.put(row.Bucket, row.Key, row.Value, delta.Origin{}); err != nil {
@@ -190,7 +192,7 @@ func (w *importer) put(bucket string, key, value []byte, origin delta.Origin) er
 	b.FillPercent = fillPercent // rows come in order
 	w.seal.advance(bucket, key, value)
 	switch {
-	case bucket != BucketKey:
+	case bucket != schema.Key:
 		err = w.seal.Sum.write(b.Cursor(), &Row{Bucket: bucket, Key: key, Value: value})
 	case w.verbatim != nil:
 		err = w.revisions.keep(key, value, w.verbatim)

@@ -7,15 +7,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 func TestAuthenticationIsStoredOnlyAboveTheBaseLevel(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	s, err := Open(path, Options{})
 	require.NoError(t, err)
-	enable := Row{Bucket: BucketAuth, Key: []byte(keyAuthEnabled), Value: []byte{1}}
+	enable := Row{Bucket: schema.Auth, Key: []byte(schema.AuthEnabled), Value: []byte{1}}
 	level := func(l feature.Level) Row {
-		return Row{Bucket: feature.Bucket, Key: []byte(feature.Key), Value: l.Row()}
+		return Row{Bucket: schema.OwnMeta, Key: []byte(schema.OwnMetaFormat), Value: l.Row()}
 	}
 
 	require.ErrorIs(t, s.Apply(Batch{Index: 1, Rows: []Row{enable}}), ErrBatch)

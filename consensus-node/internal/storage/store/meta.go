@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Meta is a database's metadata.
@@ -58,7 +59,7 @@ func peek(path string, fn func(tx *bbolt.Tx) error) error {
 
 // readMeta reads the meta bucket within the transaction.
 func readMeta(tx *bbolt.Tx) (m Meta, err error) {
-	b := tx.Bucket([]byte(BucketMeta))
+	b := tx.Bucket([]byte(schema.Meta))
 	number := func(key string) uint64 {
 		v := b.Get([]byte(key))
 		switch {
@@ -82,9 +83,10 @@ func readMeta(tx *bbolt.Tx) (m Meta, err error) {
 		return rev.Main
 	}
 	m = Meta{
-		Index: number(keyConsistentIndex), Term: number(keyTerm),
-		ScheduledCompact: compaction(keyScheduledCompact), FinishedCompact: compaction(keyFinishedCompact),
-		StorageVersion: string(b.Get([]byte(keyStorageVersion))),
+		Index: number(schema.MetaConsistentIndex), Term: number(keyTerm),
+		ScheduledCompact: compaction(schema.MetaScheduledCompact),
+		FinishedCompact:  compaction(schema.MetaFinishedCompact),
+		StorageVersion:   string(b.Get([]byte(keyStorageVersion))),
 	}
 	conf, confErr := parseConfState(b.Get([]byte(keyConfState)))
 	if confErr != nil {

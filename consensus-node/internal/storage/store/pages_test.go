@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/testseed"
 )
 
@@ -56,8 +57,8 @@ func contents(path string) (text []string, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.Close(context.Background())) }()
-	for _, bucket := range append(etcdBuckets(), markerBucket) {
-		if bucket == BucketKey {
+	for _, bucket := range append(etcdBuckets(), schema.OwnMeta) {
+		if bucket == schema.Key {
 			continue
 		}
 		if err := s.ForEach(bucket, func(key, value []byte) error {

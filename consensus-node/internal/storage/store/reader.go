@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -154,7 +155,7 @@ func (r *Reader) Visit(fn func(rev mvcc.Revision, tombstone bool, kv *mvccpb.Key
 			err = fn(rec.rev, rec.tombstone, kv)
 		}
 		if err != nil {
-			return r.v.base.damaged(BucketKey, key, err)
+			return r.v.base.damaged(schema.Key, key, err)
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // ReadRevision returns the revision of the key space in the database at path, without modifying it. Its errors are
@@ -22,7 +23,7 @@ func (f *Foreign) Revision() (revision int64, err error) {
 func readRevision(revision *int64) func(*bbolt.Tx) error {
 	return func(tx *bbolt.Tx) error {
 		meta, err := readMeta(tx)
-		last, _ := tx.Bucket([]byte(BucketKey)).Cursor().Last()
+		last, _ := tx.Bucket([]byte(schema.Key)).Cursor().Last()
 		rev, _, _ := mvcc.ParseBucketKey(last) // zero if there is no change
 		*revision = max(1, rev.Main, meta.CompactRevision())
 		return err

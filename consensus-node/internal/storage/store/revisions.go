@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -32,7 +33,7 @@ type revisionWriter struct {
 
 // newRevisionWriter returns a writer for tx, which must have the revision bucket. Call finish before the commit.
 func newRevisionWriter(tx *bbolt.Tx, sum *checksum) *revisionWriter {
-	w := &revisionWriter{finder: newFinder(tx), tx: tx, sum: sum, counts: tx.Bucket([]byte(bucketBaseUses))}
+	w := &revisionWriter{finder: newFinder(tx), tx: tx, sum: sum, counts: tx.Bucket([]byte(schema.OwnBaseUses))}
 	w.keys.Bucket().FillPercent = fillPercent
 	return w
 }
@@ -95,7 +96,7 @@ func (w *revisionWriter) drop(key []byte) ([]byte, error) {
 		return row, nil
 	}
 	w.saved -= int64(len(row))
-	return row, writeRows(w.tx, []Row{{Bucket: bucketBases, Key: key, Value: row}}, w.sum)
+	return row, writeRows(w.tx, []Row{{Bucket: schema.OwnBases, Key: key, Value: row}}, w.sum)
 }
 
 func (w *revisionWriter) usesOf(base compressed.Revision) int64 {
@@ -118,18 +119,18 @@ func (w *revisionWriter) use(base compressed.Revision, change int64) {
 // finish stores the changed counts, and deletes the compacted bases that no row needs any more.
 func (w *revisionWriter) finish() error {
 	var counts, unused []Row
-	bases := w.tx.Bucket([]byte(bucketBases))
+	bases := w.tx.Bucket([]byte(schema.OwnBases))
 	for _, base := range slices.SortedFunc(maps.Keys(w.uses), compareRevisions) {
 		key, uses := bytes.Clone(w.keyOf(base)), w.uses[base]
-		counts = append(counts, Row{Bucket: bucketBaseUses, Key: key, Value: numberValue(uses), Delete: uses <= 0})
+		counts = append(counts, Row{Bucket: schema.OwnBaseUses, Key: key, Value: numberValue(uses), Delete: uses <= 0})
 		if uses <= 0 && bases != nil {
 			w.saved += int64(len(bases.Get(key)))
-			unused = append(unused, Row{Bucket: bucketBases, Key: key, Delete: true})
+			unused = append(unused, Row{Bucket: schema.OwnBases, Key: key, Delete: true})
 		}
 	}
 	if w.saved != 0 {
 		saved := readNumber(w.counts, []byte(savedKey)) + w.saved
-		counts = append(counts, Row{Bucket: bucketBaseUses, Key: []byte(savedKey), Value: numberValue(saved)})
+		counts = append(counts, Row{Bucket: schema.OwnBaseUses, Key: []byte(savedKey), Value: numberValue(saved)})
 	}
 	return errors.Join(writeRows(w.tx, counts, w.sum), writeRows(w.tx, unused, w.sum))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // history writes to a Store as apply does, one revision per entry.
@@ -62,7 +63,7 @@ func (h *history) compact() {
 	h.t.Helper()
 	h.flush()
 	finished := ScheduledCompact(h.revision)
-	finished.Key = []byte(keyFinishedCompact)
+	finished.Key = []byte(schema.MetaFinishedCompact)
 	h.apply(Batch{Drop: h.old, Rows: []Row{finished}})
 	h.old = nil
 	h.flush()

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // The bytes here are spelled out: they are etcd's format, not ours to change.
@@ -28,9 +29,9 @@ func TestFileHasEtcdsSchema(t *testing.T) {
 		Writes:    []mvcc.Write{{Rev: rev(258, 0), KV: kv}, deleteAt(rev(258, 1), "gone")},
 		Rows: []Row{
 			ScheduledCompact(17), finishedCompact(16),
-			{Bucket: BucketLease, Key: []byte("lease row"), Value: []byte("x")},
-			{Bucket: BucketMembers, Key: []byte("abc"), Value: []byte("{}")},
-			{Bucket: BucketAlarm, Key: []byte("alarm")},
+			{Bucket: schema.Lease, Key: []byte("lease row"), Value: []byte("x")},
+			{Bucket: schema.Members, Key: []byte("abc"), Value: []byte("{}")},
+			{Bucket: schema.Alarm, Key: []byte("alarm")},
 			{Bucket: OwnPrefix + "view", Key: []byte("epoch"), Value: []byte("9")},
 		},
 	}))
@@ -95,6 +96,6 @@ func TestMetaIsReadBack(t *testing.T) {
 // finishedCompact returns the row that apply writes when the compaction at rev is complete.
 func finishedCompact(rev int64) Row {
 	row := ScheduledCompact(rev)
-	row.Key = []byte(keyFinishedCompact)
+	row.Key = []byte(schema.MetaFinishedCompact)
 	return row
 }

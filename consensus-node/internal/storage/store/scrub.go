@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Limits of one Scrub call in the revision bucket, during which commits wait.
@@ -82,7 +83,7 @@ func (b *base) scrubRevisions() (checked int, complete bool, err error) {
 	}
 	complete = true
 	file := struct{ io.ReaderAt }{b.file.handle} // no readahead, which would fetch more than a step reads
-	err = boltfile.VisitBucketFrom(file, b.tx, BucketKey, p.next, func(key, value []byte) error {
+	err = boltfile.VisitBucketFrom(file, b.tx, schema.Key, p.next, func(key, value []byte) error {
 		if bytes.Compare(key, p.end) >= 0 {
 			return errStop
 		}

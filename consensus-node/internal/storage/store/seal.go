@@ -11,13 +11,14 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // sealKey is the row of markerBucket that holds the seal: its fields in big-endian order, then their CRC-32C.
 const sealKey = "checksum"
 
 func isSealRow(bucket string, key []byte) bool {
-	return bucket == markerBucket && string(key) == sealKey
+	return bucket == schema.OwnMeta && string(key) == sealKey
 }
 
 // seal is the stored checksum, with the position at which it was written. Every transaction of this package writes
@@ -36,7 +37,7 @@ func (s seal) write(tx *bbolt.Tx) error {
 		return err
 	}
 	row = binary.BigEndian.AppendUint32(row, crc32.Checksum(row, castagnoli))
-	marker := tx.Bucket([]byte(markerBucket))
+	marker := tx.Bucket([]byte(schema.OwnMeta))
 	return errors.Join(marker.Put([]byte(sealKey), row), marker.SetSequence(uint64(tx.ID())))
 }
 
@@ -48,10 +49,10 @@ func (s *seal) add(bucket string, key, value []byte) {
 
 // advance updates the position of s for a new row.
 func (s *seal) advance(bucket string, key, value []byte) {
-	if bucket == BucketKey {
+	if bucket == schema.Key {
 		rev, _, _ := mvcc.ParseBucketKey(key) // loading the database reports a malformed key
 		s.Revision = max(s.Revision, rev.Main)
-	} else if bucket == BucketMeta && string(key) == keyConsistentIndex && len(value) == binary.Size(s.Index) {
+	} else if bucket == schema.Meta && string(key) == schema.MetaConsistentIndex && len(value) == binary.Size(s.Index) {
 		s.Index = binary.BigEndian.Uint64(value)
 	}
 }
@@ -67,7 +68,7 @@ const (
 
 // lastWriterOf reads through the memory map, so the pages of tx must have been checked.
 func lastWriterOf(tx *bbolt.Tx) lastWriter {
-	marker := tx.Bucket([]byte(markerBucket))
+	marker := tx.Bucket([]byte(schema.OwnMeta))
 	switch {
 	case marker == nil || marker.Sequence() == 0:
 		return writerCopy
@@ -92,7 +93,7 @@ type audit struct {
 // newAudit reads the seal. It ignores damaged pages, which the caller finds when it reads the rows.
 func newAudit(file io.ReaderAt, tx *bbolt.Tx) *audit {
 	a := &audit{}
-	_ = boltfile.VisitBucket(file, tx, markerBucket, func(key, value []byte) error {
+	_ = boltfile.VisitBucket(file, tx, schema.OwnMeta, func(key, value []byte) error {
 		if string(key) != sealKey {
 			return nil
 		}
@@ -110,7 +111,7 @@ func newAudit(file io.ReaderAt, tx *bbolt.Tx) *audit {
 // add records a row. Revisions must come in order.
 func (a *audit) add(bucket string, key, value []byte) {
 	a.found.add(bucket, key, value)
-	if bucket == BucketKey && a.stored != nil && a.found.Revision <= a.stored.Revision {
+	if bucket == schema.Key && a.stored != nil && a.found.Revision <= a.stored.Revision {
 		a.covered = a.found.Sum.Revisions
 	}
 }

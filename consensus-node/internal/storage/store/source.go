@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -17,7 +18,7 @@ type sourceRows struct {
 
 // newSourceRows returns a reader for tx, which must have the revision bucket.
 func newSourceRows(tx *bbolt.Tx) sourceRows {
-	return sourceRows{decoder: newDecoder(tx), counts: tx.Bucket([]byte(bucketBaseUses))}
+	return sourceRows{decoder: newDecoder(tx), counts: tx.Bucket([]byte(schema.OwnBaseUses))}
 }
 
 // read returns the plain form of a row, which is the row itself or a new slice, and how the source stores it.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // indexed is a Store with the key index that a node would hold beside it.
@@ -311,7 +312,8 @@ func TestWrittenFreelist(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, db.Update(initialize))
 		for _, value := range [][]byte{make([]byte, pages*pageSize), nil} {
-			require.NoError(t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte(BucketMeta)).Put([]byte("x"), value) }))
+			require.NoError(t,
+				db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte(schema.Meta)).Put([]byte("x"), value) }))
 		}
 		require.NoError(t, db.Close())
 		for range 3 { // later starts replace a stored freelist

@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/simtime"
 )
 
@@ -262,18 +263,20 @@ func TestApplyRefuses(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "db"), testOptions())
 	require.NoError(t, s.Apply(Batch{Index: 5, Term: 1, Writes: []mvcc.Write{putAt(rev(4, 0), "k", "v")}}))
 	tests := map[string]Batch{
-		"an older index":         {Index: 4},
-		"the index again":        {Index: 5, Writes: []mvcc.Write{putAt(rev(5, 0), "k", "v")}},
-		"an older revision":      {Index: 6, Writes: []mvcc.Write{putAt(rev(3, 9), "k", "v")}},
-		"no key-value":           {Index: 6, Writes: []mvcc.Write{{Rev: rev(5, 0)}}},
-		"a revision twice":       {Index: 6, Writes: []mvcc.Write{putAt(rev(5, 0), "k", "v"), putAt(rev(5, 0), "l", "v")}},
-		"too little encoded":     {Index: 6, Writes: []mvcc.Write{putAt(rev(5, 0), "k", "v")}, Encoded: [][]byte{}},
-		"the index as a row":     {Index: 6, Rows: []Row{{Bucket: BucketMeta, Key: []byte("consistent_index")}}},
-		"the revision bucket":    {Index: 6, Rows: []Row{{Bucket: BucketKey, Key: []byte("x")}}},
-		"the mark":               {Index: 6, Rows: []Row{{Bucket: "holdfast_meta", Key: []byte("format")}}},
-		"an unknown bucket":      {Index: 6, Rows: []Row{{Bucket: "other", Key: []byte("x")}}},
-		"an empty key":           {Index: 6, Rows: []Row{{Bucket: BucketLease}}},
-		"a key that is too long": {Index: 6, Rows: []Row{{Bucket: BucketLease, Key: make([]byte, 40_000), Delete: true}}},
+		"an older index":      {Index: 4},
+		"the index again":     {Index: 5, Writes: []mvcc.Write{putAt(rev(5, 0), "k", "v")}},
+		"an older revision":   {Index: 6, Writes: []mvcc.Write{putAt(rev(3, 9), "k", "v")}},
+		"no key-value":        {Index: 6, Writes: []mvcc.Write{{Rev: rev(5, 0)}}},
+		"a revision twice":    {Index: 6, Writes: []mvcc.Write{putAt(rev(5, 0), "k", "v"), putAt(rev(5, 0), "l", "v")}},
+		"too little encoded":  {Index: 6, Writes: []mvcc.Write{putAt(rev(5, 0), "k", "v")}, Encoded: [][]byte{}},
+		"the index as a row":  {Index: 6, Rows: []Row{{Bucket: schema.Meta, Key: []byte("consistent_index")}}},
+		"the revision bucket": {Index: 6, Rows: []Row{{Bucket: schema.Key, Key: []byte("x")}}},
+		"the mark":            {Index: 6, Rows: []Row{{Bucket: "holdfast_meta", Key: []byte("format")}}},
+		"an unknown bucket":   {Index: 6, Rows: []Row{{Bucket: "other", Key: []byte("x")}}},
+		"an empty key":        {Index: 6, Rows: []Row{{Bucket: schema.Lease}}},
+		"a key that is too long": {
+			Index: 6, Rows: []Row{{Bucket: schema.Lease, Key: make([]byte, 40_000), Delete: true}},
+		},
 	}
 	for name, b := range tests {
 		require.ErrorIs(t, s.Apply(b), ErrBatch, name)
@@ -355,21 +358,24 @@ func TestRowsOfOneCommit(t *testing.T) {
 		for _, r := range rows {
 			if r.Delete {
 				delete(want, string(r.Key))
-			} else if r.Bucket == BucketLease {
+			} else if r.Bucket == schema.Lease {
 				want[string(r.Key)] = string(r.Value)
 			}
 		}
 		require.NoError(t, s.Apply(Batch{Index: index, Term: 1, Rows: rows}))
 		require.NoError(t, s.Flush(t.Context()))
 		got := map[string]string{}
-		require.NoError(t, s.ForEach(BucketLease, func(key, value []byte) error {
+		require.NoError(t, s.ForEach(schema.Lease, func(key, value []byte) error {
 			got[string(key)] = string(value)
 			return nil
 		}))
 		require.True(t, maps.Equal(want, got), "commit %d: %d rows, and not %d", index, len(got), len(want))
 	}
 	row := func(id int, remove bool) Row {
-		return Row{Bucket: BucketLease, Key: binary.BigEndian.AppendUint64(nil, uint64(id)), Value: fmt.Appendf(nil, "%030d", random.IntN(100)), Delete: remove}
+		return Row{
+			Bucket: schema.Lease, Key: binary.BigEndian.AppendUint64(nil, uint64(id)),
+			Value: fmt.Appendf(nil, "%030d", random.IntN(100)), Delete: remove,
+		}
 	}
 	var rows []Row
 	for id := range keys {
@@ -380,7 +386,8 @@ func TestRowsOfOneCommit(t *testing.T) {
 	for id := keys / 2; id < keys+keys/2; id++ { // whole pages, and between them ids that are not there
 		rows = append(rows, row(id, true))
 		if id%97 == 0 {
-			rows = append(rows, Row{Bucket: BucketAlarm, Key: []byte{1}}, row(id-5, false), row(id-5, true), row(id-7, false))
+			rows = append(rows, Row{Bucket: schema.Alarm, Key: []byte{1}},
+				row(id-5, false), row(id-5, true), row(id-7, false))
 		}
 	}
 	commit(2, rows)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // survey is the result of checking a database before it is opened for writing.
@@ -83,7 +84,7 @@ func readRows(file *os.File, tx *bbolt.Tx, a *audit, opts Options) (survey, erro
 		return survey{}, err
 	}
 	a.found.Sum.Revisions, a.covered = sum, sum
-	if keys := tx.Bucket([]byte(BucketKey)); keys != nil {
+	if keys := tx.Bucket([]byte(schema.Key)); keys != nil {
 		last, _ := keys.Cursor().Last()
 		rev, _, _ := mvcc.ParseBucketKey(last) // adopt reports a malformed key
 		a.found.Revision = rev.Main
@@ -103,7 +104,7 @@ func readAllPages(file io.ReaderAt, tx *bbolt.Tx, a *audit, collect bool) (surve
 	}
 	used, err := boltfile.Check(file, tx, func(bucket string, key, value []byte) error {
 		a.add(bucket, key, value)
-		if bucket != BucketKey || !found.collected {
+		if bucket != schema.Key || !found.collected {
 			return nil
 		}
 		switch rev, tombstone, err := rows.decode(key, value); {
@@ -123,7 +124,7 @@ func readAllPages(file io.ReaderAt, tx *bbolt.Tx, a *audit, collect bool) (surve
 // checkOtherBuckets checks the pages that a start reads through the memory map if it has an index: all those
 // outside the revision bucket, and the path to the last revision.
 func checkOtherBuckets(file io.ReaderAt, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) error {
-	return boltfile.CheckExcept(file, tx, BucketKey, bytes.Repeat([]byte{0xff}, bucketKeyLen), row)
+	return boltfile.CheckExcept(file, tx, schema.Key, bytes.Repeat([]byte{0xff}, bucketKeyLen), row)
 }
 
 // rowDecoder decodes and validates the rows of the revision bucket, which it must be given in order.

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfastdb/holdfast/services/schema"
 	"github.com/holdfastdb/holdfast/services/schema/compressed"
 )
 
@@ -24,7 +25,7 @@ var errOutgrown = errors.New("the values take more space than in the source")
 
 // rewrittenBytesMax returns the size that the revisions of an import from tx may reach.
 func rewrittenBytesMax(tx *bbolt.Tx) (bytes int64) {
-	for _, name := range []string{BucketKey, bucketBases} {
+	for _, name := range []string{schema.Key, schema.OwnBases} {
 		if b := tx.Bucket([]byte(name)); b != nil {
 			c := b.Cursor()
 			for key, row := c.First(); key != nil; key, row = c.Next() {
@@ -44,7 +45,7 @@ func (w *revisionWriter) keep(key, plain []byte, source *finder) error {
 		return w.add(key, plain, compressed.Revision{})
 	}
 	if parsed.Base != (compressed.Revision{}) && w.find(parsed.Base) == nil {
-		base := Row{Bucket: bucketBases, Key: slices.Clone(w.keyOf(parsed.Base))}
+		base := Row{Bucket: schema.OwnBases, Key: slices.Clone(w.keyOf(parsed.Base))}
 		if source.bases != nil {
 			base.Value = source.bases.Get(base.Key)
 		}
@@ -54,7 +55,7 @@ func (w *revisionWriter) keep(key, plain []byte, source *finder) error {
 		if err := writeRows(w.tx, []Row{base}, w.sum); err != nil {
 			return err
 		}
-		w.bases = w.tx.Bucket([]byte(bucketBases))
+		w.bases = w.tx.Bucket([]byte(schema.OwnBases))
 		w.saved -= int64(len(base.Value))
 	}
 	w.saved += int64(len(plain) - len(row))

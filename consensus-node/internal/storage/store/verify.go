@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // Rows calls fn for each row of a bucket in key order. A missing bucket has no rows. The key and
@@ -150,11 +151,11 @@ func verify(file io.ReaderAt, tx *bbolt.Tx, checkRows RowCheck) (*audit, error) 
 	a, rows := newAudit(file, tx), newRowDecoder()
 	_, err := boltfile.Check(file, tx, func(bucket string, key, value []byte) error {
 		a.add(bucket, key, value)
-		if bucket == BucketMeta && string(key) == keyConfState {
+		if bucket == schema.Meta && string(key) == keyConfState {
 			_, err := parseConfState(value)
 			return err
 		}
-		if bucket != BucketKey {
+		if bucket != schema.Key {
 			return nil
 		}
 		_, _, err := rows.decode(key, value)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
+	"github.com/holdfastdb/holdfast/services/schema"
 )
 
 // overwrite changes a database file in place, as a failing disk does.
@@ -108,7 +109,7 @@ func TestVerifyRunsTheRowCheck(t *testing.T) {
 	opts.CheckRows = func(rows Rows) error {
 		return errors.Join(
 			rows("absent", func(_, _ []byte) error { return errors.New("a row in no bucket") }),
-			rows(BucketLease, func(_, value []byte) error {
+			rows(schema.Lease, func(_, value []byte) error {
 				if string(value) != "good" {
 					return malformed
 				}
@@ -116,9 +117,11 @@ func TestVerifyRunsTheRowCheck(t *testing.T) {
 			}))
 	}
 	s := open(t, path, opts)
-	require.NoError(t, s.Apply(Batch{Index: 1, Term: 1, Rows: []Row{{Bucket: BucketLease, Key: []byte("a"), Value: []byte("good")}}}))
+	require.NoError(t,
+		s.Apply(Batch{Index: 1, Term: 1, Rows: []Row{{Bucket: schema.Lease, Key: []byte("a"), Value: []byte("good")}}}))
 	require.NoError(t, s.verifyCurrent(t.Context()))
-	require.NoError(t, s.Apply(Batch{Index: 2, Term: 1, Rows: []Row{{Bucket: BucketLease, Key: []byte("b"), Value: []byte("bad")}}}))
+	require.NoError(t,
+		s.Apply(Batch{Index: 2, Term: 1, Rows: []Row{{Bucket: schema.Lease, Key: []byte("b"), Value: []byte("bad")}}}))
 	require.ErrorIs(t, s.verifyCurrent(t.Context()), malformed)
 	require.NoError(t, s.Close(t.Context()))
 	_, err := VerifyFile(path, opts.CheckRows)

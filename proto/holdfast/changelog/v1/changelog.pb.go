@@ -108,13 +108,13 @@ type ChangesResponse struct {
 	LeaseCount  int64  `protobuf:"varint,8,opt,name=lease_count,json=leaseCount,proto3" json:"lease_count,omitempty"`
 	AuthVersion uint64 `protobuf:"varint,9,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	// The cluster generation (holdfast.feed.v1.View.lineage). Revisions and indexes of different generations
-	// cannot be compared. Older nodes omit it.
+	// cannot be compared.
 	Lineage *uint64 `protobuf:"varint,10,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
-	// When the answering node started. Its data cannot have been replaced since. Older nodes omit it.
+	// When the answering node started. Its data cannot have been replaced since.
 	StartedUnixNs int64 `protobuf:"varint,11,opt,name=started_unix_ns,json=startedUnixNs,proto3" json:"started_unix_ns,omitempty"`
-	// The answering node compresses the values in its database, so a restore must too. Older nodes omit it.
+	// The answering node compresses the values in its database, so a restore must too.
 	Compresses bool `protobuf:"varint,12,opt,name=compresses,proto3" json:"compresses,omitempty"`
-	// A promotion or a migration has fenced the cluster, so its history may continue elsewhere. Older nodes omit it.
+	// A promotion or a migration has fenced the cluster, so its history may continue elsewhere.
 	Fenced        bool `protobuf:"varint,13,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -52,8 +52,9 @@ const (
 	Method_METHOD_DEFRAGMENT         Method = 19
 	Method_METHOD_MOVE_LEADER        Method = 20
 	Method_METHOD_DOWNGRADE          Method = 21
-	// A linearizable read barrier. The request is FenceRequest and the response FenceResponse.
-	Method_METHOD_FENCE Method = 22
+	// A read without keys, which returns the current revision. The request is empty, and the response is a
+	// ReadBarrierResponse.
+	Method_METHOD_READ_BARRIER Method = 22
 	// Only on Stream. Request is etcdserverpb.SnapshotRequest; the snapshot is taken at or after
 	// Call.min_revision.
 	Method_METHOD_SNAPSHOT Method = 23
@@ -89,8 +90,7 @@ const (
 	Method_METHOD_IMPORT_STATUS Method = 46
 	// The RPC of holdfast.changelog.v1.Changelog.
 	Method_METHOD_CHANGES Method = 47
-	// Asks whether the caller has the root role. As Call.checked of METHOD_AUTHORIZE it also works with older
-	// nodes, which require that role for a method that they do not know.
+	// Asks whether the caller has the root role.
 	Method_METHOD_ROOT Method = 48
 	// The RPCs of holdfast.history.v1.History.
 	Method_METHOD_LIST_CHANGES Method = 49
@@ -127,7 +127,7 @@ var (
 		19: "METHOD_DEFRAGMENT",
 		20: "METHOD_MOVE_LEADER",
 		21: "METHOD_DOWNGRADE",
-		22: "METHOD_FENCE",
+		22: "METHOD_READ_BARRIER",
 		23: "METHOD_SNAPSHOT",
 		24: "METHOD_RANGE_STREAM",
 		25: "METHOD_CHECK",
@@ -181,7 +181,7 @@ var (
 		"METHOD_DEFRAGMENT":             19,
 		"METHOD_MOVE_LEADER":            20,
 		"METHOD_DOWNGRADE":              21,
-		"METHOD_FENCE":                  22,
+		"METHOD_READ_BARRIER":           22,
 		"METHOD_SNAPSHOT":               23,
 		"METHOD_RANGE_STREAM":           24,
 		"METHOD_CHECK":                  25,
@@ -525,10 +525,10 @@ type Call struct {
 	MinRevision int64 `protobuf:"varint,6,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`
 	// Fail at once with "no leader" if the node knows no leader.
 	RequireLeader bool `protobuf:"varint,7,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
-	// With METHOD_CHECK and METHOD_AUTHORIZE: the method of the request. With METHOD_FENCE, METHOD_LEASE_REVOKE asks
-	// for an error if another cluster decides when leases end; older nodes ignore that.
+	// With METHOD_CHECK and METHOD_AUTHORIZE: the method of the request. With METHOD_READ_BARRIER,
+	// METHOD_LEASE_REVOKE asks for an error if another cluster decides when leases end.
 	Checked Method `protobuf:"varint,8,opt,name=checked,proto3,enum=holdfast.consensus.v1.Method" json:"checked,omitempty"`
-	// With METHOD_FENCE, METHOD_LEASE_LEASES and METHOD_AUTHORIZE: answer from this member's state, without a read index. Older nodes ignore it.
+	// With METHOD_READ_BARRIER, METHOD_LEASE_LEASES and METHOD_AUTHORIZE: answer from this member's state, without a read index.
 	Local bool `protobuf:"varint,9,opt,name=local,proto3" json:"local,omitempty"`
 	// Who makes the call; unset for an anonymous client.
 	Credentials *Credentials `protobuf:"bytes,10,opt,name=credentials,proto3" json:"credentials,omitempty"`
@@ -536,39 +536,37 @@ type Call struct {
 	// before it answers.
 	MinAuthVersion uint64 `protobuf:"varint,11,opt,name=min_auth_version,json=minAuthVersion,proto3" json:"min_auth_version,omitempty"`
 	// With a read or a write of keys: if not 0, a larger response is withheld (see Answer.withheld_bytes and
-	// StreamPart.total_bytes). Older nodes ignore it.
+	// StreamPart.total_bytes).
 	ResponseBytesMax int64 `protobuf:"varint,12,opt,name=response_bytes_max,json=responseBytesMax,proto3" json:"response_bytes_max,omitempty"`
 	// With a read of keys: hashes of the client's identity and connection, by which the node shares its capacity.
 	Identity   uint64 `protobuf:"fixed64,13,opt,name=identity,proto3" json:"identity,omitempty"`
 	Connection uint64 `protobuf:"fixed64,14,opt,name=connection,proto3" json:"connection,omitempty"`
-	// With METHOD_SNAPSHOT: fail with Unavailable instead of sending a state that may lack acknowledged writes. Older
-	// nodes ignore it.
+	// With METHOD_SNAPSHOT: fail with Unavailable instead of sending a state that may lack acknowledged writes.
 	Linearizable bool `protobuf:"varint,15,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
-	// With METHOD_FENCE: a routine check, which may wait for two of the leader's heartbeats. Older nodes ignore it.
+	// With METHOD_READ_BARRIER: a routine check, which may wait for two of the leader's heartbeats.
 	Periodic bool `protobuf:"varint,16,opt,name=periodic,proto3" json:"periodic,omitempty"`
 	// If not 0, request is empty, and has this many bytes in CallBatch.compressed_requests.
 	RequestBytes uint32 `protobuf:"varint,17,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
 	// With METHOD_DEFRAGMENT: succeed at once if a defragmentation has just finished and another would free nothing.
-	// Older nodes ignore it.
 	IfNeeded bool `protobuf:"varint,25,opt,name=if_needed,json=ifNeeded,proto3" json:"if_needed,omitempty"`
 	// If not 0, the caller wants Answer.stages, and needs them if the call takes at least this long.
 	StagesAfterUs uint32 `protobuf:"varint,26,opt,name=stages_after_us,json=stagesAfterUs,proto3" json:"stages_after_us,omitempty"`
 	// If not 0, this call has no method, and asks for the stages that the call with this ID on the same
-	// stream has passed so far. Older nodes answer Unimplemented.
+	// stream has passed so far.
 	StagesOf uint64 `protobuf:"varint,27,opt,name=stages_of,json=stagesOf,proto3" json:"stages_of,omitempty"`
 	// With METHOD_RANGE_STREAM in key order: if not 0, the node sends only one page, of at most this many keys.
-	// See StreamPart.rest. Older nodes ignore it.
+	// See StreamPart.rest.
 	PageKeys int64 `protobuf:"varint,28,opt,name=page_keys,json=pageKeys,proto3" json:"page_keys,omitempty"`
 	// With METHOD_STATUS: if not 0, the highest Answer.applied_index of the caller's writes. A member that has
-	// applied it answers without a read index. Older nodes ignore it.
+	// applied it answers without a read index.
 	MinIndex uint64 `protobuf:"varint,29,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
-	// With a write: a name that no other call has, for outcome_of. Older nodes ignore it.
-	Ticket []byte `protobuf:"bytes,30,opt,name=ticket,proto3" json:"ticket,omitempty"`
-	// If set, this call has no method, and waits until the node applies the write with this ticket. The answer is
-	// that of the write if it has succeeded. An error says nothing about the write. Older nodes answer Unimplemented.
+	// With a write: an ID that no other call has, for outcome_of.
+	WriteId []byte `protobuf:"bytes,30,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
+	// If set, this call has no method, and waits until the node applies the write with this ID. The answer is
+	// that of the write if it has succeeded. An error says nothing about the write.
 	OutcomeOf []byte `protobuf:"bytes,31,opt,name=outcome_of,json=outcomeOf,proto3" json:"outcome_of,omitempty"`
 	// With METHOD_LEASE_REVOKE: if not 0, the epoch of the lease-service membership in which the renewals are blocked.
-	// If that epoch has ended or is ending, nothing is proposed and the call fails with Aborted. Older nodes ignore it.
+	// If that epoch has ended or is ending, nothing is proposed and the call fails with Aborted.
 	BlockedEpoch  uint64 `protobuf:"varint,32,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -758,9 +756,9 @@ func (x *Call) GetMinIndex() uint64 {
 	return 0
 }
 
-func (x *Call) GetTicket() []byte {
+func (x *Call) GetWriteId() []byte {
 	if x != nil {
-		return x.Ticket
+		return x.WriteId
 	}
 	return nil
 }
@@ -1115,9 +1113,9 @@ type Answer struct {
 	Stages *Stage `protobuf:"bytes,11,opt,name=stages,proto3" json:"stages,omitempty"`
 	// The node has logged the call as slow, with its trace ID, so the caller should keep the trace.
 	Logged bool `protobuf:"varint,12,opt,name=logged,proto3" json:"logged,omitempty"`
-	// The last log entry that the member had applied when it answered. Older nodes omit it.
+	// The last log entry that the member had applied when it answered.
 	AppliedIndex uint64 `protobuf:"varint,13,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// With METHOD_LEASE_TIME_TO_LIVE: the lease's LeaseEntry.granted_sequence. Older nodes omit it.
+	// With METHOD_LEASE_TIME_TO_LIVE: the lease's LeaseEntry.granted_sequence.
 	GrantedSequence uint64 `protobuf:"varint,14,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	// With METHOD_BLOCK_AND_REVOKE: the epoch of the lease-service membership in which the renewals were blocked.
 	BlockedEpoch uint64 `protobuf:"varint,15,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
@@ -1506,43 +1504,7 @@ func (x *StreamPart) GetRest() *Call {
 	return nil
 }
 
-type FenceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *FenceRequest) Reset() {
-	*x = FenceRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *FenceRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*FenceRequest) ProtoMessage() {}
-
-func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
-func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
-}
-
-type FenceResponse struct {
+type ReadBarrierResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId       uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	MemberId        uint64                 `protobuf:"varint,2,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
@@ -1553,21 +1515,21 @@ type FenceResponse struct {
 	sizeCache       protoimpl.SizeCache
 }
 
-func (x *FenceResponse) Reset() {
-	*x = FenceResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+func (x *ReadBarrierResponse) Reset() {
+	*x = ReadBarrierResponse{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FenceResponse) String() string {
+func (x *ReadBarrierResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FenceResponse) ProtoMessage() {}
+func (*ReadBarrierResponse) ProtoMessage() {}
 
-func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
+func (x *ReadBarrierResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,40 +1540,40 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
-func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
+// Deprecated: Use ReadBarrierResponse.ProtoReflect.Descriptor instead.
+func (*ReadBarrierResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{12}
 }
 
-func (x *FenceResponse) GetClusterId() uint64 {
+func (x *ReadBarrierResponse) GetClusterId() uint64 {
 	if x != nil {
 		return x.ClusterId
 	}
 	return 0
 }
 
-func (x *FenceResponse) GetMemberId() uint64 {
+func (x *ReadBarrierResponse) GetMemberId() uint64 {
 	if x != nil {
 		return x.MemberId
 	}
 	return 0
 }
 
-func (x *FenceResponse) GetTerm() uint64 {
+func (x *ReadBarrierResponse) GetTerm() uint64 {
 	if x != nil {
 		return x.Term
 	}
 	return 0
 }
 
-func (x *FenceResponse) GetRevision() int64 {
+func (x *ReadBarrierResponse) GetRevision() int64 {
 	if x != nil {
 		return x.Revision
 	}
 	return 0
 }
 
-func (x *FenceResponse) GetCompactRevision() int64 {
+func (x *ReadBarrierResponse) GetCompactRevision() int64 {
 	if x != nil {
 		return x.CompactRevision
 	}
@@ -1629,27 +1591,24 @@ type Announcement struct {
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// A draining service takes no new work.
 	Draining bool `protobuf:"varint,5,opt,name=draining,proto3" json:"draining,omitempty"`
-	// Holdfast version of the process. A service that sets it also repeats its announcement every second and sets draining before it
-	// shuts down.
+	// Holdfast version of the process. Nodes refuse a service whose version is too old.
 	Version string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	// The member in whose process the service runs; 0 in the split system. In older releases only proxies set it.
+	// The member in whose process the service runs; 0 in the split system.
 	MemberId uint64 `protobuf:"varint,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Unset until the service has checked itself. Nodes omit it from Topology, where it would cause a broadcast for each change.
 	Health *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
-	// Set by a proxy that checks permissions for watches and keepalives. While auth is enabled, nodes
-	// refuse other proxies.
+	// Set by every proxy, because a node of 0.9 refuses a proxy without it while auth is enabled.
 	EnforcesAuth bool `protobuf:"varint,15,opt,name=enforces_auth,json=enforcesAuth,proto3" json:"enforces_auth,omitempty"`
-	// A proxy's --trace-keys, which lease-services follow. Older proxies omit it.
+	// A proxy's --trace-keys, which lease-services follow.
 	TraceKeys string `protobuf:"bytes,60,opt,name=trace_keys,json=traceKeys,proto3" json:"trace_keys,omitempty"`
 	// Set by a proxy that requires client certificates: hashes that identify the CAs that it trusts. Other
 	// processes warn if their peer ports accept the same certificates, or need none.
 	ClientAuthorities []uint64 `protobuf:"fixed64,30,rep,packed,name=client_authorities,json=clientAuthorities,proto3" json:"client_authorities,omitempty"`
-	// Set by a service that understands Topology.lineage_pending. Others get no members while it is set,
-	// because they would exit when the generation changes.
+	// Always set, because a node of 0.9 otherwise sends no members while Topology.lineage_pending is set.
 	AwaitsLineage bool `protobuf:"varint,16,opt,name=awaits_lineage,json=awaitsLineage,proto3" json:"awaits_lineage,omitempty"`
 	// The service's --zone.
 	Zone string `protobuf:"bytes,17,opt,name=zone,proto3" json:"zone,omitempty"`
-	// The service understands Topology.unchanged.
+	// Always set, because a node of 0.9 otherwise never sends Topology.unchanged.
 	AcceptsUnchanged bool `protobuf:"varint,18,opt,name=accepts_unchanged,json=acceptsUnchanged,proto3" json:"accepts_unchanged,omitempty"`
 	// Further addresses of a service in the split system, for callers that cannot connect to the first.
 	OtherAddresses []string `protobuf:"bytes,19,rep,name=other_addresses,json=otherAddresses,proto3" json:"other_addresses,omitempty"`
@@ -1659,7 +1618,7 @@ type Announcement struct {
 
 func (x *Announcement) Reset() {
 	*x = Announcement{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +1630,7 @@ func (x *Announcement) String() string {
 func (*Announcement) ProtoMessage() {}
 
 func (x *Announcement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +1643,7 @@ func (x *Announcement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Announcement.ProtoReflect.Descriptor instead.
 func (*Announcement) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Announcement) GetKind() ServiceKind {
@@ -1802,17 +1761,16 @@ type ServiceHealth struct {
 	// Settings of the process that need attention, each with its remedy: for example a port that bypasses the
 	// checks of clients, or a certificate that expires soon.
 	Warnings []string `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The commit of the build. Older releases omit it and the following fields.
+	// The commit of the build.
 	Commit string `protobuf:"bytes,31,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Unset if the process uses no external NATS server.
 	Bus *BusLink `protobuf:"bytes,32,opt,name=bus,proto3" json:"bus,omitempty"`
 	// The number of watches of a proxy's clients.
-	Watches *uint64 `protobuf:"varint,33,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
-	// Older releases omit it.
-	Memory *MemoryBudget `protobuf:"bytes,34,opt,name=memory,proto3" json:"memory,omitempty"`
+	Watches *uint64       `protobuf:"varint,33,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
+	Memory  *MemoryBudget `protobuf:"bytes,34,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Set by a proxy with --spread-streams: the number of client streams that it can move, by method.
 	MovableStreams map[string]uint64 `protobuf:"bytes,40,rep,name=movable_streams,json=movableStreams,proto3" json:"movable_streams,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// Set if there is a problem. Releases up to 0.6 omit it.
+	// Set if there is a problem.
 	Causes        *Causes `protobuf:"bytes,41,opt,name=causes,proto3" json:"causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1820,7 +1778,7 @@ type ServiceHealth struct {
 
 func (x *ServiceHealth) Reset() {
 	*x = ServiceHealth{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +1790,7 @@ func (x *ServiceHealth) String() string {
 func (*ServiceHealth) ProtoMessage() {}
 
 func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +1803,7 @@ func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceHealth.ProtoReflect.Descriptor instead.
 func (*ServiceHealth) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ServiceHealth) GetProblem() string {
@@ -1946,7 +1904,7 @@ type Causes struct {
 
 func (x *Causes) Reset() {
 	*x = Causes{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +1916,7 @@ func (x *Causes) String() string {
 func (*Causes) ProtoMessage() {}
 
 func (x *Causes) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +1929,7 @@ func (x *Causes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Causes.ProtoReflect.Descriptor instead.
 func (*Causes) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Causes) GetNoLeader() bool {
@@ -2084,7 +2042,7 @@ type MemoryBudget struct {
 
 func (x *MemoryBudget) Reset() {
 	*x = MemoryBudget{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +2054,7 @@ func (x *MemoryBudget) String() string {
 func (*MemoryBudget) ProtoMessage() {}
 
 func (x *MemoryBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +2067,7 @@ func (x *MemoryBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryBudget.ProtoReflect.Descriptor instead.
 func (*MemoryBudget) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MemoryBudget) GetSizeBytes() int64 {
@@ -2133,7 +2091,6 @@ type BusLink struct {
 	Servers   string `protobuf:"bytes,1,opt,name=servers,proto3" json:"servers,omitempty"`
 	Connected bool   `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
 	// The permissions that the server has refused in the last few seconds, such as "publish on SUBJECT".
-	// Releases up to 0.5 omit this and the following fields.
 	Denied []string `protobuf:"bytes,3,rep,name=denied,proto3" json:"denied,omitempty"`
 	// The number of messages that the process has received.
 	Received uint64 `protobuf:"varint,4,opt,name=received,proto3" json:"received,omitempty"`
@@ -2145,7 +2102,7 @@ type BusLink struct {
 
 func (x *BusLink) Reset() {
 	*x = BusLink{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2114,7 @@ func (x *BusLink) String() string {
 func (*BusLink) ProtoMessage() {}
 
 func (x *BusLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2127,7 @@ func (x *BusLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusLink.ProtoReflect.Descriptor instead.
 func (*BusLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BusLink) GetServers() string {
@@ -2217,8 +2174,8 @@ type Topology struct {
 	Term     uint64    `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
 	Members  []*Member `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	// Services that are announced to this node now.
-	Services []*Announcement `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
-	View     *v1.View        `protobuf:"bytes,7,opt,name=view,proto3" json:"view,omitempty"`
+	Services        []*Announcement `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
+	LeaseMembership *v1.View        `protobuf:"bytes,7,opt,name=lease_membership,json=leaseMembership,proto3" json:"lease_membership,omitempty"`
 	// Number of member additions and removals that this node has applied. The list with the
 	// higher number is newer, regardless of sender and term. Lagging nodes send older lists.
 	MembersVersion uint64 `protobuf:"varint,8,opt,name=members_version,json=membersVersion,proto3" json:"members_version,omitempty"`
@@ -2231,7 +2188,7 @@ type Topology struct {
 	// The voters that are much slower than the others, by ID, with the cause: "disk", "cpu" or "network". They
 	// still answer, but should get no work that another member can do.
 	Degraded map[uint64]string `protobuf:"bytes,12,rep,name=degraded,proto3" json:"degraded,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The cluster was just bootstrapped or restored, and its first leader has yet to set view.lineage.
+	// The cluster was just bootstrapped or restored, and its first leader has yet to set lease_membership.lineage.
 	LineagePending bool `protobuf:"varint,16,opt,name=lineage_pending,json=lineagePending,proto3" json:"lineage_pending,omitempty"`
 	// Set only by a read replica: whether it keeps up with the leader, and so should get reads.
 	ReplicaCurrent *bool `protobuf:"varint,17,opt,name=replica_current,json=replicaCurrent,proto3,oneof" json:"replica_current,omitempty"`
@@ -2243,32 +2200,32 @@ type Topology struct {
 	Outnumbered bool `protobuf:"varint,20,opt,name=outnumbered,proto3" json:"outnumbered,omitempty"`
 	// The index that the node has applied. Set only while it knows no leader, when members may be far apart.
 	Applied uint64 `protobuf:"varint,21,opt,name=applied,proto3" json:"applied,omitempty"`
-	// The node's --heartbeat-interval and --election-timeout, from which services derive their waits. Older
-	// nodes omit them.
+	// The node's --heartbeat-interval and --election-timeout, from which services derive their waits.
 	HeartbeatMs uint32 `protobuf:"varint,22,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ElectionMs  uint32 `protobuf:"varint,23,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
 	// The longest round trip from the node to a voter, rounded down to tenths of a second.
 	RoundTripMs uint32 `protobuf:"varint,24,opt,name=round_trip_ms,json=roundTripMs,proto3" json:"round_trip_ms,omitempty"`
-	// The last topology on this stream still holds, and no other field is set. Only sent to a service that announces
-	// accepts_unchanged.
+	// The last topology on this stream still holds, and no other field is set.
 	Unchanged bool `protobuf:"varint,25,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	// The peer URLs that the node was configured with: those of --initial-cluster, and of its member list when it
-	// started. They show which addresses the operator meant for this cluster. Older nodes omit them.
+	// started. They show which addresses the operator meant for this cluster.
 	InitialPeerUrls []string `protobuf:"bytes,26,rep,name=initial_peer_urls,json=initialPeerUrls,proto3" json:"initial_peer_urls,omitempty"`
-	// The node has applied the fence of a migration or a promotion. Older nodes omit it.
+	// The node has applied the fence of a migration or a promotion.
 	Fenced bool `protobuf:"varint,27,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	// The node leads, its writes are stalled, and it has applied all committed entries. Linearizable reads may wait until
 	// the stall ends.
 	Stalled bool `protobuf:"varint,28,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	// The leader has been unable to commit for 2 T.
 	WritesStalled bool `protobuf:"varint,29,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
+	// The node's Holdfast version. 0.9 omits it, and tells it only in holdfast.status.v1.Node.Describe.
+	Release       string `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2280,7 +2237,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2293,7 +2250,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Topology) GetClusterId() uint64 {
@@ -2338,9 +2295,9 @@ func (x *Topology) GetServices() []*Announcement {
 	return nil
 }
 
-func (x *Topology) GetView() *v1.View {
+func (x *Topology) GetLeaseMembership() *v1.View {
 	if x != nil {
-		return x.View
+		return x.LeaseMembership
 	}
 	return nil
 }
@@ -2478,6 +2435,13 @@ func (x *Topology) GetWritesStalled() bool {
 	return false
 }
 
+func (x *Topology) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
 type Member struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2496,7 +2460,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2472,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2485,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetId() uint64 {
@@ -2581,7 +2545,7 @@ type SetMemberResponse struct {
 
 func (x *SetMemberResponse) Reset() {
 	*x = SetMemberResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2557,7 @@ func (x *SetMemberResponse) String() string {
 func (*SetMemberResponse) ProtoMessage() {}
 
 func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2570,7 @@ func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberResponse.ProtoReflect.Descriptor instead.
 func (*SetMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
 }
 
 type FeedRequest struct {
@@ -2617,7 +2581,7 @@ type FeedRequest struct {
 	// memory. If some are missing, the first interval of lease changes starts later. If unset,
 	// lease changes start from now, as key changes do.
 	AfterLeaseSequence *uint64 `protobuf:"varint,2,opt,name=after_lease_sequence,json=afterLeaseSequence,proto3,oneof" json:"after_lease_sequence,omitempty"`
-	// Leave out the key changes. Older nodes ignore it.
+	// Leave out the key changes.
 	LeasesOnly    bool `protobuf:"varint,3,opt,name=leases_only,json=leasesOnly,proto3" json:"leases_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2625,7 +2589,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2601,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2614,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FeedRequest) GetName() string {
@@ -2684,8 +2648,7 @@ type HistoryRequest struct {
 	Ranges []*KeyRange `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// Maximum size of one message in bytes; 0 lets the node choose.
 	MessageBytesMax uint32 `protobuf:"varint,4,opt,name=message_bytes_max,json=messageBytesMax,proto3" json:"message_bytes_max,omitempty"`
-	// The node may end the stream once it has sent this many bytes of whole revisions; 0: no limit. Older nodes
-	// ignore it.
+	// The node may end the stream once it has sent this many bytes of whole revisions; 0: no limit.
 	BytesMax      uint64 `protobuf:"varint,5,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2693,7 +2656,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2668,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2681,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HistoryRequest) GetAfterRevision() int64 {
@@ -2767,7 +2730,7 @@ type KeyRange struct {
 
 func (x *KeyRange) Reset() {
 	*x = KeyRange{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2779,7 +2742,7 @@ func (x *KeyRange) String() string {
 func (*KeyRange) ProtoMessage() {}
 
 func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2792,7 +2755,7 @@ func (x *KeyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
 func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *KeyRange) GetKey() []byte {
@@ -2818,7 +2781,7 @@ type PreviousValuesRequest struct {
 
 func (x *PreviousValuesRequest) Reset() {
 	*x = PreviousValuesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2830,7 +2793,7 @@ func (x *PreviousValuesRequest) String() string {
 func (*PreviousValuesRequest) ProtoMessage() {}
 
 func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2843,7 +2806,7 @@ func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesRequest.ProtoReflect.Descriptor instead.
 func (*PreviousValuesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PreviousValuesRequest) GetKeys() []*KeyAt {
@@ -2863,7 +2826,7 @@ type KeyAt struct {
 
 func (x *KeyAt) Reset() {
 	*x = KeyAt{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2838,7 @@ func (x *KeyAt) String() string {
 func (*KeyAt) ProtoMessage() {}
 
 func (x *KeyAt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2851,7 @@ func (x *KeyAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyAt.ProtoReflect.Descriptor instead.
 func (*KeyAt) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeyAt) GetKey() []byte {
@@ -2916,7 +2879,7 @@ type PreviousValuesResponse struct {
 
 func (x *PreviousValuesResponse) Reset() {
 	*x = PreviousValuesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2928,7 +2891,7 @@ func (x *PreviousValuesResponse) String() string {
 func (*PreviousValuesResponse) ProtoMessage() {}
 
 func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2941,7 +2904,7 @@ func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesResponse.ProtoReflect.Descriptor instead.
 func (*PreviousValuesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PreviousValuesResponse) GetKvs() [][]byte {
@@ -2967,7 +2930,7 @@ type LeaseTableRequest struct {
 
 func (x *LeaseTableRequest) Reset() {
 	*x = LeaseTableRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +2942,7 @@ func (x *LeaseTableRequest) String() string {
 func (*LeaseTableRequest) ProtoMessage() {}
 
 func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +2955,7 @@ func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableRequest.ProtoReflect.Descriptor instead.
 func (*LeaseTableRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LeaseTableRequest) GetAfterId() int64 {
@@ -3024,13 +2987,13 @@ func (x *LeaseTableRequest) GetLeaderOnly() bool {
 }
 
 type LeaseTableResponse struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
-	Leases   []*LeaseEntry          `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`
-	More     bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Sequence        uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	LeaseMembership *v1.View               `protobuf:"bytes,2,opt,name=lease_membership,json=leaseMembership,proto3" json:"lease_membership,omitempty"`
+	Leases          []*LeaseEntry          `protobuf:"bytes,3,rep,name=leases,proto3" json:"leases,omitempty"`
+	More            bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	// Upper bound on how much longer a lease's owner under an earlier membership may acknowledge keepalives, in
-	// milliseconds. Older nodes omit it.
+	// milliseconds.
 	SettledInMs   *uint32 `protobuf:"varint,5,opt,name=settled_in_ms,json=settledInMs,proto3,oneof" json:"settled_in_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3038,7 +3001,7 @@ type LeaseTableResponse struct {
 
 func (x *LeaseTableResponse) Reset() {
 	*x = LeaseTableResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3013,7 @@ func (x *LeaseTableResponse) String() string {
 func (*LeaseTableResponse) ProtoMessage() {}
 
 func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3026,7 @@ func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableResponse.ProtoReflect.Descriptor instead.
 func (*LeaseTableResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LeaseTableResponse) GetSequence() uint64 {
@@ -3073,9 +3036,9 @@ func (x *LeaseTableResponse) GetSequence() uint64 {
 	return 0
 }
 
-func (x *LeaseTableResponse) GetView() *v1.View {
+func (x *LeaseTableResponse) GetLeaseMembership() *v1.View {
 	if x != nil {
-		return x.View
+		return x.LeaseMembership
 	}
 	return nil
 }
@@ -3111,7 +3074,7 @@ type LeaseEntry struct {
 	// ID. It is 0 only for leases granted before grant sequences were recorded.
 	GrantedSequence uint64 `protobuf:"varint,4,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
 	// With a checkpoint: lower bound on how much of remaining_ttl_s has elapsed, in milliseconds. It is negative if the countdown has yet to
-	// start. Older nodes omit it.
+	// start.
 	CheckpointAgeMs *int64 `protobuf:"zigzag64,5,opt,name=checkpoint_age_ms,json=checkpointAgeMs,proto3,oneof" json:"checkpoint_age_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -3119,7 +3082,7 @@ type LeaseEntry struct {
 
 func (x *LeaseEntry) Reset() {
 	*x = LeaseEntry{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3094,7 @@ func (x *LeaseEntry) String() string {
 func (*LeaseEntry) ProtoMessage() {}
 
 func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3107,7 @@ func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseEntry.ProtoReflect.Descriptor instead.
 func (*LeaseEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LeaseEntry) GetId() int64 {
@@ -3189,12 +3152,12 @@ type LeaseHeartbeatRequest struct {
 	// keepalives.
 	Leave bool `protobuf:"varint,2,opt,name=leave,proto3" json:"leave,omitempty"`
 	// False if proxies reach the instance only through the nodes, or its member is degraded. It then stays in
-	// the membership only while no other instance reports true. Older instances omit it.
+	// the membership only while no other instance reports true.
 	Reachable *bool `protobuf:"varint,3,opt,name=reachable,proto3,oneof" json:"reachable,omitempty"`
 	// The fastest recent round trip to the leader, in microseconds. An instance that is much farther away than
-	// another is left out of the membership. Older instances omit it, as do those that have just started.
+	// another is left out of the membership. Instances that have just started omit it.
 	RoundTripUs *uint32 `protobuf:"varint,4,opt,name=round_trip_us,json=roundTripUs,proto3,oneof" json:"round_trip_us,omitempty"`
-	// Nothing waits for the response, so the leader may hold it up to 100 ms for its next Raft heartbeats. Older nodes ignore it.
+	// Nothing waits for the response, so the leader may hold it up to 100 ms for its next Raft heartbeats.
 	Periodic      bool `protobuf:"varint,5,opt,name=periodic,proto3" json:"periodic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3202,7 +3165,7 @@ type LeaseHeartbeatRequest struct {
 
 func (x *LeaseHeartbeatRequest) Reset() {
 	*x = LeaseHeartbeatRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3177,7 @@ func (x *LeaseHeartbeatRequest) String() string {
 func (*LeaseHeartbeatRequest) ProtoMessage() {}
 
 func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3190,7 @@ func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LeaseHeartbeatRequest) GetInstance() *v1.Instance {
@@ -3266,18 +3229,17 @@ func (x *LeaseHeartbeatRequest) GetPeriodic() bool {
 }
 
 type LeaseHeartbeatResponse struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	View     *v1.View               `protobuf:"bytes,2,opt,name=view,proto3" json:"view,omitempty"`
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Sequence        uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	LeaseMembership *v1.View               `protobuf:"bytes,2,opt,name=lease_membership,json=leaseMembership,proto3" json:"lease_membership,omitempty"`
 	// Under this membership, the instance may acknowledge the keepalives that arrive until this many
-	// milliseconds after it sent the heartbeat. It is the same with all settings and in all releases.
+	// milliseconds after it sent the heartbeat. It is the same with all settings.
 	RemovalMs uint32 `protobuf:"varint,3,opt,name=removal_ms,json=removalMs,proto3" json:"removal_ms,omitempty"`
 	// The instance is left out of the membership because it reported that it is not reachable, or far.
 	Standby bool `protobuf:"varint,4,opt,name=standby,proto3" json:"standby,omitempty"`
-	// How long the leader took to respond, in microseconds. Older nodes omit it.
+	// How long the leader took to respond, in microseconds.
 	HeldUs *uint32 `protobuf:"varint,5,opt,name=held_us,json=heldUs,proto3,oneof" json:"held_us,omitempty"`
-	// The cluster has the fence of a migration or a promotion, so leases are neither renewed nor expired. Older nodes
-	// omit it.
+	// The cluster has the fence of a migration or a promotion, so leases are neither renewed nor expired.
 	Fenced        bool `protobuf:"varint,6,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3285,7 +3247,7 @@ type LeaseHeartbeatResponse struct {
 
 func (x *LeaseHeartbeatResponse) Reset() {
 	*x = LeaseHeartbeatResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3297,7 +3259,7 @@ func (x *LeaseHeartbeatResponse) String() string {
 func (*LeaseHeartbeatResponse) ProtoMessage() {}
 
 func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3310,7 +3272,7 @@ func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaseHeartbeatResponse) GetSequence() uint64 {
@@ -3320,9 +3282,9 @@ func (x *LeaseHeartbeatResponse) GetSequence() uint64 {
 	return 0
 }
 
-func (x *LeaseHeartbeatResponse) GetView() *v1.View {
+func (x *LeaseHeartbeatResponse) GetLeaseMembership() *v1.View {
 	if x != nil {
-		return x.View
+		return x.LeaseMembership
 	}
 	return nil
 }
@@ -3365,7 +3327,7 @@ type ExpireLeasesRequest struct {
 	// Lease sequence of the table that the decision was based on. Leases granted later are
 	// rejected. 0 disables this check.
 	DecidedSequence uint64 `protobuf:"varint,5,opt,name=decided_sequence,json=decidedSequence,proto3" json:"decided_sequence,omitempty"`
-	// The number of leases, from the first, that the response should describe for a trace. Older nodes ignore it.
+	// The number of leases, from the first, that the response should describe for a trace.
 	Traced        uint32 `protobuf:"varint,6,opt,name=traced,proto3" json:"traced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3373,7 +3335,7 @@ type ExpireLeasesRequest struct {
 
 func (x *ExpireLeasesRequest) Reset() {
 	*x = ExpireLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3385,7 +3347,7 @@ func (x *ExpireLeasesRequest) String() string {
 func (*ExpireLeasesRequest) ProtoMessage() {}
 
 func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3398,7 +3360,7 @@ func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ExpireLeasesRequest) GetIds() []int64 {
@@ -3458,7 +3420,7 @@ type ExpireLeasesResponse struct {
 
 func (x *ExpireLeasesResponse) Reset() {
 	*x = ExpireLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +3432,7 @@ func (x *ExpireLeasesResponse) String() string {
 func (*ExpireLeasesResponse) ProtoMessage() {}
 
 func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +3445,7 @@ func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExpireLeasesResponse) GetSequence() uint64 {
@@ -3525,7 +3487,7 @@ type LeaseKeys struct {
 
 func (x *LeaseKeys) Reset() {
 	*x = LeaseKeys{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3537,7 +3499,7 @@ func (x *LeaseKeys) String() string {
 func (*LeaseKeys) ProtoMessage() {}
 
 func (x *LeaseKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3550,7 +3512,7 @@ func (x *LeaseKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeys.ProtoReflect.Descriptor instead.
 func (*LeaseKeys) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LeaseKeys) GetFirst() [][]byte {
@@ -3583,7 +3545,7 @@ type CheckpointLeasesRequest struct {
 
 func (x *CheckpointLeasesRequest) Reset() {
 	*x = CheckpointLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3595,7 +3557,7 @@ func (x *CheckpointLeasesRequest) String() string {
 func (*CheckpointLeasesRequest) ProtoMessage() {}
 
 func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3608,7 +3570,7 @@ func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesRequest.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckpointLeasesRequest) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -3655,7 +3617,7 @@ type CheckpointLeasesResponse struct {
 
 func (x *CheckpointLeasesResponse) Reset() {
 	*x = CheckpointLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3667,7 +3629,7 @@ func (x *CheckpointLeasesResponse) String() string {
 func (*CheckpointLeasesResponse) ProtoMessage() {}
 
 func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3680,7 +3642,7 @@ func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesResponse.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckpointLeasesResponse) GetSequence() uint64 {
@@ -3699,7 +3661,7 @@ type ReadLeasesRequest struct {
 
 func (x *ReadLeasesRequest) Reset() {
 	*x = ReadLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3673,7 @@ func (x *ReadLeasesRequest) String() string {
 func (*ReadLeasesRequest) ProtoMessage() {}
 
 func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3686,7 @@ func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ReadLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReadLeasesRequest) GetIds() []int64 {
@@ -3745,7 +3707,7 @@ type ReadLeasesResponse struct {
 
 func (x *ReadLeasesResponse) Reset() {
 	*x = ReadLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[39]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3757,7 +3719,7 @@ func (x *ReadLeasesResponse) String() string {
 func (*ReadLeasesResponse) ProtoMessage() {}
 
 func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[39]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3770,7 +3732,7 @@ func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ReadLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadLeasesResponse) GetSequence() uint64 {
@@ -3806,7 +3768,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xf9\x06\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xfc\x06\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3833,8 +3795,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0fstages_after_us\x18\x1a \x01(\rR\rstagesAfterUs\x12\x1b\n" +
 	"\tstages_of\x18\x1b \x01(\x04R\bstagesOf\x12\x1b\n" +
 	"\tpage_keys\x18\x1c \x01(\x03R\bpageKeys\x12\x1b\n" +
-	"\tmin_index\x18\x1d \x01(\x04R\bminIndex\x12\x16\n" +
-	"\x06ticket\x18\x1e \x01(\fR\x06ticket\x12\x1d\n" +
+	"\tmin_index\x18\x1d \x01(\x04R\bminIndex\x12\x19\n" +
+	"\bwrite_id\x18\x1e \x01(\fR\awriteId\x12\x1d\n" +
 	"\n" +
 	"outcome_of\x18\x1f \x01(\fR\toutcomeOf\x12#\n" +
 	"\rblocked_epoch\x18  \x01(\x04R\fblockedEpoch\"\xaf\x01\n" +
@@ -3899,9 +3861,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x03R\n" +
 	"totalBytes\x12/\n" +
-	"\x04rest\x18\x04 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04rest\"\x0e\n" +
-	"\fFenceRequest\"\xa6\x01\n" +
-	"\rFenceResponse\x12\x1d\n" +
+	"\x04rest\x18\x04 \x01(\v2\x1b.holdfast.consensus.v1.CallR\x04rest\"\xac\x01\n" +
+	"\x13ReadBarrierResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
@@ -3969,7 +3930,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
 	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\bR\x06silent\"\x80\b\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xb1\b\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3977,8 +3938,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x06leader\x18\x03 \x01(\x04R\x06leader\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x127\n" +
 	"\amembers\x18\x05 \x03(\v2\x1d.holdfast.consensus.v1.MemberR\amembers\x12?\n" +
-	"\bservices\x18\x06 \x03(\v2#.holdfast.consensus.v1.AnnouncementR\bservices\x12*\n" +
-	"\x04view\x18\a \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12'\n" +
+	"\bservices\x18\x06 \x03(\v2#.holdfast.consensus.v1.AnnouncementR\bservices\x12A\n" +
+	"\x10lease_membership\x18\a \x01(\v2\x16.holdfast.feed.v1.ViewR\x0fleaseMembership\x12'\n" +
 	"\x0fmembers_version\x18\b \x01(\x04R\x0emembersVersion\x12\x12\n" +
 	"\x04busy\x18\t \x01(\bR\x04busy\x12\x1c\n" +
 	"\tunhealthy\x18\n" +
@@ -3999,7 +3960,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x11initial_peer_urls\x18\x1a \x03(\tR\x0finitialPeerUrls\x12\x16\n" +
 	"\x06fenced\x18\x1b \x01(\bR\x06fenced\x12\x18\n" +
 	"\astalled\x18\x1c \x01(\bR\astalled\x12%\n" +
-	"\x0ewrites_stalled\x18\x1d \x01(\bR\rwritesStalled\x1a;\n" +
+	"\x0ewrites_stalled\x18\x1d \x01(\bR\rwritesStalled\x12\x18\n" +
+	"\arelease\x18\x1e \x01(\tR\arelease\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
@@ -4041,10 +4003,10 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12!\n" +
 	"\fmin_sequence\x18\x03 \x01(\x04R\vminSequence\x12\x1f\n" +
 	"\vleader_only\x18\x04 \x01(\bR\n" +
-	"leaderOnly\"\xe6\x01\n" +
+	"leaderOnly\"\xfd\x01\n" +
 	"\x12LeaseTableResponse\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
-	"\x04view\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x129\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12A\n" +
+	"\x10lease_membership\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x0fleaseMembership\x129\n" +
 	"\x06leases\x18\x03 \x03(\v2!.holdfast.consensus.v1.LeaseEntryR\x06leases\x12\x12\n" +
 	"\x04more\x18\x04 \x01(\bR\x04more\x12'\n" +
 	"\rsettled_in_ms\x18\x05 \x01(\rH\x00R\vsettledInMs\x88\x01\x01B\x10\n" +
@@ -4065,10 +4027,10 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bperiodic\x18\x05 \x01(\bR\bperiodicB\f\n" +
 	"\n" +
 	"_reachableB\x10\n" +
-	"\x0e_round_trip_us\"\xdb\x01\n" +
+	"\x0e_round_trip_us\"\xf2\x01\n" +
 	"\x16LeaseHeartbeatResponse\x12\x1a\n" +
-	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12*\n" +
-	"\x04view\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12\x1d\n" +
+	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12A\n" +
+	"\x10lease_membership\x18\x02 \x01(\v2\x16.holdfast.feed.v1.ViewR\x0fleaseMembership\x12\x1d\n" +
 	"\n" +
 	"removal_ms\x18\x03 \x01(\rR\tremovalMs\x12\x18\n" +
 	"\astandby\x18\x04 \x01(\bR\astandby\x12\x1c\n" +
@@ -4103,7 +4065,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x03ids\x18\x01 \x03(\x03R\x03ids\"E\n" +
 	"\x12ReadLeasesResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x13\n" +
-	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xc9\t\n" +
+	"\x05ttl_s\x18\x02 \x03(\x03R\x04ttlS*\xd0\t\n" +
 	"\x06Method\x12\x16\n" +
 	"\x12METHOD_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fMETHOD_RANGE\x10\x01\x12\x0e\n" +
@@ -4129,8 +4091,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\vMETHOD_HASH\x10\x12\x12\x15\n" +
 	"\x11METHOD_DEFRAGMENT\x10\x13\x12\x16\n" +
 	"\x12METHOD_MOVE_LEADER\x10\x14\x12\x14\n" +
-	"\x10METHOD_DOWNGRADE\x10\x15\x12\x10\n" +
-	"\fMETHOD_FENCE\x10\x16\x12\x13\n" +
+	"\x10METHOD_DOWNGRADE\x10\x15\x12\x17\n" +
+	"\x13METHOD_READ_BARRIER\x10\x16\x12\x13\n" +
 	"\x0fMETHOD_SNAPSHOT\x10\x17\x12\x17\n" +
 	"\x13METHOD_RANGE_STREAM\x10\x18\x12\x10\n" +
 	"\fMETHOD_CHECK\x10\x19\x12\x16\n" +
@@ -4200,7 +4162,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -4217,41 +4179,40 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*Stage)(nil),                    // 12: holdfast.consensus.v1.Stage
 	(*StreamCall)(nil),               // 13: holdfast.consensus.v1.StreamCall
 	(*StreamPart)(nil),               // 14: holdfast.consensus.v1.StreamPart
-	(*FenceRequest)(nil),             // 15: holdfast.consensus.v1.FenceRequest
-	(*FenceResponse)(nil),            // 16: holdfast.consensus.v1.FenceResponse
-	(*Announcement)(nil),             // 17: holdfast.consensus.v1.Announcement
-	(*ServiceHealth)(nil),            // 18: holdfast.consensus.v1.ServiceHealth
-	(*Causes)(nil),                   // 19: holdfast.consensus.v1.Causes
-	(*MemoryBudget)(nil),             // 20: holdfast.consensus.v1.MemoryBudget
-	(*BusLink)(nil),                  // 21: holdfast.consensus.v1.BusLink
-	(*Topology)(nil),                 // 22: holdfast.consensus.v1.Topology
-	(*Member)(nil),                   // 23: holdfast.consensus.v1.Member
-	(*SetMemberResponse)(nil),        // 24: holdfast.consensus.v1.SetMemberResponse
-	(*FeedRequest)(nil),              // 25: holdfast.consensus.v1.FeedRequest
-	(*HistoryRequest)(nil),           // 26: holdfast.consensus.v1.HistoryRequest
-	(*KeyRange)(nil),                 // 27: holdfast.consensus.v1.KeyRange
-	(*PreviousValuesRequest)(nil),    // 28: holdfast.consensus.v1.PreviousValuesRequest
-	(*KeyAt)(nil),                    // 29: holdfast.consensus.v1.KeyAt
-	(*PreviousValuesResponse)(nil),   // 30: holdfast.consensus.v1.PreviousValuesResponse
-	(*LeaseTableRequest)(nil),        // 31: holdfast.consensus.v1.LeaseTableRequest
-	(*LeaseTableResponse)(nil),       // 32: holdfast.consensus.v1.LeaseTableResponse
-	(*LeaseEntry)(nil),               // 33: holdfast.consensus.v1.LeaseEntry
-	(*LeaseHeartbeatRequest)(nil),    // 34: holdfast.consensus.v1.LeaseHeartbeatRequest
-	(*LeaseHeartbeatResponse)(nil),   // 35: holdfast.consensus.v1.LeaseHeartbeatResponse
-	(*ExpireLeasesRequest)(nil),      // 36: holdfast.consensus.v1.ExpireLeasesRequest
-	(*ExpireLeasesResponse)(nil),     // 37: holdfast.consensus.v1.ExpireLeasesResponse
-	(*LeaseKeys)(nil),                // 38: holdfast.consensus.v1.LeaseKeys
-	(*CheckpointLeasesRequest)(nil),  // 39: holdfast.consensus.v1.CheckpointLeasesRequest
-	(*CheckpointLeasesResponse)(nil), // 40: holdfast.consensus.v1.CheckpointLeasesResponse
-	(*ReadLeasesRequest)(nil),        // 41: holdfast.consensus.v1.ReadLeasesRequest
-	(*ReadLeasesResponse)(nil),       // 42: holdfast.consensus.v1.ReadLeasesResponse
-	nil,                              // 43: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	nil,                              // 44: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	nil,                              // 45: holdfast.consensus.v1.Topology.DegradedEntry
-	(*v1.View)(nil),                  // 46: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 47: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 48: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 49: holdfast.feed.v1.Message
+	(*ReadBarrierResponse)(nil),      // 15: holdfast.consensus.v1.ReadBarrierResponse
+	(*Announcement)(nil),             // 16: holdfast.consensus.v1.Announcement
+	(*ServiceHealth)(nil),            // 17: holdfast.consensus.v1.ServiceHealth
+	(*Causes)(nil),                   // 18: holdfast.consensus.v1.Causes
+	(*MemoryBudget)(nil),             // 19: holdfast.consensus.v1.MemoryBudget
+	(*BusLink)(nil),                  // 20: holdfast.consensus.v1.BusLink
+	(*Topology)(nil),                 // 21: holdfast.consensus.v1.Topology
+	(*Member)(nil),                   // 22: holdfast.consensus.v1.Member
+	(*SetMemberResponse)(nil),        // 23: holdfast.consensus.v1.SetMemberResponse
+	(*FeedRequest)(nil),              // 24: holdfast.consensus.v1.FeedRequest
+	(*HistoryRequest)(nil),           // 25: holdfast.consensus.v1.HistoryRequest
+	(*KeyRange)(nil),                 // 26: holdfast.consensus.v1.KeyRange
+	(*PreviousValuesRequest)(nil),    // 27: holdfast.consensus.v1.PreviousValuesRequest
+	(*KeyAt)(nil),                    // 28: holdfast.consensus.v1.KeyAt
+	(*PreviousValuesResponse)(nil),   // 29: holdfast.consensus.v1.PreviousValuesResponse
+	(*LeaseTableRequest)(nil),        // 30: holdfast.consensus.v1.LeaseTableRequest
+	(*LeaseTableResponse)(nil),       // 31: holdfast.consensus.v1.LeaseTableResponse
+	(*LeaseEntry)(nil),               // 32: holdfast.consensus.v1.LeaseEntry
+	(*LeaseHeartbeatRequest)(nil),    // 33: holdfast.consensus.v1.LeaseHeartbeatRequest
+	(*LeaseHeartbeatResponse)(nil),   // 34: holdfast.consensus.v1.LeaseHeartbeatResponse
+	(*ExpireLeasesRequest)(nil),      // 35: holdfast.consensus.v1.ExpireLeasesRequest
+	(*ExpireLeasesResponse)(nil),     // 36: holdfast.consensus.v1.ExpireLeasesResponse
+	(*LeaseKeys)(nil),                // 37: holdfast.consensus.v1.LeaseKeys
+	(*CheckpointLeasesRequest)(nil),  // 38: holdfast.consensus.v1.CheckpointLeasesRequest
+	(*CheckpointLeasesResponse)(nil), // 39: holdfast.consensus.v1.CheckpointLeasesResponse
+	(*ReadLeasesRequest)(nil),        // 40: holdfast.consensus.v1.ReadLeasesRequest
+	(*ReadLeasesResponse)(nil),       // 41: holdfast.consensus.v1.ReadLeasesResponse
+	nil,                              // 42: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	nil,                              // 43: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	nil,                              // 44: holdfast.consensus.v1.Topology.DegradedEntry
+	(*v1.View)(nil),                  // 45: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 46: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 47: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 48: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -4261,7 +4222,7 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	6,  // 4: holdfast.consensus.v1.Call.credentials:type_name -> holdfast.consensus.v1.Credentials
 	7,  // 5: holdfast.consensus.v1.Credentials.session:type_name -> holdfast.consensus.v1.Session
 	6,  // 6: holdfast.consensus.v1.Authorization.credentials:type_name -> holdfast.consensus.v1.Credentials
-	27, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
+	26, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
 	3,  // 8: holdfast.consensus.v1.AnswerBatch.hello:type_name -> holdfast.consensus.v1.Hello
 	11, // 9: holdfast.consensus.v1.AnswerBatch.answers:type_name -> holdfast.consensus.v1.Answer
 	12, // 10: holdfast.consensus.v1.Answer.stages:type_name -> holdfast.consensus.v1.Stage
@@ -4269,50 +4230,50 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	5,  // 12: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
 	5,  // 13: holdfast.consensus.v1.StreamPart.rest:type_name -> holdfast.consensus.v1.Call
 	1,  // 14: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
-	18, // 15: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
-	21, // 16: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
-	20, // 17: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	43, // 18: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	19, // 19: holdfast.consensus.v1.ServiceHealth.causes:type_name -> holdfast.consensus.v1.Causes
-	44, // 20: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	23, // 21: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	17, // 22: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	46, // 23: holdfast.consensus.v1.Topology.view:type_name -> holdfast.feed.v1.View
-	45, // 24: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
-	27, // 25: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	29, // 26: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	46, // 27: holdfast.consensus.v1.LeaseTableResponse.view:type_name -> holdfast.feed.v1.View
-	33, // 28: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	47, // 29: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	46, // 30: holdfast.consensus.v1.LeaseHeartbeatResponse.view:type_name -> holdfast.feed.v1.View
+	17, // 15: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
+	20, // 16: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
+	19, // 17: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	42, // 18: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	18, // 19: holdfast.consensus.v1.ServiceHealth.causes:type_name -> holdfast.consensus.v1.Causes
+	43, // 20: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	22, // 21: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	16, // 22: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	45, // 23: holdfast.consensus.v1.Topology.lease_membership:type_name -> holdfast.feed.v1.View
+	44, // 24: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	26, // 25: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	28, // 26: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	45, // 27: holdfast.consensus.v1.LeaseTableResponse.lease_membership:type_name -> holdfast.feed.v1.View
+	32, // 28: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	46, // 29: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	45, // 30: holdfast.consensus.v1.LeaseHeartbeatResponse.lease_membership:type_name -> holdfast.feed.v1.View
 	2,  // 31: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	38, // 32: holdfast.consensus.v1.ExpireLeasesResponse.keys:type_name -> holdfast.consensus.v1.LeaseKeys
-	48, // 33: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	37, // 32: holdfast.consensus.v1.ExpireLeasesResponse.keys:type_name -> holdfast.consensus.v1.LeaseKeys
+	47, // 33: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
 	4,  // 34: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
 	13, // 35: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	17, // 36: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	25, // 37: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	26, // 38: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	28, // 39: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	31, // 40: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	34, // 41: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	36, // 42: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	39, // 43: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	23, // 44: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	41, // 45: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	16, // 36: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	24, // 37: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	25, // 38: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	27, // 39: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	30, // 40: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	33, // 41: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	35, // 42: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	38, // 43: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	22, // 44: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	40, // 45: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
 	5,  // 46: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
 	10, // 47: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
 	14, // 48: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	22, // 49: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	49, // 50: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	49, // 51: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	30, // 52: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	32, // 53: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	35, // 54: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	37, // 55: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	40, // 56: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	24, // 57: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	42, // 58: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	21, // 49: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	48, // 50: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	48, // 51: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	29, // 52: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	31, // 53: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	34, // 54: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	36, // 55: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	39, // 56: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	23, // 57: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	41, // 58: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
 	11, // 59: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
 	47, // [47:60] is the sub-list for method output_type
 	34, // [34:47] is the sub-list for method input_type
@@ -4327,20 +4288,20 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 		return
 	}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[3].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[15].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[22].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[14].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[18].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[21].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[28].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[29].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[30].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[31].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   43,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

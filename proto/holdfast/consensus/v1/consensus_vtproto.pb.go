@@ -220,10 +220,10 @@ func (m *Call) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xfa
 	}
-	if len(m.Ticket) > 0 {
-		i -= len(m.Ticket)
-		copy(dAtA[i:], m.Ticket)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Ticket)))
+	if len(m.WriteId) > 0 {
+		i -= len(m.WriteId)
+		copy(dAtA[i:], m.WriteId)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WriteId)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -1007,7 +1007,7 @@ func (m *StreamPart) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
-func (m *FenceRequest) MarshalVT() (dAtA []byte, err error) {
+func (m *ReadBarrierResponse) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
 	}
@@ -1020,45 +1020,12 @@ func (m *FenceRequest) MarshalVT() (dAtA []byte, err error) {
 	return dAtA[:n], nil
 }
 
-func (m *FenceRequest) MarshalToVT(dAtA []byte) (int, error) {
+func (m *ReadBarrierResponse) MarshalToVT(dAtA []byte) (int, error) {
 	size := m.SizeVT()
 	return m.MarshalToSizedBufferVT(dAtA[:size])
 }
 
-func (m *FenceRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
-	if m == nil {
-		return 0, nil
-	}
-	i := len(dAtA)
-	_ = i
-	var l int
-	_ = l
-	if m.unknownFields != nil {
-		i -= len(m.unknownFields)
-		copy(dAtA[i:], m.unknownFields)
-	}
-	return len(dAtA) - i, nil
-}
-
-func (m *FenceResponse) MarshalVT() (dAtA []byte, err error) {
-	if m == nil {
-		return nil, nil
-	}
-	size := m.SizeVT()
-	dAtA = make([]byte, size)
-	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
-	if err != nil {
-		return nil, err
-	}
-	return dAtA[:n], nil
-}
-
-func (m *FenceResponse) MarshalToVT(dAtA []byte) (int, error) {
-	size := m.SizeVT()
-	return m.MarshalToSizedBufferVT(dAtA[:size])
-}
-
-func (m *FenceResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+func (m *ReadBarrierResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m == nil {
 		return 0, nil
 	}
@@ -1739,6 +1706,15 @@ func (m *Topology) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Release) > 0 {
+		i -= len(m.Release)
+		copy(dAtA[i:], m.Release)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Release)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf2
+	}
 	if m.WritesStalled {
 		i--
 		if m.WritesStalled {
@@ -1927,8 +1903,8 @@ func (m *Topology) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x40
 	}
-	if m.View != nil {
-		if vtmsg, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if vtmsg, ok := interface{}(m.LeaseMembership).(interface {
 			MarshalToSizedBufferVT([]byte) (int, error)
 		}); ok {
 			size, err := vtmsg.MarshalToSizedBufferVT(dAtA[:i])
@@ -1938,7 +1914,7 @@ func (m *Topology) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			i -= size
 			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
 		} else {
-			encoded, err := proto.Marshal(m.View)
+			encoded, err := proto.Marshal(m.LeaseMembership)
 			if err != nil {
 				return 0, err
 			}
@@ -2539,8 +2515,8 @@ func (m *LeaseTableResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			dAtA[i] = 0x1a
 		}
 	}
-	if m.View != nil {
-		if vtmsg, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if vtmsg, ok := interface{}(m.LeaseMembership).(interface {
 			MarshalToSizedBufferVT([]byte) (int, error)
 		}); ok {
 			size, err := vtmsg.MarshalToSizedBufferVT(dAtA[:i])
@@ -2550,7 +2526,7 @@ func (m *LeaseTableResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			i -= size
 			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
 		} else {
-			encoded, err := proto.Marshal(m.View)
+			encoded, err := proto.Marshal(m.LeaseMembership)
 			if err != nil {
 				return 0, err
 			}
@@ -2777,8 +2753,8 @@ func (m *LeaseHeartbeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error
 		i--
 		dAtA[i] = 0x18
 	}
-	if m.View != nil {
-		if vtmsg, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if vtmsg, ok := interface{}(m.LeaseMembership).(interface {
 			MarshalToSizedBufferVT([]byte) (int, error)
 		}); ok {
 			size, err := vtmsg.MarshalToSizedBufferVT(dAtA[:i])
@@ -2788,7 +2764,7 @@ func (m *LeaseHeartbeatResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error
 			i -= size
 			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
 		} else {
-			encoded, err := proto.Marshal(m.View)
+			encoded, err := proto.Marshal(m.LeaseMembership)
 			if err != nil {
 				return 0, err
 			}
@@ -3392,7 +3368,7 @@ func (m *Call) SizeVT() (n int) {
 	if m.MinIndex != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.MinIndex))
 	}
-	l = len(m.Ticket)
+	l = len(m.WriteId)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -3653,17 +3629,7 @@ func (m *StreamPart) SizeVT() (n int) {
 	return n
 }
 
-func (m *FenceRequest) SizeVT() (n int) {
-	if m == nil {
-		return 0
-	}
-	var l int
-	_ = l
-	n += len(m.unknownFields)
-	return n
-}
-
-func (m *FenceResponse) SizeVT() (n int) {
+func (m *ReadBarrierResponse) SizeVT() (n int) {
 	if m == nil {
 		return 0
 	}
@@ -3945,13 +3911,13 @@ func (m *Topology) SizeVT() (n int) {
 			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
 	}
-	if m.View != nil {
-		if size, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if size, ok := interface{}(m.LeaseMembership).(interface {
 			SizeVT() int
 		}); ok {
 			l = size.SizeVT()
 		} else {
-			l = proto.Size(m.View)
+			l = proto.Size(m.LeaseMembership)
 		}
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -4021,6 +3987,10 @@ func (m *Topology) SizeVT() (n int) {
 	}
 	if m.WritesStalled {
 		n += 3
+	}
+	l = len(m.Release)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -4223,13 +4193,13 @@ func (m *LeaseTableResponse) SizeVT() (n int) {
 	if m.Sequence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Sequence))
 	}
-	if m.View != nil {
-		if size, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if size, ok := interface{}(m.LeaseMembership).(interface {
 			SizeVT() int
 		}); ok {
 			l = size.SizeVT()
 		} else {
-			l = proto.Size(m.View)
+			l = proto.Size(m.LeaseMembership)
 		}
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -4315,13 +4285,13 @@ func (m *LeaseHeartbeatResponse) SizeVT() (n int) {
 	if m.Sequence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Sequence))
 	}
-	if m.View != nil {
-		if size, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if size, ok := interface{}(m.LeaseMembership).(interface {
 			SizeVT() int
 		}); ok {
 			l = size.SizeVT()
 		} else {
-			l = proto.Size(m.View)
+			l = proto.Size(m.LeaseMembership)
 		}
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -5404,7 +5374,7 @@ func (m *Call) UnmarshalVT(dAtA []byte) error {
 			}
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field WriteId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -5431,9 +5401,9 @@ func (m *Call) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Ticket = append(m.Ticket[:0], dAtA[iNdEx:postIndex]...)
-			if m.Ticket == nil {
-				m.Ticket = []byte{}
+			m.WriteId = append(m.WriteId[:0], dAtA[iNdEx:postIndex]...)
+			if m.WriteId == nil {
+				m.WriteId = []byte{}
 			}
 			iNdEx = postIndex
 		case 31:
@@ -7083,7 +7053,7 @@ func (m *StreamPart) UnmarshalVT(dAtA []byte) error {
 	}
 	return nil
 }
-func (m *FenceRequest) UnmarshalVT(dAtA []byte) error {
+func (m *ReadBarrierResponse) UnmarshalVT(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -7106,61 +7076,10 @@ func (m *FenceRequest) UnmarshalVT(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: FenceRequest: wiretype end group for non-group")
+			return fmt.Errorf("proto: ReadBarrierResponse: wiretype end group for non-group")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FenceRequest: illegal tag %d (wire type %d)", fieldNum, wire)
-		}
-		switch fieldNum {
-		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
-			if err != nil {
-				return err
-			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
-		}
-	}
-
-	if iNdEx > l {
-		return io.ErrUnexpectedEOF
-	}
-	return nil
-}
-func (m *FenceResponse) UnmarshalVT(dAtA []byte) error {
-	l := len(dAtA)
-	iNdEx := 0
-	for iNdEx < l {
-		preIndex := iNdEx
-		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
-		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: FenceResponse: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FenceResponse: illegal tag %d (wire type %d)", fieldNum, wire)
+			return fmt.Errorf("proto: ReadBarrierResponse: illegal tag %d (wire type %d)", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -9142,7 +9061,7 @@ func (m *Topology) UnmarshalVT(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -9169,17 +9088,17 @@ func (m *Topology) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVT([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}
@@ -9688,6 +9607,38 @@ func (m *Topology) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.WritesStalled = bool(v != 0)
+		case 30:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Release", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Release = string(dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -10852,7 +10803,7 @@ func (m *LeaseTableResponse) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -10879,17 +10830,17 @@ func (m *LeaseTableResponse) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVT([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}
@@ -11365,7 +11316,7 @@ func (m *LeaseHeartbeatResponse) UnmarshalVT(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -11392,17 +11343,17 @@ func (m *LeaseHeartbeatResponse) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVT([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}
@@ -13507,7 +13458,7 @@ func (m *Call) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 30:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field WriteId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -13534,7 +13485,7 @@ func (m *Call) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Ticket = dAtA[iNdEx:postIndex]
+			m.WriteId = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
 		case 31:
 			if wireType != 2 {
@@ -15188,7 +15139,7 @@ func (m *StreamPart) UnmarshalVTUnsafe(dAtA []byte) error {
 	}
 	return nil
 }
-func (m *FenceRequest) UnmarshalVTUnsafe(dAtA []byte) error {
+func (m *ReadBarrierResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 	l := len(dAtA)
 	iNdEx := 0
 	for iNdEx < l {
@@ -15211,61 +15162,10 @@ func (m *FenceRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 		fieldNum := int32(wire >> 3)
 		wireType := int(wire & 0x7)
 		if wireType == 4 {
-			return fmt.Errorf("proto: FenceRequest: wiretype end group for non-group")
+			return fmt.Errorf("proto: ReadBarrierResponse: wiretype end group for non-group")
 		}
 		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FenceRequest: illegal tag %d (wire type %d)", fieldNum, wire)
-		}
-		switch fieldNum {
-		default:
-			iNdEx = preIndex
-			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
-			if err != nil {
-				return err
-			}
-			if (skippy < 0) || (iNdEx+skippy) < 0 {
-				return protohelpers.ErrInvalidLength
-			}
-			if (iNdEx + skippy) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.unknownFields = append(m.unknownFields, dAtA[iNdEx:iNdEx+skippy]...)
-			iNdEx += skippy
-		}
-	}
-
-	if iNdEx > l {
-		return io.ErrUnexpectedEOF
-	}
-	return nil
-}
-func (m *FenceResponse) UnmarshalVTUnsafe(dAtA []byte) error {
-	l := len(dAtA)
-	iNdEx := 0
-	for iNdEx < l {
-		preIndex := iNdEx
-		var wire uint64
-		for shift := uint(0); ; shift += 7 {
-			if shift >= 64 {
-				return protohelpers.ErrIntOverflow
-			}
-			if iNdEx >= l {
-				return io.ErrUnexpectedEOF
-			}
-			b := dAtA[iNdEx]
-			iNdEx++
-			wire |= uint64(b&0x7F) << shift
-			if b < 0x80 {
-				break
-			}
-		}
-		fieldNum := int32(wire >> 3)
-		wireType := int(wire & 0x7)
-		if wireType == 4 {
-			return fmt.Errorf("proto: FenceResponse: wiretype end group for non-group")
-		}
-		if fieldNum <= 0 {
-			return fmt.Errorf("proto: FenceResponse: illegal tag %d (wire type %d)", fieldNum, wire)
+			return fmt.Errorf("proto: ReadBarrierResponse: illegal tag %d (wire type %d)", fieldNum, wire)
 		}
 		switch fieldNum {
 		case 1:
@@ -17303,7 +17203,7 @@ func (m *Topology) UnmarshalVTUnsafe(dAtA []byte) error {
 			iNdEx = postIndex
 		case 7:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -17330,17 +17230,17 @@ func (m *Topology) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVTUnsafe([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}
@@ -17865,6 +17765,42 @@ func (m *Topology) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.WritesStalled = bool(v != 0)
+		case 30:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Release", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.Release = stringValue
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -19039,7 +18975,7 @@ func (m *LeaseTableResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19066,17 +19002,17 @@ func (m *LeaseTableResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVTUnsafe([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}
@@ -19552,7 +19488,7 @@ func (m *LeaseHeartbeatResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -19579,17 +19515,17 @@ func (m *LeaseHeartbeatResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVTUnsafe([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}

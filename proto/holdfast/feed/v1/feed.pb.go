@@ -64,12 +64,12 @@ type Message struct {
 	// Interval of the lease sequence covered: (previous_lease_sequence, lease_sequence]. Equal values mean none.
 	PreviousLeaseSequence uint64         `protobuf:"varint,18,opt,name=previous_lease_sequence,json=previousLeaseSequence,proto3" json:"previous_lease_sequence,omitempty"`
 	LeaseChanges          []*LeaseChange `protobuf:"bytes,19,rep,name=lease_changes,json=leaseChanges,proto3" json:"lease_changes,omitempty"`
-	// The publisher's auth version after this message. Older nodes omit it.
+	// The publisher's auth version after this message.
 	AuthVersion uint64 `protobuf:"varint,20,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	// In a History response for all keys: how long ago the node applied each of the revisions, at least.
-	// Older nodes and those with tracing off omit it.
+	// Nodes with tracing off omit it.
 	AgesNs []int64 `protobuf:"varint,21,rep,packed,name=ages_ns,json=agesNs,proto3" json:"ages_ns,omitempty"`
-	// On the bus: the publisher's View.lineage. Older nodes omit it.
+	// On the bus: the publisher's View.lineage.
 	Lineage       *uint64 `protobuf:"varint,30,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -320,7 +320,7 @@ type Undo struct {
 	ReturnsTo int64 `protobuf:"varint,4,opt,name=returns_to,json=returnsTo,proto3" json:"returns_to,omitempty"`
 	// It had further revisions, which are compacted or which the member has not recorded.
 	Incomplete bool `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
-	// From the label of its last part. Holdfast 0.6 omits it.
+	// From the label of its last part.
 	Progress      *UndoProgress `protobuf:"bytes,6,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -398,7 +398,7 @@ func (x *Undo) GetProgress() *UndoProgress {
 	return nil
 }
 
-// TxnLabel is appended to the encoding of etcd's TxnRequest. To etcd and to earlier releases it is an
+// TxnLabel is appended to the encoding of etcd's TxnRequest. To etcd it is an
 // unknown field, which they ignore.
 type TxnLabel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -760,7 +760,7 @@ type ResolveTimeResponse struct {
 	// The cluster's generation: the Unix time in nanoseconds at which it was bootstrapped, restored or
 	// recreated. It is 0 if it is unknown.
 	Generation uint64 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Set if the cluster is or was a standby, or the target of a migration. Holdfast 0.6 omits it.
+	// Set if the cluster is or was a standby, or the target of a migration.
 	Copy          *Copy `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

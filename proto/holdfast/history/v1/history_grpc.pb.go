@@ -29,8 +29,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// History is served on client ports. Both calls are linearizable reads. etcd and Holdfast 0.4 answer
-// them with Unimplemented.
+// History is served on client ports. Both calls are linearizable reads. etcd answers them
+// with Unimplemented.
 type HistoryClient interface {
 	// ListChanges lists the revisions that changed a range of keys, newest first. With auth enabled it
 	// needs the permission to read the range.
@@ -71,8 +71,8 @@ func (c *historyClient) ResolveTime(ctx context.Context, in *ResolveTimeRequest,
 // All implementations must embed UnimplementedHistoryServer
 // for forward compatibility.
 //
-// History is served on client ports. Both calls are linearizable reads. etcd and Holdfast 0.4 answer
-// them with Unimplemented.
+// History is served on client ports. Both calls are linearizable reads. etcd answers them
+// with Unimplemented.
 type HistoryServer interface {
 	// ListChanges lists the revisions that changed a range of keys, newest first. With auth enabled it
 	// needs the permission to read the range.

@@ -32,7 +32,7 @@ type Entry struct {
 	Version  uint32     `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	Commands []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
 	// The proposer's wall clock, in Unix milliseconds. It dates the entry's revisions and does not affect
-	// the replicated state, so it needs no feature level. Releases up to 0.4 omit and ignore it.
+	// the replicated state, so it needs no feature level. Entries that 0.4 or earlier wrote lack it.
 	UnixMs int64 `protobuf:"varint,3,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	// The sum of the jumps that the proposers' wall clocks have made so far, because a clock was set or
 	// because a new leader's clock differed from its predecessor's.
@@ -114,9 +114,9 @@ type Command struct {
 	// Set with the import_step of a standby: the leader's wall clock, in Unix milliseconds. Without it, apply
 	// ignores the fields that feature level 5 added to the step, as earlier releases do.
 	StandbyUnixMs int64 `protobuf:"varint,22,opt,name=standby_unix_ms,json=standbyUnixMs,proto3" json:"standby_unix_ms,omitempty"`
-	// Call.ticket of the write, by which a member other than the proposer can answer it. It does not affect the
-	// replicated state, so it needs no feature level. Releases up to 0.8 ignore it.
-	Ticket []byte `protobuf:"bytes,23,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// Call.write_id of the write, by which a member other than the proposer can answer it. It does not affect the
+	// replicated state, so it needs no feature level.
+	WriteId []byte `protobuf:"bytes,23,opt,name=write_id,json=writeId,proto3" json:"write_id,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//
 	//	*Command_Put
@@ -206,9 +206,9 @@ func (x *Command) GetStandbyUnixMs() int64 {
 	return 0
 }
 
-func (x *Command) GetTicket() []byte {
+func (x *Command) GetWriteId() []byte {
 	if x != nil {
-		return x.Ticket
+		return x.WriteId
 	}
 	return nil
 }
@@ -1013,14 +1013,14 @@ const file_holdfast_journal_v1_journal_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x128\n" +
 	"\bcommands\x18\x02 \x03(\v2\x1c.holdfast.journal.v1.CommandR\bcommands\x12\x17\n" +
 	"\aunix_ms\x18\x03 \x01(\x03R\x06unixMs\x12$\n" +
-	"\x0eclock_jumps_ms\x18\x04 \x01(\x12R\fclockJumpsMs\"\xcf\a\n" +
+	"\x0eclock_jumps_ms\x18\x04 \x01(\x12R\fclockJumpsMs\"\xd2\a\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04user\x18\x10 \x01(\tR\x04user\x12#\n" +
 	"\rauth_revision\x18\x02 \x01(\x04R\fauthRevision\x12!\n" +
 	"\fspan_context\x18\x0f \x01(\fR\vspanContext\x12&\n" +
-	"\x0fstandby_unix_ms\x18\x16 \x01(\x03R\rstandbyUnixMs\x12\x16\n" +
-	"\x06ticket\x18\x17 \x01(\fR\x06ticket\x12\x12\n" +
+	"\x0fstandby_unix_ms\x18\x16 \x01(\x03R\rstandbyUnixMs\x12\x19\n" +
+	"\bwrite_id\x18\x17 \x01(\fR\awriteId\x12\x12\n" +
 	"\x03put\x18\x03 \x01(\fH\x00R\x03put\x12#\n" +
 	"\fdelete_range\x18\x04 \x01(\fH\x00R\vdeleteRange\x12\x12\n" +
 	"\x03txn\x18\x05 \x01(\fH\x00R\x03txn\x12\x1a\n" +

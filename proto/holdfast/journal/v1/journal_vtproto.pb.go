@@ -120,10 +120,10 @@ func (m *Command) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		}
 		i -= size
 	}
-	if len(m.Ticket) > 0 {
-		i -= len(m.Ticket)
-		copy(dAtA[i:], m.Ticket)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Ticket)))
+	if len(m.WriteId) > 0 {
+		i -= len(m.WriteId)
+		copy(dAtA[i:], m.WriteId)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.WriteId)))
 		i--
 		dAtA[i] = 0x1
 		i--
@@ -992,7 +992,7 @@ func (m *Command) SizeVT() (n int) {
 	if m.StandbyUnixMs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.StandbyUnixMs))
 	}
-	l = len(m.Ticket)
+	l = len(m.WriteId)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -2286,7 +2286,7 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			}
 		case 23:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field WriteId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -2313,9 +2313,9 @@ func (m *Command) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Ticket = append(m.Ticket[:0], dAtA[iNdEx:postIndex]...)
-			if m.Ticket == nil {
-				m.Ticket = []byte{}
+			m.WriteId = append(m.WriteId[:0], dAtA[iNdEx:postIndex]...)
+			if m.WriteId == nil {
+				m.WriteId = []byte{}
 			}
 			iNdEx = postIndex
 		default:
@@ -4423,7 +4423,7 @@ func (m *Command) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 23:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Ticket", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field WriteId", wireType)
 			}
 			var byteLen int
 			for shift := uint(0); ; shift += 7 {
@@ -4450,7 +4450,7 @@ func (m *Command) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Ticket = dAtA[iNdEx:postIndex]
+			m.WriteId = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex

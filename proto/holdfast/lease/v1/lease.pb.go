@@ -624,7 +624,7 @@ type KeepAliveAnswer struct {
 	// Granted TTL in seconds, with OUTCOME_RENEWED.
 	TtlS int64 `protobuf:"varint,3,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
 	// With OUTCOME_NOT_OWNER: the lease-service membership that the instance knows.
-	View *v1.View `protobuf:"bytes,4,opt,name=view,proto3" json:"view,omitempty"`
+	LeaseMembership *v1.View `protobuf:"bytes,4,opt,name=lease_membership,json=leaseMembership,proto3" json:"lease_membership,omitempty"`
 	// Head revision that the instance knows, for the response header.
 	Revision int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	// With OUTCOME_DONE for ASK_STOP: the membership epoch in which renewals are blocked. If the revoke is
@@ -690,9 +690,9 @@ func (x *KeepAliveAnswer) GetTtlS() int64 {
 	return 0
 }
 
-func (x *KeepAliveAnswer) GetView() *v1.View {
+func (x *KeepAliveAnswer) GetLeaseMembership() *v1.View {
 	if x != nil {
-		return x.View
+		return x.LeaseMembership
 	}
 	return nil
 }
@@ -790,7 +790,7 @@ func (x *RemainingRequest) GetIncarnation() uint64 {
 type RemainingResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Remaining []*Remaining           `protobuf:"bytes,1,rep,name=remaining,proto3" json:"remaining,omitempty"`
-	// The address that the instance currently advertises. Older instances omit it.
+	// The address that the instance currently advertises.
 	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -925,7 +925,7 @@ type Event struct {
 	TtlS          int64  `protobuf:"varint,7,opt,name=ttl_s,json=ttlS,proto3" json:"ttl_s,omitempty"`
 	RemainingTtlS int64  `protobuf:"varint,8,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
 	Revision      int64  `protobuf:"varint,9,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Differs for each start of the instance. Releases up to 0.5 omit it and the number.
+	// Differs for each start of the instance.
 	Incarnation uint64 `protobuf:"varint,10,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Counts the events of one incarnation from 1, so a subscriber that sees it skip has missed some.
 	Number        uint64 `protobuf:"varint,11,opt,name=number,proto3" json:"number,omitempty"`
@@ -1073,12 +1073,12 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"check_from\x18\a \x01(\x04R\tcheckFrom\"f\n" +
 	"\x10KeepAliveAnswers\x12\x14\n" +
 	"\x05taken\x18\x01 \x01(\x04R\x05taken\x12<\n" +
-	"\aanswers\x18\x02 \x03(\v2\".holdfast.lease.v1.KeepAliveAnswerR\aanswers\"\x98\x02\n" +
+	"\aanswers\x18\x02 \x03(\v2\".holdfast.lease.v1.KeepAliveAnswerR\aanswers\"\xaf\x02\n" +
 	"\x0fKeepAliveAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1a.holdfast.lease.v1.OutcomeR\aoutcome\x12\x13\n" +
-	"\x05ttl_s\x18\x03 \x01(\x03R\x04ttlS\x12*\n" +
-	"\x04view\x18\x04 \x01(\v2\x16.holdfast.feed.v1.ViewR\x04view\x12\x1a\n" +
+	"\x05ttl_s\x18\x03 \x01(\x03R\x04ttlS\x12A\n" +
+	"\x10lease_membership\x18\x04 \x01(\v2\x16.holdfast.feed.v1.ViewR\x0fleaseMembership\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12)\n" +
 	"\x10granted_sequence\x18\a \x01(\x04R\x0fgrantedSequence\x12!\n" +
@@ -1126,13 +1126,11 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\fKIND_GRANTED\x10\x01\x12\x11\n" +
 	"\rKIND_EXPIRING\x10\x02\x12\x10\n" +
 	"\fKIND_EXPIRED\x10\x03\x12\x10\n" +
-	"\fKIND_REVOKED\x10\x042\xf4\x02\n" +
+	"\fKIND_REVOKED\x10\x042\xba\x01\n" +
 	"\x06Keeper\x12X\n" +
 	"\n" +
 	"KeepAlives\x12!.holdfast.lease.v1.KeepAliveBatch\x1a#.holdfast.lease.v1.KeepAliveAnswers(\x010\x01\x12V\n" +
-	"\tRemaining\x12#.holdfast.lease.v1.RemainingRequest\x1a$.holdfast.lease.v1.RemainingResponse\x12\\\n" +
-	"\x0ePassKeepAlives\x12!.holdfast.lease.v1.KeepAliveBatch\x1a#.holdfast.lease.v1.KeepAliveAnswers(\x010\x01\x12Z\n" +
-	"\rPassRemaining\x12#.holdfast.lease.v1.RemainingRequest\x1a$.holdfast.lease.v1.RemainingResponse2\x96\x02\n" +
+	"\tRemaining\x12#.holdfast.lease.v1.RemainingRequest\x1a$.holdfast.lease.v1.RemainingResponse2\x96\x02\n" +
 	"\tForwarder\x12W\n" +
 	"\x06Accept\x12$.holdfast.lease.v1.ForwardedResponse\x1a#.holdfast.lease.v1.ForwardedRequest(\x010\x01\x12X\n" +
 	"\n" +
@@ -1184,28 +1182,24 @@ var file_holdfast_lease_v1_lease_proto_depIdxs = []int32{
 	0,  // 6: holdfast.lease.v1.KeepAlive.ask:type_name -> holdfast.lease.v1.Ask
 	10, // 7: holdfast.lease.v1.KeepAliveAnswers.answers:type_name -> holdfast.lease.v1.KeepAliveAnswer
 	1,  // 8: holdfast.lease.v1.KeepAliveAnswer.outcome:type_name -> holdfast.lease.v1.Outcome
-	16, // 9: holdfast.lease.v1.KeepAliveAnswer.view:type_name -> holdfast.feed.v1.View
+	16, // 9: holdfast.lease.v1.KeepAliveAnswer.lease_membership:type_name -> holdfast.feed.v1.View
 	13, // 10: holdfast.lease.v1.RemainingResponse.remaining:type_name -> holdfast.lease.v1.Remaining
 	1,  // 11: holdfast.lease.v1.Remaining.outcome:type_name -> holdfast.lease.v1.Outcome
 	2,  // 12: holdfast.lease.v1.Event.kind:type_name -> holdfast.lease.v1.Kind
 	7,  // 13: holdfast.lease.v1.Keeper.KeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
 	11, // 14: holdfast.lease.v1.Keeper.Remaining:input_type -> holdfast.lease.v1.RemainingRequest
-	7,  // 15: holdfast.lease.v1.Keeper.PassKeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
-	11, // 16: holdfast.lease.v1.Keeper.PassRemaining:input_type -> holdfast.lease.v1.RemainingRequest
-	4,  // 17: holdfast.lease.v1.Forwarder.Accept:input_type -> holdfast.lease.v1.ForwardedResponse
-	7,  // 18: holdfast.lease.v1.Forwarder.KeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
-	11, // 19: holdfast.lease.v1.Forwarder.Remaining:input_type -> holdfast.lease.v1.RemainingRequest
-	5,  // 20: holdfast.lease.v1.Handover.Prepare:input_type -> holdfast.lease.v1.PrepareRequest
-	9,  // 21: holdfast.lease.v1.Keeper.KeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
-	12, // 22: holdfast.lease.v1.Keeper.Remaining:output_type -> holdfast.lease.v1.RemainingResponse
-	9,  // 23: holdfast.lease.v1.Keeper.PassKeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
-	12, // 24: holdfast.lease.v1.Keeper.PassRemaining:output_type -> holdfast.lease.v1.RemainingResponse
-	3,  // 25: holdfast.lease.v1.Forwarder.Accept:output_type -> holdfast.lease.v1.ForwardedRequest
-	9,  // 26: holdfast.lease.v1.Forwarder.KeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
-	12, // 27: holdfast.lease.v1.Forwarder.Remaining:output_type -> holdfast.lease.v1.RemainingResponse
-	6,  // 28: holdfast.lease.v1.Handover.Prepare:output_type -> holdfast.lease.v1.PrepareResponse
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
+	4,  // 15: holdfast.lease.v1.Forwarder.Accept:input_type -> holdfast.lease.v1.ForwardedResponse
+	7,  // 16: holdfast.lease.v1.Forwarder.KeepAlives:input_type -> holdfast.lease.v1.KeepAliveBatch
+	11, // 17: holdfast.lease.v1.Forwarder.Remaining:input_type -> holdfast.lease.v1.RemainingRequest
+	5,  // 18: holdfast.lease.v1.Handover.Prepare:input_type -> holdfast.lease.v1.PrepareRequest
+	9,  // 19: holdfast.lease.v1.Keeper.KeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
+	12, // 20: holdfast.lease.v1.Keeper.Remaining:output_type -> holdfast.lease.v1.RemainingResponse
+	3,  // 21: holdfast.lease.v1.Forwarder.Accept:output_type -> holdfast.lease.v1.ForwardedRequest
+	9,  // 22: holdfast.lease.v1.Forwarder.KeepAlives:output_type -> holdfast.lease.v1.KeepAliveAnswers
+	12, // 23: holdfast.lease.v1.Forwarder.Remaining:output_type -> holdfast.lease.v1.RemainingResponse
+	6,  // 24: holdfast.lease.v1.Handover.Prepare:output_type -> holdfast.lease.v1.PrepareResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name

@@ -22,10 +22,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Keeper_KeepAlives_FullMethodName     = "/holdfast.lease.v1.Keeper/KeepAlives"
-	Keeper_Remaining_FullMethodName      = "/holdfast.lease.v1.Keeper/Remaining"
-	Keeper_PassKeepAlives_FullMethodName = "/holdfast.lease.v1.Keeper/PassKeepAlives"
-	Keeper_PassRemaining_FullMethodName  = "/holdfast.lease.v1.Keeper/PassRemaining"
+	Keeper_KeepAlives_FullMethodName = "/holdfast.lease.v1.Keeper/KeepAlives"
+	Keeper_Remaining_FullMethodName  = "/holdfast.lease.v1.Keeper/Remaining"
 )
 
 // KeeperClient is the client API for Keeper service.
@@ -39,11 +37,6 @@ type KeeperClient interface {
 	// Remaining returns the remaining TTL of leases that the instance owns. Proxies also call it
 	// without leases, to probe a path to the instance.
 	Remaining(ctx context.Context, in *RemainingRequest, opts ...grpc.CallOption) (*RemainingResponse, error)
-	// PassKeepAlives and PassRemaining forward to a named instance that the caller cannot
-	// reach, and return its responses unchanged. They arrive there as KeepAlives and Remaining,
-	// so nothing is forwarded twice.
-	PassKeepAlives(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveBatch, KeepAliveAnswers], error)
-	PassRemaining(ctx context.Context, in *RemainingRequest, opts ...grpc.CallOption) (*RemainingResponse, error)
 }
 
 type keeperClient struct {
@@ -77,29 +70,6 @@ func (c *keeperClient) Remaining(ctx context.Context, in *RemainingRequest, opts
 	return out, nil
 }
 
-func (c *keeperClient) PassKeepAlives(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[KeepAliveBatch, KeepAliveAnswers], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Keeper_ServiceDesc.Streams[1], Keeper_PassKeepAlives_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[KeepAliveBatch, KeepAliveAnswers]{ClientStream: stream}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Keeper_PassKeepAlivesClient = grpc.BidiStreamingClient[KeepAliveBatch, KeepAliveAnswers]
-
-func (c *keeperClient) PassRemaining(ctx context.Context, in *RemainingRequest, opts ...grpc.CallOption) (*RemainingResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(RemainingResponse)
-	err := c.cc.Invoke(ctx, Keeper_PassRemaining_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // KeeperServer is the server API for Keeper service.
 // All implementations must embed UnimplementedKeeperServer
 // for forward compatibility.
@@ -111,11 +81,6 @@ type KeeperServer interface {
 	// Remaining returns the remaining TTL of leases that the instance owns. Proxies also call it
 	// without leases, to probe a path to the instance.
 	Remaining(context.Context, *RemainingRequest) (*RemainingResponse, error)
-	// PassKeepAlives and PassRemaining forward to a named instance that the caller cannot
-	// reach, and return its responses unchanged. They arrive there as KeepAlives and Remaining,
-	// so nothing is forwarded twice.
-	PassKeepAlives(grpc.BidiStreamingServer[KeepAliveBatch, KeepAliveAnswers]) error
-	PassRemaining(context.Context, *RemainingRequest) (*RemainingResponse, error)
 	mustEmbedUnimplementedKeeperServer()
 }
 
@@ -131,12 +96,6 @@ func (UnimplementedKeeperServer) KeepAlives(grpc.BidiStreamingServer[KeepAliveBa
 }
 func (UnimplementedKeeperServer) Remaining(context.Context, *RemainingRequest) (*RemainingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Remaining not implemented")
-}
-func (UnimplementedKeeperServer) PassKeepAlives(grpc.BidiStreamingServer[KeepAliveBatch, KeepAliveAnswers]) error {
-	return status.Error(codes.Unimplemented, "method PassKeepAlives not implemented")
-}
-func (UnimplementedKeeperServer) PassRemaining(context.Context, *RemainingRequest) (*RemainingResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method PassRemaining not implemented")
 }
 func (UnimplementedKeeperServer) mustEmbedUnimplementedKeeperServer() {}
 func (UnimplementedKeeperServer) testEmbeddedByValue()                {}
@@ -184,31 +143,6 @@ func _Keeper_Remaining_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Keeper_PassKeepAlives_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(KeeperServer).PassKeepAlives(&grpc.GenericServerStream[KeepAliveBatch, KeepAliveAnswers]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Keeper_PassKeepAlivesServer = grpc.BidiStreamingServer[KeepAliveBatch, KeepAliveAnswers]
-
-func _Keeper_PassRemaining_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(RemainingRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KeeperServer).PassRemaining(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Keeper_PassRemaining_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KeeperServer).PassRemaining(ctx, req.(*RemainingRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // Keeper_ServiceDesc is the grpc.ServiceDesc for Keeper service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -220,21 +154,11 @@ var Keeper_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Remaining",
 			Handler:    _Keeper_Remaining_Handler,
 		},
-		{
-			MethodName: "PassRemaining",
-			Handler:    _Keeper_PassRemaining_Handler,
-		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "KeepAlives",
 			Handler:       _Keeper_KeepAlives_Handler,
-			ServerStreams: true,
-			ClientStreams: true,
-		},
-		{
-			StreamName:    "PassKeepAlives",
-			Handler:       _Keeper_PassKeepAlives_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -454,8 +454,8 @@ func (m *KeepAliveAnswer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x28
 	}
-	if m.View != nil {
-		if vtmsg, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if vtmsg, ok := interface{}(m.LeaseMembership).(interface {
 			MarshalToSizedBufferVT([]byte) (int, error)
 		}); ok {
 			size, err := vtmsg.MarshalToSizedBufferVT(dAtA[:i])
@@ -465,7 +465,7 @@ func (m *KeepAliveAnswer) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 			i -= size
 			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
 		} else {
-			encoded, err := proto.Marshal(m.View)
+			encoded, err := proto.Marshal(m.LeaseMembership)
 			if err != nil {
 				return 0, err
 			}
@@ -917,13 +917,13 @@ func (m *KeepAliveAnswer) SizeVT() (n int) {
 	if m.TtlS != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.TtlS))
 	}
-	if m.View != nil {
-		if size, ok := interface{}(m.View).(interface {
+	if m.LeaseMembership != nil {
+		if size, ok := interface{}(m.LeaseMembership).(interface {
 			SizeVT() int
 		}); ok {
 			l = size.SizeVT()
 		} else {
-			l = proto.Size(m.View)
+			l = proto.Size(m.LeaseMembership)
 		}
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
@@ -2023,7 +2023,7 @@ func (m *KeepAliveAnswer) UnmarshalVT(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2050,17 +2050,17 @@ func (m *KeepAliveAnswer) UnmarshalVT(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVT([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}
@@ -3833,7 +3833,7 @@ func (m *KeepAliveAnswer) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 4:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field View", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field LeaseMembership", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -3860,17 +3860,17 @@ func (m *KeepAliveAnswer) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.View == nil {
-				m.View = &v1.View{}
+			if m.LeaseMembership == nil {
+				m.LeaseMembership = &v1.View{}
 			}
-			if unmarshal, ok := interface{}(m.View).(interface {
+			if unmarshal, ok := interface{}(m.LeaseMembership).(interface {
 				UnmarshalVTUnsafe([]byte) error
 			}); ok {
 				if err := unmarshal.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 					return err
 				}
 			} else {
-				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.View); err != nil {
+				if err := proto.Unmarshal(dAtA[iNdEx:postIndex], m.LeaseMembership); err != nil {
 					return err
 				}
 			}

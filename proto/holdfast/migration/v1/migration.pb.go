@@ -201,7 +201,7 @@ type Claim struct {
 	Token   uint64  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Purpose Purpose `protobuf:"varint,3,opt,name=purpose,proto3,enum=holdfast.migration.v1.Purpose" json:"purpose,omitempty"`
 	// The revision of the first snapshot of the source, which each claim copies from the previous one. Below it, the
-	// cluster has only an old or partial state of the source. Migrators of older releases send 0.
+	// cluster has only an old or partial state of the source.
 	//
 	// It is part of the claim because every release stores a claim as it is, including fields that it does not know.
 	SnapshotRevision int64 `protobuf:"varint,4,opt,name=snapshot_revision,json=snapshotRevision,proto3" json:"snapshot_revision,omitempty"`

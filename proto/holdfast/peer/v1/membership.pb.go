@@ -339,7 +339,7 @@ type InspectResponse struct {
 	Ticket uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
 	// The ID of the cluster that a waiting process would bootstrap, or 0 if it must not bootstrap.
 	Plan uint64 `protobuf:"varint,2,opt,name=plan,proto3" json:"plan,omitempty"`
-	// The process waits and has no data, not even any that it set aside. Older releases only send a plan.
+	// The process waits and has no data, not even any that it set aside.
 	Empty bool `protobuf:"varint,20,opt,name=empty,proto3" json:"empty,omitempty"`
 	// The other fields are set by members only.
 	ClusterId  uint64 `protobuf:"varint,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -353,13 +353,12 @@ type InspectResponse struct {
 	// The member's database is damaged or its disk is low on space.
 	Faulty bool   `protobuf:"varint,10,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	Origin Origin `protobuf:"varint,11,opt,name=origin,proto3,enum=holdfast.peer.v1.Origin" json:"origin,omitempty"`
-	// The member's revision. Older members omit it.
+	// The member's revision.
 	Revision int64 `protobuf:"varint,12,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The generation from which a restore or --force-new-cluster began the member's. Older members set it only while
-	// generation is 0, as in Hello.predecessor.
+	// The generation from which a restore or --force-new-cluster began the member's.
 	Predecessor *uint64 `protobuf:"varint,13,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
 	// Whether the member with the requested name, or else the last removed one, is a learner that an operator added.
-	// Unset if no such member is known, and in older releases.
+	// Unset if no such member is known.
 	OperatorsLearner *bool `protobuf:"varint,30,opt,name=operators_learner,json=operatorsLearner,proto3,oneof" json:"operators_learner,omitempty"`
 	// The member is a learner whose database exceeds its quota, so as a voter it would stop writes that succeed now.
 	OverQuota     bool `protobuf:"varint,31,opt,name=over_quota,json=overQuota,proto3" json:"over_quota,omitempty"`

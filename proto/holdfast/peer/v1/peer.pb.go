@@ -34,10 +34,12 @@ type Hello struct {
 	// The sender's peer URLs. A lagging receiver may not know them yet and could not respond
 	// otherwise.
 	PeerUrls []string `protobuf:"bytes,5,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
-	// The sender's cluster generation (holdfast.feed.v1.View.lineage), once it is known. Older members omit it.
+	// The sender's cluster generation (holdfast.feed.v1.View.lineage), once it is known.
 	Lineage *uint64 `protobuf:"varint,6,opt,name=lineage,proto3,oneof" json:"lineage,omitempty"`
 	// Set instead by a restored member whose generation has no number yet: that of the snapshot.
-	Predecessor   *uint64 `protobuf:"varint,7,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
+	Predecessor *uint64 `protobuf:"varint,7,opt,name=predecessor,proto3,oneof" json:"predecessor,omitempty"`
+	// The sender's Holdfast version. 0.9 omits it.
+	Release       string `protobuf:"bytes,8,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -119,6 +121,13 @@ func (x *Hello) GetPredecessor() uint64 {
 		return *x.Predecessor
 	}
 	return 0
+}
+
+func (x *Hello) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
 }
 
 type MessageBatch struct {
@@ -379,12 +388,11 @@ func (x *SnapshotReply) GetReason() string {
 
 type IdentifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Set by a member that sends Raft messages to this address. Older members omit it.
+	// Set by a member that sends Raft messages to this address.
 	Hello *Hello `protobuf:"bytes,7,opt,name=hello,proto3" json:"hello,omitempty"`
 	// The log indexes at which the caller wants to compare the running hash.
-	Indexes []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
-	// Older members omit it.
-	Hints         *Hints `protobuf:"bytes,9,opt,name=hints,proto3" json:"hints,omitempty"`
+	Indexes       []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	Hints         *Hints   `protobuf:"bytes,9,opt,name=hints,proto3" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -446,16 +454,18 @@ type IdentifyResponse struct {
 	ClusterId uint64                 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	MemberId  uint64                 `protobuf:"varint,3,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	Name      string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	// Highest feature level that the member supports. The first release sends none and supports level 1.
+	// Highest feature level that the member supports.
 	FeatureLevel uint32 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
-	// Set if the request has a hello. Older members omit it.
+	// Set if the request has a hello.
 	History *History `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
-	// The member was started with --replica. Older members omit it.
+	// The member was started with --replica.
 	Replica bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
-	// Set if the request has a hello of this cluster. Older members omit it and the wall clock.
+	// Set if the request has a hello of this cluster.
 	Hints *Hints `protobuf:"bytes,31,opt,name=hints,proto3" json:"hints,omitempty"`
 	// The member's wall clock, as a Unix time in milliseconds.
-	WallMs        int64 `protobuf:"varint,32,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
+	WallMs int64 `protobuf:"varint,32,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
+	// The member's Holdfast version. 0.9 omits it, and tells it only in holdfast.status.v1.Node.Describe.
+	Release       string `protobuf:"bytes,33,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +561,13 @@ func (x *IdentifyResponse) GetWallMs() int64 {
 		return x.WallMs
 	}
 	return 0
+}
+
+func (x *IdentifyResponse) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
 }
 
 // Hints is the information that members exchange outside the Raft log.
@@ -768,7 +785,7 @@ func (x *SilenceResponse) GetSilentUs() uint64 {
 }
 
 // LatencyReport is sent by each voter to each other voter about ten times a second, so that they can find one
-// that is much slower than the rest. It travels as the context of a raftpb.MsgBeat, which older members discard.
+// that is much slower than the rest. It travels as the context of a raftpb.MsgBeat.
 type LatencyReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender's clock. Only the sender interprets it, when it comes back in an echo.
@@ -786,16 +803,14 @@ type LatencyReport struct {
 	Faulty bool `protobuf:"varint,7,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	// Empty in a healthy cluster.
 	Suspicions []*Suspicion `protobuf:"bytes,8,rep,name=suspicions,proto3" json:"suspicions,omitempty"`
-	// Unused.
-	Isolated bool `protobuf:"varint,9,opt,name=isolated,proto3" json:"isolated,omitempty"`
-	// One for each other voter. Empty if the sender's release knows neither this field nor those below.
+	// One for each other voter.
 	Distances []*Distance `protobuf:"bytes,10,rep,name=distances,proto3" json:"distances,omitempty"`
 	// The sender's --leader-priority.
 	Priority int64 `protobuf:"zigzag64,11,opt,name=priority,proto3" json:"priority,omitempty"`
 	// The sender does not want to lead now: it is stopping, being removed, or applying a backlog.
 	Yielding bool `protobuf:"varint,12,opt,name=yielding,proto3" json:"yielding,omitempty"`
 	// The sender has had little work and measured nothing slow for a while. Reports are less frequent while all
-	// voters say so. Older releases never do: they would take an echo that is held for longer as a slow answer.
+	// voters say so.
 	Calm          bool `protobuf:"varint,13,opt,name=calm,proto3" json:"calm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -885,13 +900,6 @@ func (x *LatencyReport) GetSuspicions() []*Suspicion {
 		return x.Suspicions
 	}
 	return nil
-}
-
-func (x *LatencyReport) GetIsolated() bool {
-	if x != nil {
-		return x.Isolated
-	}
-	return false
 }
 
 func (x *LatencyReport) GetDistances() []*Distance {
@@ -1131,7 +1139,7 @@ var File_holdfast_peer_v1_peer_proto protoreflect.FileDescriptor
 
 const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1bholdfast/peer/v1/peer.proto\x12\x10holdfast.peer.v1\x1a\x1eholdfast/peer/v1/history.proto\"\xe3\x01\n" +
+	"\x1bholdfast/peer/v1/peer.proto\x12\x10holdfast.peer.v1\x1a\x1eholdfast/peer/v1/history.proto\"\xfd\x01\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1140,7 +1148,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\x04R\x02to\x12\x1b\n" +
 	"\tpeer_urls\x18\x05 \x03(\tR\bpeerUrls\x12\x1d\n" +
 	"\alineage\x18\x06 \x01(\x04H\x00R\alineage\x88\x01\x01\x12%\n" +
-	"\vpredecessor\x18\a \x01(\x04H\x01R\vpredecessor\x88\x01\x01B\n" +
+	"\vpredecessor\x18\a \x01(\x04H\x01R\vpredecessor\x88\x01\x01\x12\x18\n" +
+	"\arelease\x18\b \x01(\tR\areleaseB\n" +
 	"\n" +
 	"\b_lineageB\x0e\n" +
 	"\f_predecessor\"\x9c\x01\n" +
@@ -1167,7 +1176,7 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x0fIdentifyRequest\x12-\n" +
 	"\x05hello\x18\a \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
 	"\aindexes\x18\b \x03(\x04R\aindexes\x12-\n" +
-	"\x05hints\x18\t \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\"\xb8\x02\n" +
+	"\x05hints\x18\t \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\"\xd2\x02\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1178,7 +1187,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\x12\x18\n" +
 	"\areplica\x18\x1e \x01(\bR\areplica\x12-\n" +
 	"\x05hints\x18\x1f \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\x12\x17\n" +
-	"\awall_ms\x18  \x01(\x03R\x06wallMs\"\x96\x01\n" +
+	"\awall_ms\x18  \x01(\x03R\x06wallMs\x12\x18\n" +
+	"\arelease\x18! \x01(\tR\arelease\"\x96\x01\n" +
 	"\x05Hints\x12:\n" +
 	"\bunlisted\x18\x01 \x03(\v2\x1e.holdfast.peer.v1.UnlistedURLsR\bunlisted\x12$\n" +
 	"\x0etoken_clock_ms\x18\x02 \x01(\x03R\ftokenClockMs\x12+\n" +
@@ -1190,7 +1200,7 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
 	"\x0fSilenceResponse\x12\x1b\n" +
-	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xcd\x03\n" +
+	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xb7\x03\n" +
 	"\rLatencyReport\x12\x17\n" +
 	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x125\n" +
 	"\x06echoes\x18\x02 \x03(\v2\x1d.holdfast.peer.v1.LatencyEchoR\x06echoes\x12\x17\n" +
@@ -1201,13 +1211,13 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06faulty\x18\a \x01(\bR\x06faulty\x12;\n" +
 	"\n" +
 	"suspicions\x18\b \x03(\v2\x1b.holdfast.peer.v1.SuspicionR\n" +
-	"suspicions\x12\x1a\n" +
-	"\bisolated\x18\t \x01(\bR\bisolated\x128\n" +
+	"suspicions\x128\n" +
 	"\tdistances\x18\n" +
 	" \x03(\v2\x1a.holdfast.peer.v1.DistanceR\tdistances\x12\x1a\n" +
 	"\bpriority\x18\v \x01(\x12R\bpriority\x12\x1a\n" +
 	"\byielding\x18\f \x01(\bR\byielding\x12\x12\n" +
-	"\x04calm\x18\r \x01(\bR\x04calm\"c\n" +
+	"\x04calm\x18\r \x01(\bR\x04calmJ\x04\b\t\x10\n" +
+	"\"c\n" +
 	"\bDistance\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\"\n" +
 	"\rround_trip_ns\x18\x02 \x01(\x03R\vroundTripNs\x12\x16\n" +

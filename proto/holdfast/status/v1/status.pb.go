@@ -336,14 +336,12 @@ type OverviewResponse struct {
 	ClusterId uint64 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Members first, then proxies, watch-hubs and lease-services, each sorted by name.
 	Instances []*Instance `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
-	// Older proxies omit it and the following fields.
-	Verdict *Verdict `protobuf:"bytes,3,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	Verdict   *Verdict    `protobuf:"bytes,3,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// Unset if no member that follows the leader reports it.
 	Leases *uint64 `protobuf:"varint,4,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
 	// The watches of all running proxies. Unset if one of them does not report the number.
 	Watches *uint64 `protobuf:"varint,5,opt,name=watches,proto3,oneof" json:"watches,omitempty"`
 	// The proxy's generation (holdfast.feed.v1.View.lineage). Unset until it has begun.
-	// Older proxies omit it and the following fields.
 	Generation *uint64 `protobuf:"varint,6,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	// The highest revision of the members that answered; 0 if none did.
 	Revision int64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -648,7 +646,7 @@ type Instance struct {
 	VerifiedAgeMs *uint64 `protobuf:"varint,10,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
 	// Set for members that answered, if it was requested.
 	Details *MemberDetails `protobuf:"bytes,11,opt,name=details,proto3" json:"details,omitempty"`
-	// The budget of the instance's process. Unset if it is down or runs an older release.
+	// The budget of the instance's process. Unset if it is down.
 	Memory        *v1.MemoryBudget `protobuf:"bytes,12,opt,name=memory,proto3" json:"memory,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -947,8 +945,7 @@ type TableSums struct {
 	AuthVersion   uint64                 `protobuf:"varint,1,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
 	Auth          uint32                 `protobuf:"fixed32,2,opt,name=auth,proto3" json:"auth,omitempty"`
 	LeaseSequence uint64                 `protobuf:"varint,3,opt,name=lease_sequence,json=leaseSequence,proto3" json:"lease_sequence,omitempty"`
-	// Covers only the leases with negative IDs. It remains because 0.8 and earlier compare it.
-	Leases        uint32  `protobuf:"fixed32,4,opt,name=leases,proto3" json:"leases,omitempty"`
+	// Always set. A member of 0.9 compares it only then.
 	AllLeases     *uint32 `protobuf:"fixed32,5,opt,name=all_leases,json=allLeases,proto3,oneof" json:"all_leases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1005,13 +1002,6 @@ func (x *TableSums) GetLeaseSequence() uint64 {
 	return 0
 }
 
-func (x *TableSums) GetLeases() uint32 {
-	if x != nil {
-		return x.Leases
-	}
-	return 0
-}
-
 func (x *TableSums) GetAllLeases() uint32 {
 	if x != nil && x.AllLeases != nil {
 		return *x.AllLeases
@@ -1029,7 +1019,7 @@ type DescribeResponse struct {
 	Services []*Registration `protobuf:"bytes,3,rep,name=services,proto3" json:"services,omitempty"`
 	// See holdfast.consensus.v1.ServiceHealth.warnings.
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The commit of the build. Older releases omit it and the following fields.
+	// The commit of the build.
 	Commit string `protobuf:"bytes,5,opt,name=commit,proto3" json:"commit,omitempty"`
 	// Unset if the node uses no external NATS server.
 	Bus    *v1.BusLink `protobuf:"bytes,6,opt,name=bus,proto3" json:"bus,omitempty"`
@@ -1041,37 +1031,35 @@ type DescribeResponse struct {
 	Backups []*BackupRecord `protobuf:"bytes,10,rep,name=backups,proto3" json:"backups,omitempty"`
 	// The status of the Raft library in its own JSON encoding, if it was requested.
 	RaftStatus []byte `protobuf:"bytes,11,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
-	// Time since the whole database last matched its checksum. Unset before the first check, and in older releases.
+	// Time since the whole database last matched its checksum. Unset before the first check.
 	VerifiedAgeMs *uint64 `protobuf:"varint,12,opt,name=verified_age_ms,json=verifiedAgeMs,proto3,oneof" json:"verified_age_ms,omitempty"`
 	// See holdfast.consensus.v1.Topology.conflict.
 	Conflict string `protobuf:"bytes,14,opt,name=conflict,proto3" json:"conflict,omitempty"`
-	// Random at each start of the node, so it distinguishes a member from a copy of it. Older releases send 0.
+	// Random at each start of the node, so it distinguishes a member from a copy of it.
 	Run uint64 `protobuf:"varint,16,opt,name=run,proto3" json:"run,omitempty"`
-	// The node's --heartbeat-interval and --election-timeout. Older releases omit them and the round trips.
+	// The node's --heartbeat-interval and --election-timeout.
 	HeartbeatMs uint32 `protobuf:"varint,17,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ElectionMs  uint32 `protobuf:"varint,18,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
 	// The fastest recent round trip to each connected member, in microseconds, by member ID.
 	RoundTripUs map[uint64]uint64 `protobuf:"bytes,19,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// What the node has seen since its start, oldest first, if it was requested.
 	Events []*Event `protobuf:"bytes,20,rep,name=events,proto3" json:"events,omitempty"`
-	// Time since the node's start. Older releases omit it and the disk.
-	UptimeMs *uint64 `protobuf:"varint,25,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
-	Disk     *Disk   `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
-	// Older releases omit it.
+	// Time since the node's start.
+	UptimeMs    *uint64      `protobuf:"varint,25,opt,name=uptime_ms,json=uptimeMs,proto3,oneof" json:"uptime_ms,omitempty"`
+	Disk        *Disk        `protobuf:"bytes,26,opt,name=disk,proto3" json:"disk,omitempty"`
 	Compression *Compression `protobuf:"bytes,30,opt,name=compression,proto3" json:"compression,omitempty"`
 	// How far the wall clock of each connected member is ahead of this node's at least, in milliseconds, by member ID.
-	// It is negative for a clock that is behind. Older releases omit it and the sums.
+	// It is negative for a clock that is behind.
 	ClockOffsetMs map[uint64]int64 `protobuf:"bytes,40,rep,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"zigzag64,2,opt,name=value"`
 	// Set if it was requested.
 	TableSums *TableSums `protobuf:"bytes,41,opt,name=table_sums,json=tableSums,proto3" json:"table_sums,omitempty"`
 	// A compaction would free almost nothing, because nearly all stored revisions are current. It is checked only while
 	// half of the quota is in use.
-	NoHistory bool `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
-	// Older releases omit it.
-	Memory *v1.MemoryBudget `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
+	NoHistory bool             `protobuf:"varint,50,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
+	Memory    *v1.MemoryBudget `protobuf:"bytes,60,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Set while the cluster is a standby.
 	Standby *Standby `protobuf:"bytes,70,opt,name=standby,proto3" json:"standby,omitempty"`
-	// The causes of the errors in the member's Status. Releases up to 0.6 omit it.
+	// The causes of the errors in the member's Status.
 	Causes        *v1.Causes `protobuf:"bytes,71,opt,name=causes,proto3" json:"causes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1903,15 +1891,14 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x06events\x18\x02 \x01(\bR\x06events\x12\x1d\n" +
 	"\n" +
 	"table_sums\x18\n" +
-	" \x01(\bR\ttableSums\"\xb4\x01\n" +
+	" \x01(\bR\ttableSums\"\xa2\x01\n" +
 	"\tTableSums\x12!\n" +
 	"\fauth_version\x18\x01 \x01(\x04R\vauthVersion\x12\x12\n" +
 	"\x04auth\x18\x02 \x01(\aR\x04auth\x12%\n" +
-	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\x16\n" +
-	"\x06leases\x18\x04 \x01(\aR\x06leases\x12\"\n" +
+	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\"\n" +
 	"\n" +
 	"all_leases\x18\x05 \x01(\aH\x00R\tallLeases\x88\x01\x01B\r\n" +
-	"\v_all_leases\"\x8c\v\n" +
+	"\v_all_leasesJ\x04\b\x04\x10\x05\"\x8c\v\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +

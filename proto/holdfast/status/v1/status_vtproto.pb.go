@@ -708,12 +708,6 @@ func (m *TableSums) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x2d
 	}
-	if m.Leases != 0 {
-		i -= 4
-		binary.LittleEndian.PutUint32(dAtA[i:], uint32(m.Leases))
-		i--
-		dAtA[i] = 0x25
-	}
 	if m.LeaseSequence != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LeaseSequence))
 		i--
@@ -1841,9 +1835,6 @@ func (m *TableSums) SizeVT() (n int) {
 	}
 	if m.LeaseSequence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LeaseSequence))
-	}
-	if m.Leases != 0 {
-		n += 5
 	}
 	if m.AllLeases != nil {
 		n += 5
@@ -3957,16 +3948,6 @@ func (m *TableSums) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-		case 4:
-			if wireType != 5 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Leases", wireType)
-			}
-			m.Leases = 0
-			if (iNdEx + 4) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.Leases = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
-			iNdEx += 4
 		case 5:
 			if wireType != 5 {
 				return fmt.Errorf("proto: wrong wireType = %d for field AllLeases", wireType)
@@ -7939,16 +7920,6 @@ func (m *TableSums) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
-		case 4:
-			if wireType != 5 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Leases", wireType)
-			}
-			m.Leases = 0
-			if (iNdEx + 4) > l {
-				return io.ErrUnexpectedEOF
-			}
-			m.Leases = uint32(binary.LittleEndian.Uint32(dAtA[iNdEx:]))
-			iNdEx += 4
 		case 5:
 			if wireType != 5 {
 				return fmt.Errorf("proto: wrong wireType = %d for field AllLeases", wireType)

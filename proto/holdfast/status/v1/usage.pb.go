@@ -139,7 +139,7 @@ type LoadReport struct {
 	// The clients and prefixes with the most calls, bytes or seconds (see Rates), in no order.
 	Clients  []*ClientLoad `protobuf:"bytes,1,rep,name=clients,proto3" json:"clients,omitempty"`
 	Prefixes []*PrefixLoad `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
-	// Slowest first. They cover the same time as the periods, except in older releases.
+	// Slowest first. They cover the same time as the periods.
 	Slowest []*SlowRequest `protobuf:"bytes,3,rep,name=slowest,proto3" json:"slowest,omitempty"`
 	// Unary calls in consecutive periods of 5 seconds, newest first, for up to 5 minutes.
 	Periods []*Period `protobuf:"bytes,4,rep,name=periods,proto3" json:"periods,omitempty"`
@@ -529,7 +529,7 @@ type SlowRequest struct {
 	// 32 hex digits; empty if the request has no trace.
 	TraceId string `protobuf:"bytes,8,opt,name=trace_id,json=traceId,proto3" json:"trace_id,omitempty"`
 	Proxy   string `protobuf:"bytes,9,opt,name=proxy,proto3" json:"proxy,omitempty"`
-	// The end of the range that starts at key, cut likewise. Empty for a single key, and from older proxies.
+	// The end of the range that starts at key, cut likewise. Empty for a single key.
 	RangeEnd []byte `protobuf:"bytes,10,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
 	// The stage that took the most time, and its member, such as "fsync node-1". Empty if it is not known.
 	LongestStage  string `protobuf:"bytes,11,opt,name=longest_stage,json=longestStage,proto3" json:"longest_stage,omitempty"`
@@ -649,7 +649,7 @@ type Period struct {
 	// Element i is the number of calls that took less than 2^(i/2) microseconds, and at least as long as the
 	// limit of element i-1. Trailing zeros are omitted.
 	Calls []float32 `protobuf:"fixed32,1,rep,packed,name=calls,proto3" json:"calls,omitempty"`
-	// How many of the calls returned an error. Older proxies omit it.
+	// How many of the calls returned an error.
 	Failed float32 `protobuf:"fixed32,2,opt,name=failed,proto3" json:"failed,omitempty"`
 	// The same calls by the name of their method.
 	Methods       map[string]*Period `protobuf:"bytes,3,rep,name=methods,proto3" json:"methods,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`

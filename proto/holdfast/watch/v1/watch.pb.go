@@ -40,7 +40,7 @@ type HubRequest struct {
 	// registrations or cancellations is exempt from flow control and is not acknowledged.
 	WantedRevision int64 `protobuf:"varint,5,opt,name=wanted_revision,json=wantedRevision,proto3" json:"wanted_revision,omitempty"`
 	// The proxy's memory limit, in the first message of a stream only. The hub sends no revision that is too large for
-	// it. Older proxies omit it, and older hubs ignore it.
+	// it.
 	MemoryLimitBytes int64 `protobuf:"varint,6,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -238,9 +238,9 @@ type HubResponse struct {
 	// any other hub while this is set.
 	Unfit bool `protobuf:"varint,10,opt,name=unfit,proto3" json:"unfit,omitempty"`
 	// The highest auth version in the feed messages that the hub has received. A proxy that is disconnected
-	// from all nodes uses it to detect that auth is enabled. Older hubs omit it.
+	// from all nodes uses it to detect that auth is enabled.
 	AuthVersion uint64 `protobuf:"varint,11,opt,name=auth_version,json=authVersion,proto3" json:"auth_version,omitempty"`
-	// Older hubs and those with tracing off omit it.
+	// Hubs with tracing off omit it.
 	Times         *HubTimes `protobuf:"bytes,12,opt,name=times,proto3" json:"times,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

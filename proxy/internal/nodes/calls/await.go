@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -221,7 +220,7 @@ func (a *attempts) noLeaderIsFinal(from routing.Candidate) bool {
 
 // confirms returns false for a read barrier that is behind what the proxy knew when it was sent.
 func (a *attempts) confirms(known topology.Position, answer *consensusv1.Answer) bool {
-	if a.call.Method != readbarrier.Method || a.call.local || answer.GetCode() != 0 {
+	if a.call.Method != consensusv1.Method_METHOD_READ_BARRIER || a.call.local || answer.GetCode() != 0 {
 		return true
 	}
 	return a.client.config.Topology.Confirm(known, topology.Position{Revision: answer.GetRevision(), Auth: access.Version(answer.GetAuthVersion())})

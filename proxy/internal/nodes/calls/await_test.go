@@ -57,7 +57,7 @@ func TestAwaitFollowsTheTopology(t *testing.T) {
 		c, call := newClient(), &Call{Class: routing.Linearizable, Request: []byte("0s")}
 		silent(c, "own")
 		before := c.config.Topology.Table()
-		time.AfterFunc(25*time.Millisecond, func() { c.config.Topology.Viewed(&feedv1.View{Epoch: 1}) })
+		time.AfterFunc(25*time.Millisecond, func() { c.config.Topology.ObserveLeaseMembership(&feedv1.View{Epoch: 1}) })
 		outcome, after := attempt(t.Context(), c, call, before)
 		require.Equal(t, routing.Lost, outcome)
 		require.Equal(t, 25*time.Millisecond, after)
@@ -74,7 +74,7 @@ func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 		c := newClient()
 		c.nodes.Store("own", &member{})
 		before := c.config.Topology.Table()
-		c.config.Topology.Viewed(&feedv1.View{Epoch: 1})
+		c.config.Topology.ObserveLeaseMembership(&feedv1.View{Epoch: 1})
 		outcome, after := attempt(t.Context(), c, &Call{Class: routing.Write, Request: []byte("2s")}, before)
 		require.Equal(t, routing.Lost, outcome)
 		require.Equal(t, time.Second, after)

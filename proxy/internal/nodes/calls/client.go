@@ -22,7 +22,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
@@ -30,6 +29,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/methods"
 )
 
 // callOverhead is the size of a call on the wire and in memory, in bytes, excluding its request.
@@ -73,16 +73,19 @@ type Call struct {
 	local bool
 }
 
-// Barrier returns a linearizable read without a request, whose response is a readbarrier.Response.
+// Barrier returns a linearizable read without a request, whose response is a consensusv1.ReadBarrierResponse.
 func Barrier(work routing.Work) *Call {
-	return &Call{Method: readbarrier.Method, Class: routing.Linearizable, Work: work, Credentials: access.Internal()}
+	return &Call{
+		Method: consensusv1.Method_METHOD_READ_BARRIER,
+		Class:  routing.Linearizable, Work: work, Credentials: access.Internal(),
+	}
 }
 
 // PrimaryCheck returns a call that fails if another cluster decides when leases end: this one is a standby, the target
-// of a migration, or fenced. It is sent as a read barrier with a mark that older nodes ignore.
+// of a migration, or fenced. It is sent as a read barrier with a mark.
 func PrimaryCheck() *Call {
 	call := Barrier(routing.Barrier)
-	call.Checked = readbarrier.PrimaryCheck
+	call.Checked = methods.PrimaryCheck
 	return call
 }
 

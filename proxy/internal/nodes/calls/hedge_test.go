@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // member is a node that takes as long for a call as its request says, and says who leads until it hangs.
@@ -36,9 +37,13 @@ type member struct {
 
 func (m *member) Join(stream consensusv1.Consensus_JoinServer) error {
 	for !m.hangs.Load() {
-		if err := stream.Send(&consensusv1.Topology{ClusterId: 1, MemberId: m.id, Term: 1 + m.elections.Load(), Leader: m.leader.Load(), Busy: true, Members: []*consensusv1.Member{
-			{Id: 1, PeerUrls: []string{"leader"}}, {Id: 2, PeerUrls: []string{"follower"}},
-		}}); err != nil {
+		if err := stream.Send(&consensusv1.Topology{
+			Release: version.Holdfast, ClusterId: 1, MemberId: m.id,
+			Term: 1 + m.elections.Load(), Leader: m.leader.Load(), Busy: true,
+			Members: []*consensusv1.Member{
+				{Id: 1, PeerUrls: []string{"leader"}}, {Id: 2, PeerUrls: []string{"follower"}},
+			},
+		}); err != nil {
 			return err
 		}
 		select {

@@ -3,7 +3,6 @@ package calls
 import (
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/services/access"
@@ -68,7 +67,9 @@ func (c *Client) OwnRevision() int64 {
 	}
 	var revision atomic.Int64
 	if o, ok := c.node(table.Own).(*own); ok {
-		call := &consensusv1.Call{Method: readbarrier.Method, Local: true, Credentials: access.Internal()}
+		call := &consensusv1.Call{
+			Method: consensusv1.Method_METHOD_READ_BARRIER, Local: true, Credentials: access.Internal(),
+		}
 		o.taker.Take(call, func(_ *consensusv1.Call, answer *consensusv1.Answer) { revision.Store(answer.GetRevision()) })
 	}
 	return revision.Load()

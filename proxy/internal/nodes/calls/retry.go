@@ -81,8 +81,8 @@ type attempts struct {
 	admission admission
 	// leader is the first leader seen, used later to detect that it was lost.
 	leader uint64
-	// ticket names the current attempt at a write, if a follower may answer it.
-	ticket []byte
+	// writeID names the current attempt at a write, if a follower may answer it.
+	writeID []byte
 	// checked is set once a node has validated the request.
 	checked bool
 	// needsQuorum is set by DoWithQuorum.
@@ -147,7 +147,7 @@ func (a *attempts) message() *consensusv1.Call {
 		Credentials:  a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,
 		PageKeys: a.call.PageKeys, MinIndex: a.client.written.minIndex(a.call.Method), BlockedEpoch: a.call.BlockedEpoch,
-		Ticket: a.ticket, Periodic: a.call.Periodic, StagesAfterUs: a.stagesAfterUs(stage.At(a.began).Add(passed)),
+		WriteId: a.writeID, Periodic: a.call.Periodic, StagesAfterUs: a.stagesAfterUs(stage.At(a.began).Add(passed)),
 	}
 }
 

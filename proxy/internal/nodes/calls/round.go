@@ -45,7 +45,7 @@ func (f *flight) Done(answer *consensusv1.Answer, err error) {
 type round struct {
 	flights []*flight
 	first   flight
-	// follower is the wait for a write's ticket, until its result has been received. It is not among the flights.
+	// follower is the wait for a write's ID, until its result has been received. It is not among the flights.
 	follower *flight
 	done     chan *flight
 	timer    *time.Timer

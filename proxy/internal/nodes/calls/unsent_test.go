@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // voter is a member that reports the leader on demand and repeats the report every second.
@@ -35,9 +36,13 @@ func (v *voter) report(term, leader uint64) {
 }
 
 func (v *voter) topology(term, leader uint64) *consensusv1.Topology {
-	return &consensusv1.Topology{ClusterId: 1, MemberId: v.id, Term: term, Leader: leader, Members: []*consensusv1.Member{
-		{Id: 1, PeerUrls: []string{"old"}}, {Id: 2, PeerUrls: []string{"new"}},
-	}}
+	return &consensusv1.Topology{
+		Release: version.Holdfast, ClusterId: 1, MemberId: v.id,
+		Term: term, Leader: leader,
+		Members: []*consensusv1.Member{
+			{Id: 1, PeerUrls: []string{"old"}}, {Id: 2, PeerUrls: []string{"new"}},
+		},
+	}
 }
 
 func (v *voter) Join(stream consensusv1.Consensus_JoinServer) error {

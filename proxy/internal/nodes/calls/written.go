@@ -7,8 +7,8 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// unknownIndex is the index of a write whose leader, of an older release, reports none. No member reaches
-// it, so a call that waits for it takes a read index.
+// unknownIndex is the index of a write whose leader reports none, because it has just stopped.
+// No member reaches it, so a call that waits for it takes a read index.
 const unknownIndex = math.MaxUint64
 
 // writtenIndex is a log index that covers the writes that have been answered. Unlike a revision, it also covers
@@ -35,6 +35,3 @@ func (w *writtenIndex) minIndex(method consensusv1.Method) uint64 {
 	}
 	return max(1, w.index.Load())
 }
-
-// LeaderIsOlder reports whether the latest write was answered by a release that lacks METHOD_BLOCK_AND_REVOKE.
-func (c *Client) LeaderIsOlder() bool { return c.written.index.Load() == unknownIndex }

@@ -14,7 +14,6 @@ func TestStatusWaitsForTheHighestWrite(t *testing.T) {
 	for _, step := range []struct{ answered, want uint64 }{{7, 7}, {5, 7}, {0, unknownIndex}, {9, 9}} {
 		c.written.record(&consensusv1.Answer{AppliedIndex: step.answered})
 		require.Equal(t, step.want, c.written.minIndex(consensusv1.Method_METHOD_STATUS))
-		require.Equal(t, step.answered == 0, c.LeaderIsOlder())
 		require.Zero(t, c.written.minIndex(consensusv1.Method_METHOD_RANGE))
 	}
 }

@@ -35,13 +35,13 @@ func TestTranscripts(t *testing.T) {
 				if err != nil {
 					return err.Error()
 				}
-				state, view = next, routing.NewerView(view, report.GetView())
+				state, view = next, routing.NewerLeaseMembership(view, report.GetLeaseMembership())
 			case "lost":
 				state = state.Lost(arg(t, d, "at"), nil)
 			default:
 				d.Fatalf(t, "unknown command %s", d.Cmd)
 			}
-			return describe(state, (&routing.Table{Own: own, View: view}).With(state, time.Time{}))
+			return describe(state, (&routing.Table{Own: own, LeaseMembership: view}).With(state, time.Time{}))
 		})
 	})
 }
@@ -85,8 +85,8 @@ func topology(t *testing.T, d *datadriven.TestData) *consensusv1.Topology {
 			require.NoError(t, err)
 			top.Degraded = map[uint64]string{id: f[2]}
 		case "view":
-			top.View = &feedv1.View{}
-			_, err := fmt.Sscan(f[1], &top.View.Epoch)
+			top.LeaseMembership = &feedv1.View{}
+			_, err := fmt.Sscan(f[1], &top.LeaseMembership.Epoch)
 			require.NoError(t, err)
 		}
 	}
@@ -99,7 +99,8 @@ func describe(state *cluster.State, table *routing.Table) string {
 		join = append(join, e.Address)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "leader=%d term=%d view=%d join=%v\n", table.Leader, table.Term, table.View.GetEpoch(), join)
+	fmt.Fprintf(&b, "leader=%d term=%d view=%d join=%v\n", table.Leader,
+		table.Term, table.LeaseMembership.GetEpoch(), join)
 	route := func(class routing.Class, hint uint64, failed string) string {
 		endpoint, _ := table.First(routing.Query{Class: class, Hint: hint, Failed: strings.Fields(failed)})
 		return cmp.Or(endpoint, "none")

@@ -21,7 +21,7 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	}
 	next.Fenced, next.LeaderStalled = false, false
 	for _, report := range state.Reports {
-		next.View = NewerView(next.View, report.GetView())
+		next.LeaseMembership = NewerLeaseMembership(next.LeaseMembership, report.GetLeaseMembership())
 		next.Fenced = next.Fenced || report.GetFenced()
 		next.AuthVersion = max(next.AuthVersion, access.Version(report.GetAuthVersion()))
 	}
@@ -40,9 +40,9 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	return &next
 }
 
-// NewerView returns the lease-service membership with the higher epoch, or known if the epochs are equal.
+// NewerLeaseMembership returns the membership with the higher epoch, or known if the epochs are equal.
 // Both may be nil.
-func NewerView(known, reported *feedv1.View) *feedv1.View {
+func NewerLeaseMembership(known, reported *feedv1.View) *feedv1.View {
 	if known == nil || reported.GetEpoch() > known.GetEpoch() {
 		return reported
 	}

@@ -33,8 +33,8 @@ type Table struct {
 	Nodes []Node
 	// Hubs lists the watch-hubs that accept watches, sorted by name.
 	Hubs []Hub
-	// View is the lease-service membership with the highest epoch, or nil if none is known yet.
-	View *feedv1.View
+	// LeaseMembership is the lease-service membership with the highest epoch, or nil if none is known yet.
+	LeaseMembership *feedv1.View
 	// AuthVersion is the highest auth version that the proxy has seen.
 	AuthVersion access.Version
 	// Fenced is set if a member, which may lag, reports the fence of a migration or a promotion.
@@ -98,7 +98,8 @@ func (t *Table) Node(endpoint string) Node {
 func (t *Table) Lists(address string) bool {
 	return t.Node(address).ID != 0 ||
 		slices.ContainsFunc(t.Hubs, func(h Hub) bool { return h.Address == address }) ||
-		slices.ContainsFunc(t.View.GetInstances(), func(i *feedv1.Instance) bool { return i.GetAddress() == address })
+		slices.ContainsFunc(t.LeaseMembership.GetInstances(),
+			func(i *feedv1.Instance) bool { return i.GetAddress() == address })
 }
 
 // Degraded reports whether the address is that of a degraded member, and so of the services in its process.

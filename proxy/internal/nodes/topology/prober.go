@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/internal/await"
-	"github.com/holdfastdb/holdfast/internal/cause"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -91,7 +90,8 @@ func (p *Prober) Run(ctx context.Context) {
 		}
 		var problem error
 		if len(problems) > 0 {
-			problem = cause.Wrap(errors.New(strings.Join(problems, "; ")), &consensusv1.Causes{UnreachableHubs: hubs})
+			problem = cluster.WithCauses(errors.New(strings.Join(problems, "; ")),
+				&consensusv1.Causes{UnreachableHubs: hubs})
 		}
 		p.problem.Store(&problem)
 	}
@@ -105,7 +105,7 @@ func (p *Prober) targets() (targets []target) {
 		targets = append(targets, target{hubKind, hub.Name, hub.Address})
 	}
 	state, _ := p.follower.State()
-	for _, instance := range table.View.GetInstances() {
+	for _, instance := range table.LeaseMembership.GetInstances() {
 		if leaseServiceJoined(state, instance.GetName()) {
 			targets = append(targets, target{"lease-service", instance.GetName(), state.ServiceAddress(instance.GetIncarnation(), instance.GetAddress())})
 		}

@@ -73,10 +73,10 @@ func (f *Follower) Changed() (*routing.Table, <-chan struct{}) {
 	return now.table, now.changed
 }
 
-// Viewed records a lease-service membership that a lease-service reported, if it is newer.
-func (f *Follower) Viewed(view *feedv1.View) {
-	if view.GetEpoch() > f.Table().View.GetEpoch() {
-		f.update(func(t *routing.Table) { t.View = routing.NewerView(t.View, view) })
+// ObserveLeaseMembership records a lease-service membership that a lease-service reported, if it is newer.
+func (f *Follower) ObserveLeaseMembership(view *feedv1.View) {
+	if view.GetEpoch() > f.Table().LeaseMembership.GetEpoch() {
+		f.update(func(t *routing.Table) { t.LeaseMembership = routing.NewerLeaseMembership(t.LeaseMembership, view) })
 	}
 }
 

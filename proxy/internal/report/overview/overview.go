@@ -22,7 +22,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/internal/readbarrier"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -145,7 +144,8 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 	defer cancel()
 	barrier := make(chan error, 1)
 	go func() {
-		_, err := s.Calls.Ask(ctx, m.Address, &calls.Call{Method: readbarrier.Method, Credentials: access.Internal()})
+		_, err := s.Calls.Ask(ctx, m.Address,
+			&calls.Call{Method: consensusv1.Method_METHOD_READ_BARRIER, Credentials: access.Internal()})
 		barrier <- err
 	}()
 	askStatus := sync.OnceValues(func() (*consensusv1.Answer, error) {
@@ -155,7 +155,7 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 		go func() { _, _ = askStatus() }()
 	}
 	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{Events: events}, grpc.WaitForReady(m.Err != nil))
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	if err != nil {
 		return err
 	}
 	answer, err := askStatus()
@@ -208,7 +208,7 @@ func memberRows(members []member) []verdict.Instance {
 			}
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, strings.Join(problems, "; "))
 		}
-		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description, Causes: m.causes(members)}
+		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description, Causes: m.causes()}
 	}
 	slices.SortFunc(rows, func(a, b verdict.Instance) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetMemberId(), b.GetMemberId()))
@@ -217,18 +217,12 @@ func memberRows(members []member) []verdict.Instance {
 }
 
 // causes returns the causes of the member's problems, or nil if it did not answer.
-func (m member) causes(members []member) *consensusv1.Causes {
+func (m member) causes() *consensusv1.Causes {
 	if m.Err != nil {
 		return nil
 	}
-	causes := proto.CloneOf(m.description.GetCauses())
-	if causes == nil {
-		ids := map[string]uint64{}
-		for _, other := range members {
-			ids[other.Name] = other.ID
-		}
-		causes = verdict.LegacyCauses(strings.Join(nameAlarms(m.status.GetErrors(), members), "; "), ids)
-	}
+	causes := &consensusv1.Causes{}
+	proto.Merge(causes, m.description.GetCauses())
 	causes.NoLeader = m.status.GetLeader() == 0
 	causes.Stalled = m.stalled
 	causes.Degraded = m.Degraded != ""
@@ -257,7 +251,7 @@ func nameAlarms(errs []string, members []member) []string {
 // role returns the member's role. term is the highest in which any member knows a leader.
 func (m member) role(term uint64) statusv1.Role {
 	switch {
-	case m.replica, m.current != nil: // older nodes list no member as a replica
+	case m.replica, m.current != nil:
 		return statusv1.Role_ROLE_REPLICA
 	case m.Learner:
 		return statusv1.Role_ROLE_LEARNER

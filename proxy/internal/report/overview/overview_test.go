@@ -41,24 +41,16 @@ func TestMemberRows(t *testing.T) {
 	})))
 }
 
-func TestOnlyTheTextOfAnEarlierReleaseIsParsed(t *testing.T) {
-	errs := []string{"holdfast: member is unhealthy: low on disk space", "memberID:7 alarm:NOSPACE"}
-	m := member{ID: 7, Name: "n", status: &pb.StatusResponse{Leader: 7, Errors: errs}}
-	causes := memberRows([]member{m})[0].Causes
-	require.True(t, causes.GetLowDiskSpace())
-	require.Equal(t, []uint64{7}, causes.GetNoSpaceAlarms())
-
-	proxy := seen(consensusv1.ServiceKind_SERVICE_KIND_PROXY, 1, 0, `watch-hub "a\"b" at h:1 is unreachable`)
-	m.description = &statusv1.DescribeResponse{
+func TestRowsHaveTheReportedCauses(t *testing.T) {
+	proxy := seen(consensusv1.ServiceKind_SERVICE_KIND_PROXY, 1, 0, "a problem")
+	proxy.Announcement.Health.Causes = &consensusv1.Causes{UnreachableHubs: []string{"hub"}}
+	m := member{ID: 7, status: &pb.StatusResponse{}, description: &statusv1.DescribeResponse{
 		Causes: &consensusv1.Causes{Damaged: true}, Services: []*statusv1.Registration{proxy},
-	}
-	causes = memberRows([]member{m})[0].Causes
+	}}
+	causes := memberRows([]member{m})[0].Causes
 	require.True(t, causes.GetDamaged())
-	require.False(t, causes.GetLowDiskSpace())
-
-	require.Equal(t, []string{`a"b`}, serviceRows(&cluster.State{}, []member{m})[0].Causes.GetUnreachableHubs())
-	proxy.Announcement.Health.Causes = &consensusv1.Causes{}
-	require.Empty(t, serviceRows(&cluster.State{}, []member{m})[0].Causes.GetUnreachableHubs())
+	require.True(t, causes.GetNoLeader())
+	require.Equal(t, []string{"hub"}, serviceRows(&cluster.State{}, []member{m})[0].Causes.GetUnreachableHubs())
 }
 
 func TestOnlyAFarReplicaGetsItsLongerTimeout(t *testing.T) {
@@ -78,8 +70,6 @@ func seen(kind consensusv1.ServiceKind, run, ageS uint64, options ...string) *st
 			r.Ended = true
 		case "draining":
 			a.Draining = true
-		case "old release":
-			a.Version, a.Health = "", nil
 		case "other port":
 			a.Address = "a:2"
 		case "current member":
@@ -100,18 +90,17 @@ func TestServiceRows(t *testing.T) {
 		killed     = " lag=0 HEALTH_DOWN disconnected without shutting down"
 	)
 	type node = []*statusv1.Registration
-	joined := []*consensusv1.Announcement{seen(hub, 1, 0).GetAnnouncement()}
 	for name, c := range map[string]struct {
 		nodes []node
-		// legacy is the topology of one more node, which does not serve Describe.
-		legacy []*consensusv1.Announcement
-		want   []string
+		want  []string
 	}{
 		"running":               {nodes: []node{{seen(hub, 1, 0)}, {seen(hub, 1, 1)}}, want: []string{healthy}},
 		"with a problem":        {nodes: []node{{seen(hub, 1, 0, "lagging")}}, want: []string{"a ROLE_WATCH_HUB lag=2 HEALTH_UNHEALTHY lagging"}},
 		"cut off from one node": {nodes: []node{{seen(hub, 1, 9, "ended", "stale")}, {seen(hub, 1, 0)}}, want: []string{healthy}},
 		"killed":                {nodes: []node{{seen(hub, 1, 0, "ended")}}, want: []string{"a ROLE_WATCH_HUB" + killed}},
-		"paused":                {nodes: []node{{seen(hub, 1, 4)}}, legacy: joined, want: []string{"a ROLE_WATCH_HUB lag=0 HEALTH_DOWN no response for 4s"}},
+		"paused": {
+			nodes: []node{{seen(hub, 1, 4)}}, want: []string{"a ROLE_WATCH_HUB lag=0 HEALTH_DOWN no response for 4s"},
+		},
 
 		"shut down, seen by one node":    {nodes: []node{{seen(hub, 1, 9, "ended")}, {seen(hub, 1, 1, "ended", "draining")}}},
 		"restarted with an earlier time": {nodes: []node{{seen(hub, 2, 9, "ended"), seen(hub, 1, 0, "other port")}}, want: []string{healthy}},
@@ -125,17 +114,13 @@ func TestServiceRows(t *testing.T) {
 			nodes: []node{{seen(proxy, 1, 5, "ended", "current member"), seen(hub, 1, 5, "ended")}},
 			want:  []string{"a ROLE_PROXY" + killed, "a ROLE_WATCH_HUB" + killed},
 		},
-		"standalone member killed and removed": {nodes: []node{{seen(proxy, 1, 5, "ended", "removed member"), seen(hub, 1, 5, "ended")}}},
-
-		"old release sends no heartbeats": {nodes: []node{{seen(hub, 1, 99, "old release")}}, want: []string{"a ROLE_WATCH_HUB lag=0 HEALTH_HEALTHY"}},
-		"old proxy announces no shutdown": {nodes: []node{{seen(proxy, 1, 99, "old release", "ended")}}},
-		"old nodes only":                  {legacy: joined, want: []string{healthy}},
+		"standalone member killed and removed": {
+			nodes: []node{{seen(proxy, 1, 5, "ended", "removed member"), seen(hub, 1, 5, "ended", "removed member")}},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			state := &cluster.State{
-				Members: []cluster.Member{{ID: 1}}, Reports: map[string]*consensusv1.Topology{"old:1": {Services: c.legacy}},
-			}
-			members := []member{{Address: "old:1"}}
+			state := &cluster.State{Members: []cluster.Member{{ID: 1}}}
+			var members []member
 			for _, registrations := range c.nodes {
 				members = append(members, member{description: &statusv1.DescribeResponse{Services: registrations}})
 			}

@@ -36,16 +36,8 @@ type process struct {
 	joined, draining bool
 }
 
-// running reports whether the process responds. Releases that announce no version send no heartbeats.
-func (p *process) running() bool {
-	return p.joined && (!p.silent || p.latest.GetVersion() == "")
-}
-
-// crashed reports whether a process that is not running is known to have ended without shutting down.
-// Of the releases that announce no version, only watch-hubs announce a shutdown.
-func (p *process) crashed() bool {
-	return !p.draining && (p.latest.GetVersion() != "" || p.slot.kind == consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB)
-}
+// running reports whether the process responds.
+func (p *process) running() bool { return p.joined && !p.silent }
 
 // serviceRows lists the running service instances, and those that crashed and were not replaced.
 func serviceRows(state *cluster.State, members []member) []verdict.Instance {
@@ -53,8 +45,8 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 	var rows []verdict.Instance
 	for _, p := range all {
 		a := p.latest
-		if a.GetName() == "" || !p.running() && (!p.crashed() || replaced(p, all) || memberRemoved(p, all, state)) {
-			continue // older nodes also register the callers that only ask for the topology
+		if !p.running() && (p.draining || replaced(p, all) || memberRemoved(p, state)) {
+			continue
 		}
 		row := &statusv1.Instance{Name: a.GetName(), Role: serviceRole(a.GetKind()), Address: a.GetAddress(), Version: a.GetVersion()}
 		var causes *consensusv1.Causes
@@ -67,7 +59,7 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, "shutting down")
 		default:
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, a.GetHealth().GetProblem())
-			causes = cmp.Or(a.GetHealth().GetCauses(), verdict.LegacyCauses(row.GetReason(), nil))
+			causes = a.GetHealth().GetCauses()
 		}
 		if p.running() && a.GetHealth() != nil {
 			row.Lag, row.Warnings, row.Memory = new(a.GetHealth().GetLag()), a.GetHealth().GetWarnings(), a.GetHealth().GetMemory()
@@ -80,8 +72,7 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 	return rows
 }
 
-// processes merges the members' registrations. A node of a release without Describe reports only which
-// services are joined, not when they last responded, so its list adds only unknown processes.
+// processes merges the members' registrations.
 func processes(state *cluster.State, members []member) []*process {
 	var all []*process
 	find := func(a *consensusv1.Announcement) (p *process, known bool) {
@@ -106,16 +97,6 @@ func processes(state *cluster.State, members []member) []*process {
 			p.joined, p.draining = p.joined || !r.GetEnded(), p.draining || r.GetAnnouncement().GetDraining()
 		}
 	}
-	for _, m := range members {
-		if m.description != nil || m.Err != nil {
-			continue
-		}
-		for _, a := range state.Reports[m.Address].GetServices() {
-			if p, known := find(a); !known {
-				p.joined, p.draining = true, a.GetDraining()
-			}
-		}
-	}
 	return all
 }
 
@@ -123,9 +104,7 @@ func processes(state *cluster.State, members []member) []*process {
 // running.
 func replaced(p *process, all []*process) bool {
 	return slices.ContainsFunc(all, func(other *process) bool {
-		// A proxy of a release that announces no address may be any proxy of its name.
-		same := other.slot.kind == p.slot.kind && other.slot.name == p.slot.name &&
-			(other.slot.address == p.slot.address || other.slot.address == "")
+		same := other.slot == p.slot
 		if id, otherID := p.latest.GetMemberId(), other.latest.GetMemberId(); id != 0 && otherID != 0 {
 			same = other.slot.kind == p.slot.kind && id == otherID
 		}
@@ -134,21 +113,10 @@ func replaced(p *process, all []*process) bool {
 }
 
 // memberRemoved reports whether the process was part of a standalone member that is no longer in the
-// cluster. In older releases only the proxy announces the member's ID, and the other services have its name.
-func memberRemoved(p *process, all []*process, state *cluster.State) bool {
-	if id := p.latest.GetMemberId(); id != 0 {
-		return state.Member(id).ID == 0
-	}
-	removed := false
-	for _, other := range all {
-		if id := other.latest.GetMemberId(); id != 0 && other.slot.name == p.slot.name {
-			if state.Member(id).ID != 0 {
-				return false // a current member has taken over the name
-			}
-			removed = true
-		}
-	}
-	return removed
+// cluster.
+func memberRemoved(p *process, state *cluster.State) bool {
+	id := p.latest.GetMemberId()
+	return id != 0 && state.Member(id).ID == 0
 }
 
 func serviceRole(kind consensusv1.ServiceKind) statusv1.Role {

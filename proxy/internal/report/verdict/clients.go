@@ -91,7 +91,7 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 func (c cluster) refusedWrites() *statusv1.Finding {
 	leader, voters := c.withRole(statusv1.Role_ROLE_LEADER)[0], c.voters().running()
 	low := voters.where(func(m Instance) bool { return m.Causes.GetLowDiskSpace() })
-	alarmed := c.where(func(m Instance) bool { // learners of earlier releases raise it too
+	alarmed := c.where(func(m Instance) bool { // the stored alarm may name a learner
 		return m.GetMemberId() != 0 && slices.Contains(leader.Causes.GetNoSpaceAlarms(), m.GetMemberId())
 	})
 	noSpace := leader.reportsNoSpace()

@@ -1,10 +1,6 @@
 package verdict
 
-import (
-	"regexp"
-
-	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-)
+import statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 
 // gainShareMax is the share of its size that a database may keep for compression to be worth recommending.
 const gainShareMax = 0.75
@@ -17,33 +13,17 @@ func (c cluster) compression() []*statusv1.Finding {
 	var setting *statusv1.Finding
 	switch {
 	case len(wanted) > 0 && len(wanted) < len(members):
-		setting = members.without(wanted).list(warning, "Set the flag on all members or on none. It needs release 0.4.", "--compress-values is not set on some members")
+		setting = members.without(wanted).list(warning, "Set the flag on all members or on none.",
+			"--compress-values is not set on some members")
 	case len(waiting) > 0:
-		setting = waiting.list(warning, "It starts once every listed member has connected to the leader with release 0.4 or later.", "--compress-values is not in effect yet")
+		setting = waiting.list(warning, "It starts once every listed member has connected to the leader.",
+			"--compress-values is not in effect yet")
 	}
 	m := c.fullest()
 	if m.Status == nil && len(members) > 0 { // no quota
 		m = members[0]
 	}
-	findings := []*statusv1.Finding{setting, m.compressionRatio(len(wanted) == 0), m.compressionGain()}
-	if len(wanted) > 0 {
-		findings = append(findings, c.oldBackups()...)
-	}
-	return findings
-}
-
-// beforeCompression matches the versions that cannot read compressed values.
-var beforeCompression = regexp.MustCompile(`^v?0\.[0-3]\.`)
-
-// oldBackups warns of backup processes that look healthy only until they take a snapshot.
-func (c cluster) oldBackups() (findings []*statusv1.Finding) {
-	for _, record := range c.backupRecords() {
-		if report := record.GetReport(); beforeCompression.MatchString(report.GetVersion()) {
-			findings = append(findings, finding(warning, "Upgrade it to release 0.4 or later.",
-				"The backup to %s runs %s, which stops at its next snapshot of compressed values", report.GetDestination(), report.GetVersion()))
-		}
-	}
-	return findings
+	return []*statusv1.Finding{setting, m.compressionRatio(len(wanted) == 0), m.compressionGain()}
 }
 
 // plainBytes returns what the member's database would use without compression.

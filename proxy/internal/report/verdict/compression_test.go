@@ -1,7 +1,6 @@
 package verdict
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -53,11 +52,11 @@ func TestCompressionAdvisesOnlyADefragmentationThatHelps(t *testing.T) {
 	}{
 		"not in effect": {
 			compressing(&statusv1.Compression{Wanted: true, EstimatedShare: 0.2}, nil),
-			[]string{"Set the flag on all members or on none. It needs release 0.4."},
+			[]string{"Set the flag on all members or on none."},
 		},
 		"forgotten on the fullest member": {
 			compressing(&statusv1.Compression{SavedBytes: 50e6}, on),
-			[]string{"Set the flag on all members or on none. It needs release 0.4.", ""},
+			[]string{"Set the flag on all members or on none.", ""},
 		},
 		"off": {
 			compressing(&statusv1.Compression{SavedBytes: 50e6}),
@@ -73,18 +72,6 @@ func TestCompressionAdvisesOnlyADefragmentationThatHelps(t *testing.T) {
 			steps = append(steps, f.GetNextStep())
 		}
 		assert.Equal(t, tc.want, steps, name)
-	}
-}
-
-func TestCompressionWarnsOfABackupThatCannotReadIt(t *testing.T) {
-	for version, warned := range map[string]bool{"0.1.0-dev": true, "0.3.2": true, "0.4.0-dev": false, "0.10.0": false} {
-		for _, wanted := range []bool{false, true} {
-			c := compressing(&statusv1.Compression{Wanted: wanted, Active: wanted})
-			c[0].Description.Backups = []*statusv1.BackupRecord{{Report: &statusv1.ReportRequest{Destination: "/backup", Version: version}}}
-			assert.Equal(t, warned && wanted, slices.ContainsFunc(present(c.compression()...), func(f *statusv1.Finding) bool {
-				return f.GetText() == "The backup to /backup runs "+version+", which stops at its next snapshot of compressed values"
-			}), "%s, wanted: %v", version, wanted)
-		}
 	}
 }
 

@@ -3,7 +3,6 @@ package verdict
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -35,21 +34,9 @@ func (c cluster) processes() (rows []*statusv1.Instance) {
 	return rows
 }
 
-// servicesIn returns the services in the process of a standalone member, which announce its ID. In older releases
-// only the proxy does, or none. The others are then known by the member's name, if one of them also has its ID
-// or peer address: separate processes on one host may share a name.
+// servicesIn returns the services in the process of a standalone member, which announce its ID.
 func (c cluster) servicesIn(member Instance) cluster {
-	possible := c.where(func(s Instance) bool {
-		id := s.Announcement.GetMemberId()
-		return serviceNames[s.GetRole()] != "" && (id == member.GetMemberId() || id == 0 && s.GetName() == member.GetName())
-	})
-	certain := possible.where(func(s Instance) bool {
-		return s.Announcement.GetMemberId() != 0 || s.GetAddress() == member.GetAddress()
-	})
-	if len(certain) == 0 {
-		return nil
-	}
-	return possible.where(func(s Instance) bool { return slices.Contains(certain, s) || len(certain.withRole(s.GetRole())) == 0 })
+	return c.where(func(s Instance) bool { return s.Announcement.GetMemberId() == member.GetMemberId() })
 }
 
 // absorb adds a service's problem and warnings to the row of its member.

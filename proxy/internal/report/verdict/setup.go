@@ -27,7 +27,7 @@ func (c cluster) mixedVersions() *statusv1.Finding {
 	builds := map[string]cluster{}
 	for _, i := range c.running() {
 		// A service announces its commit only after its first health check.
-		if i.Announcement.GetVersion() == "" || i.Announcement.GetHealth() != nil {
+		if i.Announcement == nil || i.Announcement.GetHealth() != nil {
 			builds[i.build()] = append(builds[i.build()], i)
 		}
 	}
@@ -48,5 +48,5 @@ func (i Instance) build() string {
 	if commit != "" && strings.HasSuffix(i.GetVersion(), "-dev") {
 		return i.GetVersion() + " (" + commit[:min(len(commit), commitDigits)] + ")"
 	}
-	return cmp.Or(i.GetVersion(), "an older release")
+	return i.GetVersion()
 }

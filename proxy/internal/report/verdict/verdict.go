@@ -1,7 +1,7 @@
 // Package verdict decides whether a cluster works, from what its members and services report. It is the one
 // source of the findings in `holdfast status` and the console, and does no I/O.
 //
-// Any process may be of an older release that omits details, and a member that is cut off reports stale
+// A process that does not answer reports no details, and a member that is cut off reports stale
 // state. So the rules for what clients experience use only the rows and their causes, and take
 // replicated state such as alarms from the leader. A missing detail never counts as a problem.
 package verdict
@@ -62,24 +62,6 @@ func Overview(instances []Instance) *statusv1.OverviewResponse {
 	return overview
 }
 
-// OfRows returns the verdict for the rows from a proxy whose release sends none.
-func OfRows(rows []*statusv1.Instance) *statusv1.Verdict {
-	memberIDs := map[string]uint64{}
-	for _, row := range rows {
-		if row.GetMemberId() != 0 {
-			memberIDs[row.GetName()] = row.GetMemberId()
-		}
-	}
-	c := make(cluster, len(rows))
-	for i, row := range rows {
-		c[i] = Instance{Instance: row, Causes: LegacyCauses(row.GetReason(), memberIDs)}
-	}
-	v := c.verdict()
-	v.Findings = append(v.Findings, finding(warning, "Upgrade it, or name another in --endpoints.",
-		"The endpoint runs an older release, which does not check NATS, backups, migrations or the growth of the database"))
-	return v
-}
-
 // cluster is a list of instances in the order of the overview.
 type cluster []Instance
 
@@ -129,10 +111,10 @@ func (c cluster) names() string {
 // reportsNoSpace reports whether the member knows of a NOSPACE alarm.
 func (i Instance) reportsNoSpace() bool { return len(i.Causes.GetNoSpaceAlarms()) > 0 }
 
-// current returns the description of an up-to-date member whose release has all details, or nil.
+// current returns the description of an up-to-date member, or nil.
 func (c cluster) current() *statusv1.DescribeResponse {
 	for _, m := range slices.Concat(c.withRole(statusv1.Role_ROLE_LEADER), c.voters().where(Instance.replicates)) {
-		if m.Description.GetCommit() != "" {
+		if m.Description != nil {
 			return m.Description
 		}
 	}

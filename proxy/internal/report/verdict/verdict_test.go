@@ -11,7 +11,6 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/health"
 )
 
 // The indexes of the instances of split.
@@ -52,10 +51,18 @@ func (c cluster) kill(indexes ...int) {
 	}
 }
 
-func (c cluster) complain(reason string, indexes ...int) {
+// Causes of the problems in these tests.
+var (
+	noLeader = &consensusv1.Causes{NoLeader: true}
+	stalled  = &consensusv1.Causes{Stalled: true}
+	noSpace  = &consensusv1.Causes{NoSpaceAlarms: []uint64{0}}
+	lowDisk  = &consensusv1.Causes{Faulty: true, LowDiskSpace: true}
+	damaged  = &consensusv1.Causes{Faulty: true, Damaged: true}
+)
+
+func (c cluster) complain(causes *consensusv1.Causes, indexes ...int) {
 	for _, n := range indexes {
-		c[n].Health, c[n].Reason = unhealthy, reason
-		c[n].Causes = LegacyCauses(reason, map[string]uint64{"n1": 1, "n2": 2, "n3": 3})
+		c[n].Health, c[n].Reason, c[n].Causes = unhealthy, "a problem", causes
 	}
 }
 
@@ -81,14 +88,11 @@ func lines(v *statusv1.Verdict) string {
 func TestFindings(t *testing.T) {
 	t.Parallel()
 	const (
-		works    = "^OK Reads, writes, watches and leases work\n"
-		well     = works + "OK 3 of 3 voters; 1 can fail without stopping writes\n"
-		quiet    = well + "$"
-		lastOne  = works + "DEGRADED 2 of 3 voters; one more failure stops writes\n$"
-		noLeader = "etcdserver: no leader"
-		lowDisk  = health.MemberFaultPrefix + health.LowDiskSpace
-		damaged  = health.MemberFaultPrefix + "/data/member/snap/db: the database is damaged: stored data has changed on disk"
-		noReads  = "^FAILED Reads fail: the database of the leader, n1, is damaged"
+		works   = "^OK Reads, writes, watches and leases work\n"
+		well    = works + "OK 3 of 3 voters; 1 can fail without stopping writes\n"
+		quiet   = well + "$"
+		lastOne = works + "DEGRADED 2 of 3 voters; one more failure stops writes\n$"
+		noReads = "^FAILED Reads fail: the database of the leader, n1, is damaged"
 	)
 	for _, test := range []struct {
 		name   string
@@ -97,33 +101,42 @@ func TestFindings(t *testing.T) {
 	}{
 		{"a file above the quota", func(cluster) {}, quiet},
 		{"a voter down", func(c cluster) { c.kill(n3) }, works + "FAILED 1 of 6 Holdfast processes down: n3. That leaves 2 of 3 voters; one more failure stops writes\n$"},
-		{"a voter that the leader does not hear", func(c cluster) { c.complain(Stalled, n3) }, lastOne},
-		{"a slow voter", func(c cluster) { c.complain(DegradedPrefix+"disk", n3) }, well + "DEGRADED Much slower .*: n3\n$"},
+		{"a voter that the leader does not hear", func(c cluster) { c.complain(stalled, n3) }, lastOne},
+		{"a slow voter", func(c cluster) {
+			c.complain(&consensusv1.Causes{Degraded: true}, n3)
+		}, well + "DEGRADED Much slower .*: n3\n$"},
 		{"a proxy down without a quorum", func(c cluster) { c.kill(n1, n2, proxy); c.complain(noLeader, n3) }, "n1, n2\nFAILED 1 of 6 .* down: proxy\n$"},
-		{"a stale alarm", func(c cluster) { c.complain(noLeader+"; alarm:NOSPACE", n3) }, lastOne},
-		{"a leader that has lost its quorum", func(c cluster) { c.kill(n2, n3); c.complain(Stalled, n1) }, "^FAILED .*no quorum. 1 of 3 voters reachable; writes need 2; down: n2, n3\n$"},
-		{"a stalled leader", func(c cluster) { c.complain(Stalled, n1) }, "^FAILED .*no timely answer"},
+		{"a stale alarm", func(c cluster) {
+			c.complain(&consensusv1.Causes{NoLeader: true, NoSpaceAlarms: []uint64{0}}, n3)
+		}, lastOne},
+		{"a leader that has lost its quorum", func(c cluster) {
+			c.kill(n2, n3)
+			c.complain(stalled, n1)
+		}, "^FAILED .*no quorum. 1 of 3 voters reachable; writes need 2; down: n2, n3\n$"},
+		{"a stalled leader", func(c cluster) { c.complain(stalled, n1) }, "^FAILED .*no timely answer"},
 		{"a proxy that reaches only the leader", func(c cluster) { c.kill(n2, n3) }, works + ".*cannot confirm"},
 		{"a proxy that reaches only followers", func(c cluster) { c.kill(n1) }, "^FAILED Writes fail at this endpoint"},
 		{"an election", func(c cluster) { c.kill(n1); c.complain(noLeader, n2, n3) }, "^FAILED .*there is no leader"},
-		{"a proxy that is cut off", func(c cluster) { c.complain("RAFT NO LEADER", proxy) }, "^DEGRADED .*fail at proxy"},
+		{"a proxy that is cut off", func(c cluster) { c.complain(noLeader, proxy) }, "^DEGRADED .*fail at proxy"},
 
 		{"a disarmed full quota", func(c cluster) { c[n1].Status.DbSizeInUse = 21e6 }, "^FAILED Writes are refused: the quota is full"},
 		{"an alarm after a compaction", func(c cluster) {
-			c.complain("alarm:NOSPACE", n1, n2, n3)
+			c.complain(noSpace, n1, n2, n3)
 		}, "^FAILED .*12\\.0 kB of 20\\.0 MB in use now\nOK 3 of 3.*\n$"},
 		{"an alarm after freeing a part", func(c cluster) {
-			c.complain("alarm:NOSPACE", n1, n2, n3)
+			c.complain(noSpace, n1, n2, n3)
 			c[n1].Status.DbSizeInUse = 15e6
 		}, "^FAILED .*15\\.0 MB of 20\\.0 MB in use now"},
-		{"the alarm of an earlier release's replica", func(c cluster) {
-			c.complain("alarm:NOSPACE on n3", n1, n2, n3)
+		{"the alarm of a replica", func(c cluster) {
+			c.complain(&consensusv1.Causes{NoSpaceAlarms: []uint64{3}}, n1, n2, n3)
 			c[n3].Role, c[n3].Status.DbSizeInUse = statusv1.Role_ROLE_REPLICA, 21e6
 		}, `^FAILED .*the quota is full on n3 \(21\.0 MB of 20\.0 MB\)`},
-		{"corruption", func(c cluster) { c.complain("alarm:CORRUPT", n1) }, "^FAILED Writes are refused: a CORRUPT"},
+		{"corruption", func(c cluster) {
+			c.complain(&consensusv1.Causes{CorruptAlarms: []uint64{0}}, n1)
+		}, "^FAILED Writes are refused: a CORRUPT"},
 		{"one full disk", func(c cluster) { c.complain(lowDisk, n3) }, lastOne},
 		{"two full disks", func(c cluster) { c.complain(lowDisk, n2, n3) }, "^FAILED Writes are refused: disk space is low on n2, n3"},
-		{"an import under an older leader", func(c cluster) {
+		{"an import that only a follower describes", func(c cluster) {
 			c[n1].Description, c[n2].Description.Importing = nil,
 				true
 		}, "^WARNING .*live migration"},
@@ -146,8 +159,12 @@ func TestFindings(t *testing.T) {
 		{"a damaged follower", func(c cluster) { c.complain(damaged, n3) }, lastOne},
 
 		{"no services", func(c cluster) { c.kill(hub, lease) }, "^FAILED Watches get no events.*\nFAILED Keepalives fail.*\nOK 3 of 3.*\n$"},
-		{"an unreachable hub", func(c cluster) { c.complain(`watch-hub "hub" at hub:1 is unreachable`, proxy) }, "^DEGRADED Watches are stalled"},
-		{"an unreachable lease-service", func(c cluster) { c.complain("proxies cannot reach this lease-service", lease) }, well},
+		{"an unreachable hub", func(c cluster) {
+			c.complain(&consensusv1.Causes{UnreachableHubs: []string{"hub"}}, proxy)
+		}, "^DEGRADED Watches are stalled"},
+		{"an unreachable lease-service", func(c cluster) {
+			c.complain(&consensusv1.Causes{Relayed: true}, lease)
+		}, well},
 		{"a link to NATS", func(c cluster) {
 			c[n1].Description.Bus, c[hub].Announcement.Health.Bus = &consensusv1.BusLink{Connected: true}, &consensusv1.BusLink{}
 		}, well + "DEGRADED NATS is unreachable from hub:"},
@@ -198,7 +215,7 @@ func TestFindings(t *testing.T) {
 func TestAMissingRoleFails(t *testing.T) {
 	t.Parallel()
 	require.Regexp(t, "^FAILED .*no watch-hub.*\nFAILED .*no lease-service", lines(split()[:hub].verdict()))
-	require.Regexp(t, "^FAILED ", lines(OfRows(nil)))
+	require.Regexp(t, "^FAILED ", lines(cluster(nil).verdict()))
 }
 
 func TestOnlyTheServicesOfAStandaloneMemberShareItsRow(t *testing.T) {
@@ -206,10 +223,12 @@ func TestOnlyTheServicesOfAStandaloneMemberShareItsRow(t *testing.T) {
 	c := split()
 	c[proxy].Name, c[hub].Name, c[lease].Name = "n1", "n1", "n1"
 	require.Len(t, c.processes(), 6)
-	c[hub].Address = c[n1].GetAddress()
-	c.complain("lags", hub)
+	for _, service := range c[proxy:] {
+		service.Announcement.MemberId = c[n1].GetMemberId()
+	}
+	c.complain(nil, hub)
 	require.Len(t, c.processes(), 3)
-	require.Equal(t, "watch-hub: lags", c.processes()[0].GetReason())
+	require.Equal(t, "watch-hub: a problem", c.processes()[0].GetReason())
 	require.Empty(t, c[n1].GetReason())
 	c[n1].Warnings, c[proxy].Warnings = []string{"current"}, []string{"stale"}
 	require.Equal(t, []string{"current"}, c.processes()[0].GetWarnings())
@@ -270,7 +289,7 @@ func TestAMemberWithOtherSettingsFillsItsQuotaFirst(t *testing.T) {
 		}
 		c[n3].Role, c[n3].Status.DbSizeInUse, c[n3].Status.DbSizeQuota = role, 15e6, 10e6
 		if role == statusv1.Role_ROLE_FOLLOWER {
-			c.complain("alarm:NOSPACE", n1, n2, n3)
+			c.complain(noSpace, n1, n2, n3)
 		}
 		step := func() string {
 			found := present(c.refusedWrites(), c.nearQuota())
@@ -289,7 +308,7 @@ func TestVotersOfAnotherGenerationAreNotToBeStarted(t *testing.T) {
 	t.Parallel()
 	c := split()
 	c.kill(n1, n2)
-	c.complain("RAFT NO LEADER", n3)
+	c.complain(noLeader, n3)
 	c[n3].Status, c[n3].Description.Conflict = nil, "the member at n1 belongs to another generation"
 	findings := c.experience()
 	require.Len(t, findings, 2)
@@ -300,18 +319,21 @@ func TestVotersOfAnotherGenerationAreNotToBeStarted(t *testing.T) {
 // `alarm disarm` clears all alarms, and without its fence both sides of a migration accept writes.
 func TestEachCauseOfACorruptAlarmHasItsOwnStep(t *testing.T) {
 	t.Parallel()
-	const fence = "alarm:CORRUPT on 48464d1234500001"
-	for alarms, want := range map[string]string{
-		fence:                           "^Do not disarm",
-		"alarm:CORRUPT on n2; " + fence: "^Do not disarm",
-		"alarm:NOSPACE on n2; " + fence: "^Do not disarm",
-		"alarm:CORRUPT on n2":           "replace it",
-		"alarm:CORRUPT on 48464d12":     "replace it",
-		"alarm:CORRUPT":                 "^The alarm names no member",
+	const fence = 0x48464d1234500001
+	for _, test := range []struct {
+		corrupt, noSpace []uint64
+		want             string
+	}{
+		{[]uint64{fence}, nil, "^Do not disarm"},
+		{[]uint64{2, fence}, nil, "^Do not disarm"},
+		{[]uint64{fence}, []uint64{2}, "^Do not disarm"},
+		{[]uint64{2}, nil, "replace it"},
+		{[]uint64{0x48464d12}, nil, "replace it"},
+		{[]uint64{0}, nil, "^The alarm names no member"},
 	} {
 		c := split()
-		c.complain(alarms, n1, n2, n3)
-		require.Regexp(t, want, c.verdict().GetFindings()[0].GetNextStep(), alarms)
+		c.complain(&consensusv1.Causes{CorruptAlarms: test.corrupt, NoSpaceAlarms: test.noSpace}, n1, n2, n3)
+		require.Regexp(t, test.want, c.verdict().GetFindings()[0].GetNextStep(), "%+v", test)
 	}
 }
 

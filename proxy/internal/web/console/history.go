@@ -102,7 +102,7 @@ func (c console) times(ctx context.Context, r *http.Request) (any, error) {
 		return nil, err
 	}
 	const limit = 2*revisionsPerPage + 1 // a deletion may precede and follow each revision
-	listed, err := c.listChanges(ctx, &historyv1.ListChangesRequest{
+	listed, err := historyv1.NewHistoryClient(c.Conn).ListChanges(ctx, &historyv1.ListChangesRequest{
 		Key: key, MinRevision: oldest, MaxRevision: newest, Limit: limit,
 	})
 	changes := []summary{}
@@ -118,7 +118,8 @@ func (c console) previousChange(ctx context.Context, key []byte, until int64) (i
 	const timeout = 2 * timing.T
 	ctx, cancel := context.WithTimeout(ctx, c.Timing().Of(timeout))
 	defer cancel()
-	listed, err := c.listChanges(ctx, &historyv1.ListChangesRequest{Key: key, MaxRevision: until, Limit: 1})
+	listed, err := historyv1.NewHistoryClient(c.Conn).ListChanges(ctx,
+		&historyv1.ListChangesRequest{Key: key, MaxRevision: until, Limit: 1})
 	if len(listed.GetChanges()) == 0 {
 		return 0, err
 	}

@@ -6,9 +6,6 @@ import (
 	"net/http"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 )
 
@@ -70,7 +67,7 @@ func (c console) timeline(ctx context.Context, r *http.Request) (any, error) {
 	page := timelinePage{Changes: []summary{}}
 	var listed []*historyv1.Change
 	for _, part := range parts {
-		response, err := c.listChanges(ctx, &historyv1.ListChangesRequest{
+		response, err := historyv1.NewHistoryClient(c.Conn).ListChanges(ctx, &historyv1.ListChangesRequest{
 			Key: []byte(part.Key), RangeEnd: []byte(part.End), MaxRevision: newest, Limit: changesPerPage,
 			GroupUndos: true,
 		})
@@ -118,12 +115,4 @@ func merge(change, other *historyv1.Change) {
 	change.Updated += other.GetUpdated()
 	change.Deleted += other.GetDeleted()
 	change.ValueBytes += other.GetValueBytes()
-}
-
-func (c console) listChanges(ctx context.Context, request *historyv1.ListChangesRequest) (*historyv1.ListChangesResponse, error) {
-	response, err := historyv1.NewHistoryClient(c.Conn).ListChanges(ctx, request)
-	if status.Code(err) == codes.Unimplemented {
-		err = status.Error(codes.FailedPrecondition, "the leader runs Holdfast 0.4 or older, which cannot list changes: upgrade the members")
-	}
-	return response, err
 }

@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/internal/await"
@@ -133,9 +132,6 @@ func (a *API) alarms(ctx context.Context, member *pb.StatusResponse) ([]pb.Alarm
 		return nil, nil
 	}
 	description, err := a.describe(ctx, member.GetHeader().GetMemberId(), &statusv1.DescribeRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		return legacyAlarms(member), nil
-	}
 	var alarms []pb.AlarmType
 	for _, alarm := range description.GetAlarms() {
 		alarms = append(alarms, pb.AlarmType(alarm))
@@ -156,15 +152,4 @@ func (a *API) describe(ctx context.Context, id uint64, request *statusv1.Describ
 	ctx, cancel := context.WithTimeout(ctx, a.config.Topology.Timing().Of(describeTimeout))
 	defer cancel()
 	return statusv1.NewNodeClient(conn).Describe(ctx, request)
-}
-
-// legacyAlarms returns the alarms of a node from a release without Describe. Without a leader, such a
-// node exposes them only in Status, in the protobuf text format.
-func legacyAlarms(member *pb.StatusResponse) (alarms []pb.AlarmType) {
-	for _, text := range member.GetErrors() {
-		if alarm := (&pb.AlarmMember{}); prototext.Unmarshal([]byte(text), alarm) == nil {
-			alarms = append(alarms, alarm.GetAlarm())
-		}
-	}
-	return alarms
 }

@@ -11,15 +11,15 @@ import (
 )
 
 // While the leader lets followers commit early, a follower beside the proxy applies a write a round trip before
-// the leader's answer arrives. So the proxy names the write with a random ticket, and also waits for that ticket at
+// the leader's answer arrives. So the proxy names the write with a random ID, and also waits for that ID at
 // the follower. Only a success can come from there: all errors and retries are the leader's.
 
-// ticketBytes makes it safe to assume that no two writes ever have the same ticket.
-const ticketBytes = 16
+// writeIDBytes makes it safe to assume that no two writes ever have the same ID.
+const writeIDBytes = 16
 
-// takesTicket reports whether a follower may answer the call. The leader checks later calls against the other
+// takesWriteID reports whether a follower may answer the call. The leader checks later calls against the other
 // kinds of writes, such as changes of users and revokes, so it must have applied those before they are answered.
-func (c *Call) takesTicket() bool {
+func (c *Call) takesWriteID() bool {
 	switch c.Method {
 	case consensusv1.Method_METHOD_PUT, consensusv1.Method_METHOD_DELETE_RANGE, consensusv1.Method_METHOD_TXN,
 		consensusv1.Method_METHOD_LEASE_GRANT:
@@ -32,16 +32,16 @@ func (c *Call) takesTicket() bool {
 // noteEarlyCommit takes the leader's answer to a write.
 func (a *attempts) noteEarlyCommit(answer *consensusv1.Answer) {
 	early := answer.GetEarlyCommit()
-	if early != a.client.earlyCommit.Load() && answer.GetCode() == uint32(codes.OK) && a.call.takesTicket() {
+	if early != a.client.earlyCommit.Load() && answer.GetCode() == uint32(codes.OK) && a.call.takesWriteID() {
 		a.client.earlyCommit.Store(early)
 	}
 }
 
-// awaitAtFollower gives the next attempt at a write a ticket and waits for it at the nearest follower, if that
+// awaitAtFollower gives the next attempt at a write an ID and waits for it at the nearest follower, if that
 // would save time.
 func (a *attempts) awaitAtFollower(r *round, table *routing.Table) {
-	a.ticket = nil
-	if !a.client.earlyCommit.Load() || !a.call.takesTicket() {
+	a.writeID = nil
+	if !a.client.earlyCommit.Load() || !a.call.takesWriteID() {
 		return
 	}
 	endpoint, ok := table.NearFollower()
@@ -53,10 +53,10 @@ func (a *attempts) awaitAtFollower(r *round, table *routing.Table) {
 	if f.transport, err = f.node.transport(false); err != nil {
 		return
 	}
-	ticket := make([]byte, ticketBytes)
-	_, _ = rand.Read(ticket) // never returns an error
-	if f.id, err = f.transport.Go(&consensusv1.Call{OutcomeOf: ticket}, callOverhead, f); err == nil {
-		a.ticket, r.follower = ticket, f
+	writeID := make([]byte, writeIDBytes)
+	_, _ = rand.Read(writeID) // never returns an error
+	if f.id, err = f.transport.Go(&consensusv1.Call{OutcomeOf: writeID}, callOverhead, f); err == nil {
+		a.writeID, r.follower = writeID, f
 	}
 }
 

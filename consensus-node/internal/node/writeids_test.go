@@ -17,19 +17,19 @@ type following struct{ *waiting }
 
 func (following) Waits(uint64) bool { return false }
 
-func TestTickets(t *testing.T) {
+func TestWriteIDs(t *testing.T) {
 	b := startWith(t, t.TempDir(), func(cfg *node.Config) { cfg.Waiting = following{cfg.Waiting.(*waiting)} })
 	defer b.close()
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k")}}}
-	txn := func(id uint64, ticket string) *journalv1.Command {
+	txn := func(id uint64, writeID string) *journalv1.Command {
 		request := encoded(t, &pb.TxnRequest{Success: []*pb.RequestOp{get}})
-		return &journalv1.Command{Id: id, Ticket: []byte(ticket), Command: &journalv1.Command_Txn{Txn: request}}
+		return &journalv1.Command{Id: id, WriteId: []byte(writeID), Command: &journalv1.Command_Txn{Txn: request}}
 	}
 	got := map[string]apply.Outcome{}
-	await := func(ticket string) { b.node.Tickets.Await(ticket, func(o apply.Outcome) { got[ticket] = o }) }
+	await := func(writeID string) { b.node.WriteIDs.Await(writeID, func(o apply.Outcome) { got[writeID] = o }) }
 	await("early")
 	await("forgotten")
-	b.node.Tickets.Forget("forgotten")
+	b.node.WriteIDs.Forget("forgotten")
 	b.waiting.seen = func(apply.Outcome) { await("late") } // its command has been applied without its reads
 
 	commands := []*journalv1.Command{put(t, 1, "k"), txn(2, "early"), txn(3, "forgotten"), txn(4, "late")}

@@ -23,15 +23,15 @@ func IdentityOf(i *feedv1.Instance) Identity { return Identity{i.GetName(), i.Ge
 
 // step is a view (one version of the lease-service membership) and the time when this instance learned it.
 type step struct {
-	view    *feedv1.View
-	owners  rendezvous.Set
-	learned time.Duration
+	membership *feedv1.View
+	owners     rendezvous.Set
+	learned    time.Duration
 }
 
 // owner returns the owner of a lease in this view; ok is false if the view is empty.
 func (s *step) owner(id int64) (owner Identity, ok bool) {
 	if i := s.owners.Owner(id); i >= 0 {
-		return IdentityOf(s.view.GetInstances()[i]), true
+		return IdentityOf(s.membership.GetInstances()[i]), true
 	}
 	return Identity{}, false
 }
@@ -39,7 +39,7 @@ func (s *step) owner(id int64) (owner Identity, ok bool) {
 // released reports whether the view lists an instance as departed and known to have stopped acknowledging
 // keepalives.
 func (s *step) released(who Identity) bool {
-	for _, d := range s.view.GetDeparted() {
+	for _, d := range s.membership.GetDeparted() {
 		if d.GetReleased() && d.GetName() == who.Name && d.GetIncarnation() == who.Incarnation {
 			return true
 		}
@@ -47,10 +47,10 @@ func (s *step) released(who Identity) bool {
 	return false
 }
 
-// Views holds the newest view (version of the lease-service membership) and the earlier ones that still
+// Memberships holds the newest view (version of the lease-service membership) and the earlier ones that still
 // matter: an owner in one of them may acknowledge keepalives until the removal timeout after the next view
 // was learned.
-type Views struct {
+type Memberships struct {
 	self    Identity
 	removal time.Duration
 	// steps are views of consecutive epochs, the newest last.
@@ -60,39 +60,39 @@ type Views struct {
 	unknown time.Duration
 }
 
-// NewViews returns a Views that knows no view. removal is the consensus tier's removal timeout.
-func NewViews(self Identity, removal time.Duration) *Views {
-	return &Views{self: self, removal: removal}
+// NewMemberships returns a Memberships that knows no view. removal is the consensus tier's removal timeout.
+func NewMemberships(self Identity, removal time.Duration) *Memberships {
+	return &Memberships{self: self, removal: removal}
 }
 
-// View returns the newest view, or nil. The caller must not modify it.
-func (v *Views) View() *feedv1.View {
+// LeaseMembership returns the newest view, or nil. The caller must not modify it.
+func (v *Memberships) LeaseMembership() *feedv1.View {
 	if len(v.steps) == 0 {
 		return nil
 	}
-	return v.newest().view
+	return v.newest().membership
 }
 
 // Epoch returns the epoch of the newest view; ok is false if no view is known.
-func (v *Views) Epoch() (epoch uint64, ok bool) {
-	return v.View().GetEpoch(), len(v.steps) > 0
+func (v *Memberships) Epoch() (epoch uint64, ok bool) {
+	return v.LeaseMembership().GetEpoch(), len(v.steps) > 0
 }
 
-func (v *Views) newest() *step { return &v.steps[len(v.steps)-1] }
+func (v *Memberships) newest() *step { return &v.steps[len(v.steps)-1] }
 
 // Adopt records a view learned at now. It reports whether the view is new and whether it follows
 // the known one without a gap. After a gap any lease may have had another owner in between.
-func (v *Views) Adopt(now time.Duration, view *feedv1.View) (news, contiguous bool) {
+func (v *Memberships) Adopt(now time.Duration, view *feedv1.View) (news, contiguous bool) {
 	names := make([]string, len(view.GetInstances()))
 	for i, instance := range view.GetInstances() {
 		names[i] = instance.GetName()
 	}
-	next := step{view: view, owners: rendezvous.New(names), learned: now}
+	next := step{membership: view, owners: rendezvous.New(names), learned: now}
 	if len(v.steps) == 0 {
 		v.begin(next)
 		return true, false
 	}
-	switch known := v.newest().view.GetEpoch(); {
+	switch known := v.newest().membership.GetEpoch(); {
 	case view.GetEpoch() <= known:
 		return false, true
 	case view.GetEpoch() > known+1:
@@ -105,28 +105,28 @@ func (v *Views) Adopt(now time.Duration, view *feedv1.View) (news, contiguous bo
 }
 
 // Blank records that no lease existed before the newest view, so no earlier owner matters.
-func (v *Views) Blank() {
+func (v *Memberships) Blank() {
 	v.steps = append(v.steps[:0], *v.newest())
 	v.unknown = v.newest().learned
 }
 
 // SettledBy records the consensus tier's report that owners under views that v does not hold stop
 // acknowledging keepalives by the given time. It only ever shortens the wait for them.
-func (v *Views) SettledBy(at time.Duration) { v.unknown = min(v.unknown, at) }
+func (v *Memberships) SettledBy(at time.Duration) { v.unknown = min(v.unknown, at) }
 
 // begin discards earlier views and assumes that any instance may have owned any lease until now,
 // unless the view is that of epoch 1.
-func (v *Views) begin(first step) {
+func (v *Memberships) begin(first step) {
 	v.steps = append(v.steps[:0], first)
 	v.unknown = first.learned
-	if first.view.GetEpoch() > 1 {
+	if first.membership.GetEpoch() > 1 {
 		v.unknown += v.removal
 	}
 }
 
 // prune drops the views under which no owner can acknowledge keepalives any more, and the oldest beyond
 // stepsMax.
-func (v *Views) prune(now time.Duration) {
+func (v *Memberships) prune(now time.Duration) {
 	drop := 0
 	for drop < len(v.steps)-1 && (v.steps[drop+1].learned+v.removal <= now || len(v.steps)-drop > stepsMax) {
 		drop++
@@ -140,11 +140,11 @@ func (v *Views) prune(now time.Duration) {
 
 // Removal returns the removal timeout in effect: the minimum time without a heartbeat after which the leader
 // removes an instance from the membership.
-func (v *Views) Removal() time.Duration { return v.removal }
+func (v *Memberships) Removal() time.Duration { return v.removal }
 
 // Lengthen raises the removal timeout. It reports whether existing deadlines were computed with too
 // short a timeout, in which case the known views restart as after a gap.
-func (v *Views) Lengthen(now, removal time.Duration) bool {
+func (v *Memberships) Lengthen(now, removal time.Duration) bool {
 	if removal <= v.removal {
 		return false
 	}
@@ -159,7 +159,7 @@ func (v *Views) Lengthen(now, removal time.Duration) bool {
 }
 
 // Owner returns the owner of a lease in the newest view; ok is false if there is none.
-func (v *Views) Owner(id int64) (owner Identity, ok bool) {
+func (v *Memberships) Owner(id int64) (owner Identity, ok bool) {
 	if len(v.steps) == 0 {
 		return Identity{}, false
 	}
@@ -168,13 +168,13 @@ func (v *Views) Owner(id int64) (owner Identity, ok bool) {
 
 // Mine reports whether this instance owns the lease, according to the latest list of
 // lease-service instances.
-func (v *Views) Mine(id int64) bool {
+func (v *Memberships) Mine(id int64) bool {
 	owner, ok := v.Owner(id)
 	return ok && owner == v.self
 }
 
 // Present reports whether this process, identified by name and incarnation, is in the newest membership view.
-func (v *Views) Present() bool { return Contains(v.View(), v.self) }
+func (v *Memberships) Present() bool { return Contains(v.LeaseMembership(), v.self) }
 
 // Contains reports whether a view lists the process.
 func Contains(view *feedv1.View, who Identity) bool {
@@ -184,7 +184,7 @@ func Contains(view *feedv1.View, who Identity) bool {
 // Settled returns the time, possibly in the future, from which no other instance can acknowledge a
 // keepalive of the lease. It is no earlier than when the newest view was learned, so it also covers
 // this instance's own acknowledgements in earlier views.
-func (v *Views) Settled(id int64) time.Duration {
+func (v *Memberships) Settled(id int64) time.Duration {
 	if len(v.steps) == 0 {
 		return v.unknown
 	}

@@ -3,13 +3,14 @@ package control_test
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/deploy/cluster/control"
+	"github.com/holdfastdb/holdfast/deploy/internal/control"
 	"github.com/holdfastdb/holdfast/services/leaks"
 )
 
@@ -33,11 +34,11 @@ func serve(t *testing.T, path string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		control.Serve(ctx, l, func(_ context.Context, name string) (int, error) {
+		control.Serve(ctx, l, func(_ context.Context, _ net.Conn, name string) (string, error) {
 			if name != "n1" {
-				return 0, errors.New("no such process\nat all")
+				return "", errors.New("no such process\nat all")
 			}
-			return 42, nil
+			return "n1 pid 42", nil
 		})
 	}()
 	t.Cleanup(func() { cancel(); <-done })

@@ -1,0 +1,26 @@
+package version
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+)
+
+// Minimum is the oldest release whose processes may run in one cluster with this build.
+const Minimum = "0.9"
+
+// beforeMinimum matches the versions of the releases before Minimum, with or without a tag's "v". The services of the
+// first release announce no version at all.
+var beforeMinimum = regexp.MustCompile(`^(v?0\.[0-8]\.|$)`)
+
+// CheckPeer returns an error that says how to upgrade if another process of the cluster, whose Holdfast version is
+// theirs, is older than Minimum. A development build counts as the release that it leads to. A build with a
+// version of the packager's choice, such as "nightly", is accepted.
+func CheckPeer(theirs string) error {
+	if !beforeMinimum.MatchString(theirs) {
+		return nil
+	}
+	return fmt.Errorf("Holdfast %s cannot run in one cluster with %s: "+ //nolint:staticcheck // a proper name
+		"stop all processes and upgrade them together, or upgrade them all to %s first",
+		cmp.Or(theirs, "0.1"), Holdfast, Minimum)
+}
