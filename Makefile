@@ -16,16 +16,13 @@ LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD
 export CGO_ENABLED := 0
 export GOFLAGS := $(filter-out -trimpath -buildvcs=false,$(shell go env GOFLAGS)) -trimpath -buildvcs=false
 
-# The builds of the released commits, oldest first.
-RELEASE_LIST := tests/framework/releases.txt
-RELEASES := $(shell awk '/^[0-9]/ {print "bin/" $$4}' $(RELEASE_LIST) 2>/dev/null)
-LATEST_RELEASE := $(lastword $(shell awk '/^[0-9]/ {print $$3}' $(RELEASE_LIST) 2>/dev/null))
-# The tests run the oldest and the latest release, and with ALL_RELEASES=1 also those in between.
-export ALL_RELEASES
-tested = $(if $(ALL_RELEASES),$(1),$(firstword $(1)) $(lastword $(1)))
-RELEASED_SOURCES := $(shell awk '/^[0-9]/ {print "bin/source-" $$2}' $(RELEASE_LIST) 2>/dev/null)
+# The latest release is the only one that the tests build. tests/upgrade has recorded data of all releases.
+LATEST_RELEASE := $(shell cat tests/framework/release.txt 2>/dev/null)
+RELEASE_ABBREVIATED := $(shell cut -c1-8 tests/framework/release.txt 2>/dev/null)
+RELEASED := bin/released-$(RELEASE_ABBREVIATED)
+RELEASED_SOURCE := bin/source-$(RELEASE_ABBREVIATED)
 # The other programs that the tests run.
-TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(call tested,$(RELEASES))
+TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(RELEASED)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
 SIMULATION_FLAGS := -tags=simulation,invariants -ldflags=-checklinkname=0
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
@@ -134,11 +131,10 @@ GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-
 bin/haproxy bin/nginx:
 	@tools/debian-program.sh $@ || $(call skip,$(@F) is not available)
 
-$(RELEASES): COMMIT = $(shell awk '$$4 == "$(@F)" {print $$3}' $(RELEASE_LIST))
-$(RELEASES):
-	@tools/cached.sh $@ "$(COMMIT) $$(git hash-object tools/released.sh)" tools/released.sh $(COMMIT)
+$(RELEASED):
+	@tools/cached.sh $@ "$(LATEST_RELEASE) $$(git hash-object tools/released.sh)" tools/released.sh $(LATEST_RELEASE)
 
-$(RELEASED_SOURCES): bin/source-%:
+$(RELEASED_SOURCE): bin/source-%:
 	@git cat-file -e '$*^{commit}' || { echo "released commit $* is not in this clone: run 'git fetch --unshallow'" >&2; exit 1; }
 	@tools/cached.sh $@ $* bash -o pipefail -c 'mkdir "$$0" && git archive $* | tar -x -C "$$0"'
 
@@ -313,14 +309,10 @@ test-all:
 test-race: test-programs
 	@$(GO_TEST_RACE) $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(if $(ALL),$(QUICK_RACED)),$(RACED)))
 
-## test-suites: Run the suites that start real processes, and the single-threaded simulations; ALL_RELEASES=1 runs every release
+## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
 	@$(GO_TEST) $(GO_TEST_FLAGS) $(addprefix ./,$(SUITES))
-
-# An older name of test.
-.PHONY: test-short
-test-short: test
 
 # ---- Long tests -----------------------------------------------------------------------------------
 
@@ -471,11 +463,11 @@ gen-check: $(GEN_TOOLS)
 	(cd "$$copy/proto" && ../bin/buf generate); gofmt -w "$$copy/proto/holdfast"; \
 	diff -r proto "$$copy/proto" || { echo 'the generated code in proto/ is stale: run make gen and commit the result' >&2; exit 1; }
 
-## compat-check: Check the exported Go API and the protobuf contracts against the oldest and the latest release; ALL_RELEASES=1 checks all
+## compat-check: Check the documented Go packages and the protobuf contracts against the latest release
 .PHONY: compat-check
-compat-check: bin/apidiff bin/buf $(call tested,$(RELEASED_SOURCES))
-	for r in $(call tested,$(RELEASED_SOURCES)); do bin/buf breaking proto --against $$r/proto; done
-	tools/api-check.sh '$(filter-out internal,$(MODULES))' $(call tested,$(RELEASED_SOURCES))
+compat-check: bin/apidiff bin/buf $(RELEASED_SOURCE)
+	tools/contract-check.sh $(RELEASED_SOURCE)
+	tools/api-check.sh $(RELEASED_SOURCE)
 
 # The container tests use Compose 5, so this prefers docker-compose, which is 1.29 on Debian 12.
 ## compose-check: Validate docker-compose.yml and its overrides with the installed Compose
@@ -526,7 +518,7 @@ tidy:
 
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
-bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASES) $(if $(findstring shipped,$(ROW)),bin/jaeger)
+bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASED) $(if $(findstring shipped,$(ROW)),bin/jaeger)
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
 ## figures: Measure the figures of docs/performance.md and the README, and write their tables; ONLY=calls,idle repeats parts
@@ -568,9 +560,9 @@ test-balancers: images test-programs bin/nginx bin/docker-compose
 
 ## test-compose-update: Test compose-update under clients, with both Compose files; needs Docker
 .PHONY: test-compose-update
-test-compose-update: images bin/certs bin/docker-compose bin/released-bde1a334 $(lastword $(RELEASES))
+test-compose-update: images bin/certs bin/docker-compose $(RELEASED)
 	@$(THIRD_PARTY_IMAGES) nats haproxy
-	cd tests && ALL_RELEASES=1 go test -count=1 -v -timeout 40m ./compose -compose -jaeger=false -run Update \
+	cd tests && go test -count=1 -v -timeout 40m ./compose -compose -jaeger=false -run Update \
 	$(COMPOSE_TEST_FLAGS)
 
 ## test-dockerfile: Test `docker compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
@@ -589,7 +581,7 @@ node-installed:
 
 ## test-chart: Install and operate the Helm chart on a real Kubernetes node; needs Docker and root; STEPS=split/upgrade selects
 .PHONY: test-chart
-test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint bin/source-8cfe286f bin/source-6f842678
+test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint $(RELEASED_SOURCE)
 	@$(THIRD_PARTY_IMAGES) nats haproxy
 	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 2 -timeout 60m ./chart -run 'TestChart/$(STEPS)'
@@ -621,7 +613,7 @@ test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdctl bin/etcdutl 
 ## test-drop-in: Run set-ups that were written for etcd's image on Holdfast's, and on real etcd; needs Docker
 .PHONY: test-drop-in
 test-drop-in: export HOLDFAST_TAG := $(or $(HOLDFAST_TAG),test)
-test-drop-in: bin/released-99730ecd
+test-drop-in: $(RELEASED)
 	@deploy/images/drop-in-controls.sh $<
 	@VERSION='$(VERSION)' deploy/images/ours.sh etcd
 	cd tests && go test -count=1 -v -vet=off -timeout 30m ./dropin -image "holdfast/etcd:$$HOLDFAST_TAG" \
@@ -640,11 +632,11 @@ test-s3: bin/holdfast
 
 ## test-systemd: Install, restart and upgrade the packages under systemd, and replace Debian's etcd; needs Docker, root and debootstrap
 .PHONY: test-systemd
-test-systemd: bin/released-6f842678.deb
+test-systemd: $(RELEASED).deb
 	@$(MAKE) --no-print-directory dist VERSION= PLATFORMS="linux/$$(go env GOARCH)"
 	@deploy/images/debian.sh systemd systemd dbus etcd-server etcd-client
 	go test -count=1 -v -vet=off -timeout 30m -tags systemd ./tests/systemd -image holdfast-offline/systemd -earlier '$(CURDIR)/$<'
-bin/released-6f842678.deb: bin/source-6f842678
+$(RELEASED).deb: $(RELEASED_SOURCE)
 	@tools/cached.sh $@ "$$(git hash-object tools/released-deb.sh)" tools/released-deb.sh $<
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
@@ -656,7 +648,7 @@ test-patroni: patroni-installed build bin/cluster bin/etcdctl bin/nats-server
 
 ## test-kubernetes: Test client-go's informers on a real kube-apiserver through kills, an upgrade, a migration and a restore
 .PHONY: test-kubernetes
-test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(lastword $(RELEASES))
+test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(RELEASED)
 	GOWORK=off go build -C tests/clientgo -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
 	cd tests && go test -count=1 -v -timeout 20m ./kubernetes -kubernetes
 

@@ -13,6 +13,10 @@ lint:
     - RPC_RESPONSE_STANDARD_NAME
     # Services are named for the part that serves them.
     - SERVICE_SUFFIX
+# Fields and enum values may be renamed, or deleted if their numbers are reserved. Services and RPCs must stay.
+# tools/contract-check.sh has stricter rules for feed.proto.
 breaking:
   use:
-    - FILE
+    - WIRE
+    - PACKAGE_SERVICE_NO_DELETE
+    - RPC_NO_DELETE

@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the compatibility and upgrade tests build the released commits
+          fetch-depth: 0 # the compatibility and upgrade tests build the latest release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
@@ -29,7 +29,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/holdfast
-          key: tools-${{ hashFiles('tools/*/go.sum', 'Makefile', 'tests/framework/releases.txt') }}
+          key: tools-${{ hashFiles('tools/*/go.sum', 'Makefile', 'tests/framework/release.txt') }}
       - run: sudo apt-get update -qq # the runner's package index can name versions that are gone
       # The full-disk tests mount file systems, which needs root. The runner has Docker, Compose and dpkg-deb.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run

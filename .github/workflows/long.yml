@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests build the released commits
+          fetch-depth: 0 # the upgrade tests build the latest release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
@@ -29,13 +29,13 @@ jobs:
       - run: sudo apt-get update -qq
       - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
 
-  all-releases:
+  all-tests:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests build the released commits
+          fetch-depth: 0 # the upgrade tests build the latest release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
@@ -43,7 +43,7 @@ jobs:
           check-latest: true
           cache: false
       - run: sudo apt-get update -qq
-      - run: sudo --preserve-env env "PATH=$PATH" make --keep-going compat-check cross-check test-all ALL_RELEASES=1
+      - run: sudo --preserve-env env "PATH=$PATH" make --keep-going compat-check cross-check test-all
 
   kubernetes:
     strategy:
@@ -55,7 +55,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests build the released commits
+          fetch-depth: 0 # the upgrade tests build the latest release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

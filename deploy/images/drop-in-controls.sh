@@ -27,4 +27,5 @@ build control 'WORKDIR /var/etcd' 'WORKDIR /var/lib/etcd' 'CMD ["/usr/local/bin/
 
 install -m 755 "$release/holdfast" "$programs/etcdctl" "$work/earlier/root/usr/local/bin/"
 ln -s holdfast "$work/earlier/root/usr/local/bin/etcd"
-build earlier 'CMD ["etcd"]'
+# Under the name holdfast, the program keeps its data in /default.holdfast, as 0.7 did under any name.
+build earlier 'CMD ["holdfast"]'

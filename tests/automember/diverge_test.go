@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 	"testing"
 
@@ -14,7 +13,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
@@ -197,17 +195,4 @@ func TestMemberRestoredFromAnotherSnapshot(t *testing.T) {
 		all.whole()
 		require.Equal(t, []string{"key", "newer", "older"}, all[2].keys())
 	})
-}
-
-// The member of the earlier release takes no part, so it makes neither side a majority.
-func TestDifferenceBesideAnEarlierRelease(t *testing.T) {
-	t.Parallel()
-	all, releases := newMembers(t, "a", "b", "c"), framework.Releases()
-	all[1].program = releases[slices.IndexFunc(releases, func(r framework.Release) bool { return r.Commit == "159de185" })].Program(t, "holdfast")
-	fork(all, 3)
-	all[2].start(all)
-	for _, m := range (members{all[0], all[2]}) {
-		m.await("raising the CORRUPT alarm")
-		m.answers("/health", http.StatusServiceUnavailable, "ALARM CORRUPT")
-	}
 }

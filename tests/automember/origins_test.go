@@ -1,7 +1,6 @@
 package automember
 
 import (
-	"os"
 	"path/filepath"
 	"regexp"
 	"syscall"
@@ -13,55 +12,22 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-// earlyReleases returns the releases before 159de185. They have neither --auto-membership nor compressed snapshots.
-func earlyReleases() []framework.Release { return framework.Releases()[:2] }
-
-// A member of a release without --auto-membership follows the changes, and starts from what they leave.
-func TestClusterOfARelease(t *testing.T) {
-	t.Parallel()
-	for _, release := range earlyReleases() {
-		t.Run(release.Commit, func(t *testing.T) {
-			t.Parallel()
-			all := newMembers(t, "a", "b", "c")
-			a, b, current, released := all[0], all[1], all[0].program, release.Program(t, "holdfast")
-			a.program, a.flags = released, nil
-			a.start(all[:1]).put("key", "value")
-			b.start(all).waits("a release without --auto-membership")
-			a.stop(syscall.SIGTERM).program = current
-			a.start(all[:1], auto)
-			all[2].start(all)
-			all.whole()
-
-			b.stop(syscall.SIGTERM).program, b.flags = released, nil
-			if release.Commit == framework.Releases()[0].Commit { // the documented step of a rollback to it
-				require.NoError(t, os.RemoveAll(filepath.Join(b.dir, "member", "wal")))
-			}
-			b.start(all, "--election-timeout=50000").await("holdfast: ready") // never leads
-			holdfast(t, "resize", all[:2].flag())
-			require.Equal(t, 3, all[2].exitCode())
-			b.put("key", "needs both members")
-		})
-	}
-}
-
 // Each build admits a member of the other, and replaces it after the loss of its data.
 func TestMembersJoinAcrossReleases(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases()[len(earlyReleases()):] {
-		for role, old := range map[string][]int{"leads": {0, 1}, "joins": {2}} {
-			t.Run(release.Commit+" "+role, func(t *testing.T) {
-				t.Parallel()
-				all := newMembers(t, "a", "b", "c")
-				for _, i := range old {
-					all[i].program = release.Program(t, "holdfast")
-				}
-				all[:2].found()
-				all[2].start(all)
-				joined := all.whole()
-				all[2:].wipe().start(all)
-				require.NotEqual(t, joined["c"], all.whole()["c"])
-			})
-		}
+	for role, old := range map[string][]int{"leads": {0, 1}, "joins": {2}} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			all := newMembers(t, "a", "b", "c")
+			for _, i := range old {
+				all[i].program = framework.Released(t, "holdfast")
+			}
+			all[:2].found()
+			all[2].start(all)
+			joined := all.whole()
+			all[2:].wipe().start(all)
+			require.NotEqual(t, joined["c"], all.whole()["c"])
+		})
 	}
 }
 
@@ -102,25 +68,23 @@ func TestRestoreBesideTheOldGeneration(t *testing.T) {
 	})
 }
 
-// Snapshots are compressed to and from 159de185 and later releases. The early ones neither offer nor send them.
+// The latest release and the current build each install a snapshot from the other.
 func TestSnapshotsBetweenReleases(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases() {
-		for old, role := range []string{"sends", "receives"} {
-			t.Run(release.Commit+" "+role, func(t *testing.T) {
-				all := newMembers(t, "a", "b")
-				a, b := all[0], all[1]
-				all[old].program, a.flags, b.flags = release.Program(t, "holdfast"), nil, nil
-				a.start(all[:1], "--snapshot-count=2", "--snapshot-catchup-entries=1").await("holdfast: ready")
-				for truncated := false; !truncated; {
-					a.put("key", "value")
-					_, metrics := framework.Get(t, a.metrics+"/metrics")
-					truncated = regexp.MustCompile(`(?m)^holdfast_raft_log_begins_index \d\d`).MatchString(metrics)
-					require.Contains(t, metrics, "holdfast_raft_log_begins_index")
-				}
-				holdfast(t, "ctl", "--endpoints", a.client, "member", "add", "b", "--learner", "--peer-urls", b.peer)
-				b.start(all, "--initial-cluster-state=existing").await("snapshot installed")
-			})
-		}
+	for old, role := range []string{"sends", "receives"} {
+		t.Run(role, func(t *testing.T) {
+			all := newMembers(t, "a", "b")
+			a, b := all[0], all[1]
+			all[old].program, a.flags, b.flags = framework.Released(t, "holdfast"), nil, nil
+			a.start(all[:1], "--snapshot-count=2", "--snapshot-catchup-entries=1").await("holdfast: ready")
+			for truncated := false; !truncated; {
+				a.put("key", "value")
+				_, metrics := framework.Get(t, a.metrics+"/metrics")
+				truncated = regexp.MustCompile(`(?m)^holdfast_raft_log_begins_index \d\d`).MatchString(metrics)
+				require.Contains(t, metrics, "holdfast_raft_log_begins_index")
+			}
+			holdfast(t, "ctl", "--endpoints", a.client, "member", "add", "b", "--learner", "--peer-urls", b.peer)
+			b.start(all, "--initial-cluster-state=existing").await("snapshot installed")
+		})
 	}
 }

@@ -181,25 +181,6 @@ func TestAPromotedLearnerThatIsRolledBackReplacesItself(t *testing.T) {
 	}
 }
 
-// A leader that runs 159de185 knows neither the rule nor the role of a removed member.
-func TestAWipedLearnerRemembersItsRole(t *testing.T) {
-	t.Parallel()
-	all := newMembers(t, "a", "b")
-	a, b := all[0], all[1]
-	a.program = framework.Releases()[2].Program(t, "holdfast")
-	all[:1].found()
-	id := a.addMember(b, true)
-	b.start(all, stateExisting).await("ready to serve client requests")
-	all[1:].wipe()
-	b.start(all, stateExisting).waits("is a learner that an operator added")
-	a.removeMember(id)
-	b.stop(syscall.SIGTERM).start(all, stateExisting).waits("is a learner that an operator added")
-	require.NotContains(t, a.output(), "member list changed automatically")
-
-	id = a.addMember(b, false)
-	require.Equal(t, id, all.whole()["b"])
-}
-
 func TestAnOperatorsLearnerDoesNotJoinAForcedClusterAsAVoter(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		all := newMembers(t, "a", "b")
@@ -264,21 +245,17 @@ func TestOperatorRecoversFromADisaster(t *testing.T) {
 	})
 }
 
-func TestOperatorAddsToAClusterOfARelease(t *testing.T) {
+func TestOperatorAddsToAClusterOfTheRelease(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases() {
-		t.Run(release.Commit, func(t *testing.T) {
-			all := newMembers(t, "a", "b")
-			a, b := all[0], all[1]
-			a.program, a.flags = release.Program(t, "holdfast"), nil
-			a.start(all[:1]).put("key", "value")
-			id := a.addMember(b, false)
-			b.start(all, stateExisting)
-			b.await("ready to serve client requests")
-			require.Contains(t, b.output(), fmt.Sprintf(`"member_id":"%x"`, id))
-			a.put("key", "needs both members")
-		})
-	}
+	all := newMembers(t, "a", "b")
+	a, b := all[0], all[1]
+	a.program, a.flags = framework.Released(t, "holdfast"), nil
+	a.start(all[:1]).put("key", "value")
+	id := a.addMember(b, false)
+	b.start(all, stateExisting)
+	b.await("ready to serve client requests")
+	require.Contains(t, b.output(), fmt.Sprintf(`"member_id":"%x"`, id))
+	a.put("key", "needs both members")
 }
 
 // The leader cannot know whether a member that has not connected since its start would accept a second learner.

@@ -94,7 +94,8 @@ func parse(args []string, stderr io.Writer) (settings, error) {
 	systems := set.String("systems", strings.Join(allSystems(), ","),
 		"comma-separated systems to measure, on the rows that support them")
 	without := set.String("without", "", "split-system processes to leave out, such as hub1,hub2; for diagnosis only")
-	against := set.String("against", "", "directories with other builds of Holdfast, such as ../bin/released; each runs right after the current build")
+	against := set.String("against", "",
+		"directories with other builds of Holdfast; each runs right after the current build")
 	limits := set.String("limits", defaultLimits, "comma-separated memory limits in MiB, among which the limit rows search")
 	seconds := set.Float64("seconds", 5, "measured seconds per run")
 	set.Float64Var(&s.eventSeconds, "event-seconds", 0, "least measured seconds of the scale-events rows")

@@ -72,23 +72,15 @@ func TestSecureUpdate(t *testing.T) {
 	e.replacesAll(t, h, updatedServices())
 }
 
+// The test starts a checkout of the release, changes it to this version under umask 027, and updates it.
 func TestUpdateFromTheLatestRelease(t *testing.T) {
-	releases := framework.Releases()
-	updateFrom(t, releases[len(releases)-1])
-}
-
-// 0.8 is the last release whose containers mount their configuration, so the update must add it to their images.
-func TestUpdateFromMountedConfiguration(t *testing.T) { updateFrom(t, framework.Releases()[7]) }
-
-// updateFrom starts a checkout of a release, changes it to this version under umask 027, and updates it.
-func updateFrom(t *testing.T, release framework.Release) {
-	tag := "test-released-" + release.Commit
+	tag := "test-released-" + framework.ReleasedCommit()
 	e := newEngine(t)
 	current := e.root
 	e.root = t.TempDir()
 	e.timeout = updateTimeout
 	e.env = []string{"HOLDFAST_TAG=" + tag, "HOLDFAST_OTLP_ENDPOINT="}
-	e.must(t, "cp", "-R", filepath.Dir(release.Program(t, "proxy"))+"/src/.", ".")
+	e.must(t, "cp", "-R", filepath.Dir(framework.Released(t, "proxy"))+"/src/.", ".")
 	e.must(t, "make", "--eval", "others: ; $(THIRD_PARTY_IMAGES) nats haproxy", "images", "others",
 		"VERSION="+tag, "HOLDFAST_TAG="+tag)
 	defer e.down(t)

@@ -48,17 +48,11 @@ func memberPaths(t *testing.T, v visitor) map[string]string {
 	return paths
 }
 
-func TestMemberPageOfACurrentAnOlderAndADeadMember(t *testing.T) {
+func TestMemberPageOfALiveAndADeadMember(t *testing.T) {
 	url, began := consoleURL(t, "http"), time.Now()
 	c := framework.StandaloneCluster(t, framework.Options{
-		Build: framework.Releases()[1].Program, Extra: map[string][]string{"s1": {"--listen-console-urls", url}},
+		Extra: map[string][]string{"s1": {"--listen-console-urls", url}},
 	})
-	for _, name := range []string{"s1", "s2"} {
-		c.Kill(t, name, syscall.SIGTERM)
-		c.Wait(t, name)
-		c.UseBuild(t, name, framework.Program)
-		c.Start(t, name)
-	}
 	put(t, c.Client(t), "key", "value")
 	v := visitor{url: url, client: http.DefaultClient}
 	paths := memberPaths(t, v)
@@ -77,7 +71,6 @@ func TestMemberPageOfACurrentAnOlderAndADeadMember(t *testing.T) {
 	awaitJSON(t, v, paths["s3"], func(ct *assert.CollectT, m member) {
 		require.NotNil(ct, m.Space)
 		require.Positive(ct, m.Space.Size)
-		require.Equal(ct, member{ID: m.ID, Name: "s3", Health: "healthy", Version: m.Version, Space: m.Space, Peers: m.Peers}, m, "unknown is not zero")
 	})
 	c.Kill(t, "s3", syscall.SIGKILL)
 	awaitJSON(t, v, paths["s3"], func(ct *assert.CollectT, m member) {

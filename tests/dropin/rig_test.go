@@ -20,7 +20,7 @@ import (
 var (
 	ours    = flag.String("image", "", "Holdfast's etcd image")
 	control = flag.String("control", "", "an image of real etcd")
-	earlier = flag.String("earlier", "", "Holdfast's etcd image as it was in 0.7")
+	earlier = flag.String("earlier", "", "the latest release in an image whose working directory is /, as in 0.7")
 )
 
 const (

@@ -213,9 +213,9 @@ func TestMemberKeepsItsIdentityAtAnotherAddress(t *testing.T) {
 	}{
 		"after a stop":          {first: ours},
 		"after a crash":         {first: ours, kill: true},
-		"from 0.7":              {first: earlier},
-		"from 0.7, automatic":   {first: earlier, flag: " --auto-membership"},
-		"from 0.7, after crash": {first: earlier, kill: true},
+		"upgraded":              {first: earlier},
+		"upgraded, automatic":   {first: earlier, flag: " --auto-membership"},
+		"upgraded, after crash": {first: earlier, kill: true},
 		"listed as localhost":   {first: ours, flag: " --initial-cluster=default=http://localhost:2380"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -46,8 +46,6 @@ type Options struct {
 	Data string
 	// Build, if set, selects the programs to start instead of the current ones; see Cluster.UseBuild.
 	Build func(tb testing.TB, name string) string
-	// Released is short for a Build of Released.
-	Released bool
 	// TLS turns on mutual TLS on every port but those for metrics; see Cluster.TLSConfig.
 	TLS bool
 	// Credentials, if set, turns on TLS with the certificates of another cluster instead of new ones.
@@ -57,9 +55,6 @@ type Options struct {
 // prepare applies Build, and calls Before for each process.
 func (o Options) prepare(tb testing.TB, layout runner.Layout) {
 	tb.Helper()
-	if o.Released {
-		o.Build = Released
-	}
 	if o.Build != nil {
 		useBuild(tb, layout, o.Build)
 	}

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
@@ -13,39 +12,21 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
-// Release is a released commit.
-type Release struct {
-	// Commit is the abbreviated hash.
-	Commit string
-	dir    string // in bin/, and the name of its make target
-}
+// releaseHash is the commit of the latest release. The Makefile reads the same file.
+//
+//go:embed release.txt
+var releaseHash string
 
-//go:embed releases.txt
-var releaseList string
+// ReleasedCommit returns the abbreviated hash of the latest release, which is the only one that the tests run.
+func ReleasedCommit() string { return releaseHash[:8] }
 
-// Releases returns the released commits, oldest first.
-func Releases() []Release {
-	var releases []Release
-	for line := range strings.Lines(releaseList) {
-		fields := strings.Fields(line)
-		if len(fields) > 0 && !strings.HasPrefix(line, "#") {
-			releases = append(releases, Release{Commit: fields[1], dir: fields[3]})
-		}
-	}
-	return releases
-}
-
-// building admits one build of a release at a time.
+// building admits one build of the release at a time.
 var building sync.Mutex
 
-// Program returns the path of one of our programs as released. It builds the release from git history
-// if necessary. For a release between the oldest and the latest, it skips the test unless the variable
-// ALL_RELEASES is set, as it is on the schedule. So give each release a subtest.
-func (r Release) Program(tb testing.TB, name string) string {
+// Released returns the path of one of our programs in the latest release. It builds the release from
+// git history if necessary.
+func Released(tb testing.TB, name string) string {
 	tb.Helper()
-	if all := Releases(); r != all[0] && r != all[len(all)-1] && os.Getenv("ALL_RELEASES") == "" {
-		tb.Skipf("release %s runs only with ALL_RELEASES=1", r.Commit)
-	}
 	strict.AllowReleases()
 	root, err := Root()
 	if err != nil {
@@ -53,19 +34,14 @@ func (r Release) Program(tb testing.TB, name string) string {
 	}
 	building.Lock()
 	defer building.Unlock()
-	path := filepath.Join(root, "bin", r.dir, name)
+	target := "bin/released-" + ReleasedCommit()
+	path := filepath.Join(root, target, name)
 	if _, err := os.Stat(path); err != nil {
-		if output, err := exec.CommandContext(tb.Context(), "make", "-C", root, "bin/"+r.dir).CombinedOutput(); err != nil {
-			tb.Fatalf("building the programs of %s: %v\n%s", r.Commit, err, output)
+		if output, err := exec.CommandContext(tb.Context(), "make", "-C", root, target).CombinedOutput(); err != nil {
+			tb.Fatalf("make %s: %v\n%s", target, err, output)
 		}
 	}
 	return path
-}
-
-// Released returns the path of one of our programs in the first release.
-func Released(tb testing.TB, name string) string {
-	tb.Helper()
-	return Releases()[0].Program(tb, name)
 }
 
 // useBuild takes all of our programs in the layout from one build.
@@ -81,7 +57,7 @@ func useBuild(tb testing.TB, layout runner.Layout, program func(testing.TB, stri
 }
 
 // UseBuild sets the build that the named process runs from its next start on. program is Program or
-// that of a Release.
+// Released.
 func (c *Cluster) UseBuild(tb testing.TB, name string, program func(testing.TB, string) string) {
 	tb.Helper()
 	c.run.Replace(name, func(p *runner.Process) { p.Path = program(tb, filepath.Base(p.Path)) })

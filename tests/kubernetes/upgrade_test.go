@@ -11,8 +11,7 @@ import (
 // TestRollingUpgrade replaces the programs of the latest release in the order of docs/operations.md.
 func TestRollingUpgrade(t *testing.T) {
 	onBothShapes(t, func(t *testing.T, start starter) {
-		releases := framework.Releases()
-		cluster := startStore(t, start, framework.Options{Build: releases[len(releases)-1].Program})
+		cluster := startStore(t, start, framework.Options{Build: framework.Released})
 		s := startSystem(t, cluster, cluster.Endpoints())
 		s.requireUninterrupted(t, func() {
 			leader := cluster.leader(t)

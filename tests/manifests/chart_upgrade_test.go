@@ -1,10 +1,8 @@
 package manifests
 
 import (
-	"os"
 	"os/exec"
 	"reflect"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -102,13 +100,11 @@ func TestChartRejectsUnsafeChanges(t *testing.T) {
 	}
 }
 
+// With --reuse-values, a Helm release keeps the defaults of the chart that installed it through every upgrade.
 func TestChartWithReusedValues(t *testing.T) {
-	list, err := os.ReadFile("../../tests/framework/releases.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	commits := regexp.MustCompile(`\b[0-9a-f]{40}\b`).FindAllString(string(list), -1)
-	for _, commit := range commits[1:] { // the first release has no chart
+	for _, commit := range []string{ // 0.2 to 0.9
+		"8cfe286f", "159de185", "d3c38e6b", "4f5e04ee", "ab96be0f", "99730ecd", "bde1a334", "6f842678",
+	} {
 		released, err := exec.Command("git", "show", commit+":deploy/helm/holdfast/values.yaml").Output()
 		if err != nil {
 			t.Fatal(err)

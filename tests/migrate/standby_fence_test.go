@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"fmt"
 	"os/exec"
 	"slices"
 	"sync/atomic"
@@ -109,38 +108,24 @@ func TestLeasesRestartWhenAFenceIsLifted(t *testing.T) {
 	})
 }
 
-// These primaries acknowledge keepalives behind the fence.
-func TestStandbyRelaysTheLeasesOfOtherPrograms(t *testing.T) {
+// etcd acknowledges keepalives behind the fence.
+func TestStandbyRelaysTheLeasesOfEtcd(t *testing.T) {
 	t.Parallel()
-	for _, forced := range []bool{true, false} {
-		t.Run(fmt.Sprint("forced=", forced), func(t *testing.T) {
-			t.Parallel()
-			var old *side
-			if forced {
-				old = startEtcd(t, framework.Options{})
-			} else {
-				old = newSide(t, framework.Standalone(t, beforeStandbys()))
-			}
-			m := between(old, member(t))
-			m.runStandby(t)
-			const ttl = 6
-			old.grant(t, 1, ttl)
-			stop := keepAlive(t, old, 1)
-			old.grant(t, 2, ttl)
-			old.put(t, "held", "", 1)
-			old.put(t, "abandoned", "", 2)
-			m.awaitRevision(t)
-			if forced {
-				startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
-			} else {
-				m.standby(t, "promote", "--yes").succeeds(t)
-			}
-			await(t, "the abandoned lease to expire", func() bool { return !m.target.has(t, "abandoned") })
-			renewed := stop()
-			await(t, "the other lease to expire", func() bool { return !m.target.has(t, "held") })
-			require.GreaterOrEqual(t, time.Since(renewed), ttl*time.Second)
-		})
-	}
+	old := startEtcd(t, framework.Options{})
+	m := between(old, member(t))
+	m.runStandby(t)
+	const ttl = 6
+	old.grant(t, 1, ttl)
+	stop := keepAlive(t, old, 1)
+	old.grant(t, 2, ttl)
+	old.put(t, "held", "", 1)
+	old.put(t, "abandoned", "", 2)
+	m.awaitRevision(t)
+	startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+	await(t, "the abandoned lease to expire", func() bool { return !m.target.has(t, "abandoned") })
+	renewed := stop()
+	await(t, "the other lease to expire", func() bool { return !m.target.has(t, "held") })
+	require.GreaterOrEqual(t, time.Since(renewed), ttl*time.Second)
 }
 
 func TestAFormerStandbyReturnsAsANewCluster(t *testing.T) {
@@ -207,15 +192,15 @@ func TestAFailedPlannedPromotionDoesNotAdviseForce(t *testing.T) {
 	})
 }
 
-// The commands of 0.6 read a fenced primary, and pass on its keepalives.
-func TestTheFirstStandbyCommandsPromoteANewerSite(t *testing.T) {
+// The commands of the latest release read a fenced primary, and pass on its keepalives.
+func TestReleasedStandbyCommandsPromoteANewerSite(t *testing.T) {
 	t.Parallel()
 	m := between(member(t), member(t))
 	m.source.grant(t, 1, 600)
 	m.source.put(t, "leased", "", 1)
 	start := func(args ...string) *process {
 		args = slices.Concat([]string{"standby"}, args, m.flags, []string{"--temp-dir", t.TempDir()})
-		return &process{launch.Start(t, exec.Command(framework.Releases()[5].Program(t, "holdfast"), args...), timeout)}
+		return &process{launch.Start(t, exec.Command(framework.Released(t, "holdfast"), args...), timeout)}
 	}
 	run := start("run")
 	run.Await(t, "following the source")

@@ -351,64 +351,45 @@ func TestStandbyRefusals(t *testing.T) {
 	})
 }
 
-// Each release that can begin a migration leaves a target that is upgraded, and then becomes a standby.
+// The latest release begins a migration. Its target is upgraded, and then becomes a standby.
 func TestStandbyFromAnEarlierMigration(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases()[1:] {
-		t.Run(release.Commit, func(t *testing.T) {
-			t.Parallel()
-			target := newSide(t, framework.Standalone(t, framework.Options{Build: release.Program}))
-			m := between(startEtcd(t, framework.Options{}), target)
-			m.source.grant(t, 1, 600)
-			m.source.put(t, "before", "", 1)
-			old := exec.Command(release.Program(t, "holdfast"), "migrate", "run", "--command-timeout=60s")
-			old.Args = append(append(old.Args, m.flags...), "--temp-dir", t.TempDir())
-			launch.Start(t, old, timeout).Await(t, "following the source")
-			m.source.put(t, "between", "", 0)
-			m.follow(t).Kill()
-			target.Kill(t, "s1", syscall.SIGKILL)
-			target.UseBuild(t, "s1", framework.Program)
-			target.Start(t, "s1")
-			m.source.put(t, "after", "", 0)
-			m.runStandby(t)
-			m.standby(t, "promote", "--yes").succeeds(t)
-			m.requireEqual(t)
-		})
-	}
+	target := newSide(t, framework.Standalone(t, framework.Options{Build: framework.Released}))
+	m := between(startEtcd(t, framework.Options{}), target)
+	m.source.grant(t, 1, 600)
+	m.source.put(t, "before", "", 1)
+	old := exec.Command(framework.Released(t, "holdfast"), "migrate", "run", "--command-timeout=60s")
+	old.Args = append(append(old.Args, m.flags...), "--temp-dir", t.TempDir())
+	launch.Start(t, old, timeout).Await(t, "following the source")
+	m.source.put(t, "between", "", 0)
+	m.follow(t).Kill()
+	target.Kill(t, "s1", syscall.SIGKILL)
+	target.UseBuild(t, "s1", framework.Program)
+	target.Start(t, "s1")
+	m.source.put(t, "after", "", 0)
+	m.runStandby(t)
+	m.standby(t, "promote", "--yes").succeeds(t)
+	m.requireEqual(t)
 }
 
-// beforeStandbys selects 0.5, the last release that cannot be a standby.
-func beforeStandbys() framework.Options {
-	return framework.Options{Build: framework.Releases()[4].Program}
-}
-
-func TestStandbyOfOtherPrograms(t *testing.T) {
+func TestStandbyOfEtcd(t *testing.T) {
 	t.Parallel()
-	previous := beforeStandbys()
-	for name, start := range map[string]func(*testing.T) *side{
-		"etcd":        func(t *testing.T) *side { return startEtcd(t, framework.Options{}) },
-		"release 0.5": func(t *testing.T) *side { return newSide(t, framework.Standalone(t, previous)) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			m := between(start(t), member(t))
-			between(m.target, m.source).standby(t, "run").fails(t, "--to")
-			m.source.fill(t, "k/", 10, 10)
-			run := m.runStandby(t)
-			m.source.Kill(t, "s1", syscall.SIGKILL)
-			m.source.Start(t, "s1")
-			copied := m.source.put(t, "copied", "", 0)
-			m.awaitRevision(t)
-			run.Kill()
-			m.source.put(t, "lost", "first", 0)
-			m.source.compact(t, m.source.put(t, "lost", "second", 0))
-			startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
-			require.Equal(t, copied+bump, m.target.revision(t))
-			m.standby(t, "run").Await(t, "the old primary is fenced")
-			m.requireWritable(t, false, true)
-			lost := m.standby(t, "lost", "-w", "json").succeeds(t)
-			require.Contains(t, lost, `{"revision":5,"type":"PUT","key":"bG9zdA==","value":"c2Vjb25k"}`)
-			require.Contains(t, lost, "compacted at revision 5")
-		})
-	}
+	m := between(startEtcd(t, framework.Options{}), member(t))
+	between(m.target, m.source).standby(t, "run").fails(t, "--to")
+	m.source.fill(t, "k/", 10, 10)
+	run := m.runStandby(t)
+	m.source.Kill(t, "s1", syscall.SIGKILL)
+	m.source.Start(t, "s1")
+	copied := m.source.put(t, "copied", "", 0)
+	m.awaitRevision(t)
+	run.Kill()
+	m.source.put(t, "lost", "first", 0)
+	m.source.compact(t, m.source.put(t, "lost", "second", 0))
+	startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+	require.Equal(t, copied+bump, m.target.revision(t))
+	m.standby(t, "run").Await(t, "the old primary is fenced")
+	m.requireWritable(t, false, true)
+	lost := m.standby(t, "lost", "-w", "json").succeeds(t)
+	require.Contains(t, lost, `{"revision":5,"type":"PUT","key":"bG9zdA==","value":"c2Vjb25k"}`)
+	require.Contains(t, lost, "compacted at revision 5")
 }

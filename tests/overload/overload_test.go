@@ -191,12 +191,12 @@ func completeResponses(ctx context.Context, t *testing.T, client *clientv3.Clien
 	require.NoError(t, checkList(txn.Responses[1].GetResponseRange()))
 }
 
-// During a rolling upgrade, either side may not know responses in parts.
+// During a rolling upgrade, responses in parts pass between the two builds.
 func TestLargeReadsWithTheReleasedBuild(t *testing.T) {
 	for name, upgraded := range map[string][]string{"nodes": {"n1", "n2", "n3"}, "proxy": {"proxy1"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := framework.Split(t, framework.Options{Released: true})
+			c := framework.Split(t, framework.Options{Build: framework.Released})
 			for _, process := range upgraded {
 				c.Kill(t, process, os.Kill)
 				c.Wait(t, process)

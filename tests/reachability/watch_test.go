@@ -42,7 +42,6 @@ func staleCases() []staleCase {
 	return []staleCase{
 		{name: "etcd", start: framework.EtcdCluster, processes: true, fault: linkDropped, serving: true},
 		{name: "link dropped with auth on", start: members, prepare: enableAuth, fault: linkDropped, delivers: true},
-		{name: "link dropped beside released members", start: releasedMembers, processes: true, prepare: upgradeWatched, fault: linkDropped, delivers: true},
 		{name: "link dropped beside the latest release", start: latestMembers, processes: true, prepare: upgradeWatched, fault: linkDropped, delivers: true},
 		{name: "link refused", start: members, delivers: true, fault: func(_ *testing.T, r *rig) { r.cut(relay.Refused, r.follower, r.leader) }},
 		{name: "link dropped from the leader", start: members, leases: leasesSurvive, delivers: true, fault: func(_ *testing.T, r *rig) {

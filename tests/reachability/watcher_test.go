@@ -110,17 +110,9 @@ func (r *rig) requireProgress(t *testing.T, revision int64) {
 	require.GreaterOrEqual(t, response.Header.Revision, revision)
 }
 
-// releasedMembers starts members of 8cfe286f.
-func releasedMembers(tb testing.TB, options framework.Options) *framework.Cluster {
-	tb.Helper()
-	options.Build = framework.Releases()[1].Program
-	return framework.StandaloneCluster(tb, options)
-}
-
 func latestMembers(tb testing.TB, options framework.Options) *framework.Cluster {
 	tb.Helper()
-	releases := framework.Releases()
-	options.Build = releases[len(releases)-1].Program
+	options.Build = framework.Released
 	return framework.StandaloneCluster(tb, options)
 }
 

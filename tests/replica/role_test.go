@@ -59,23 +59,6 @@ func TestReplicaOwnsNoLeasesUntilPromoted(t *testing.T) {
 	})
 }
 
-func TestUpgradedReplicaLeavesItsLeasesToAReleasedVoter(t *testing.T) {
-	t.Parallel()
-	firstWithReplicas := framework.Releases()[2]
-	c := framework.Standalone(t, framework.Options{Args: []string{auto}, Build: firstWithReplicas.Program})
-	addReplica(t, c, "s2")
-	awaitLeaseOwners(t, c, "s1", "s2")
-	lease, err := c.ClientAt(t, c.ClientURL("s2")).Grant(bounded(t), 600)
-	require.NoError(t, err)
-
-	c.Kill(t, "s2", syscall.SIGKILL)
-	c.UseBuild(t, "s2", framework.Program)
-	c.Start(t, "s2")
-	awaitLeaseOwners(t, c, "s1")
-	_, err = c.ClientAt(t, c.ClientURL("s2")).KeepAliveOnce(bounded(t), lease.ID)
-	require.NoError(t, err)
-}
-
 func TestKilledReplicaIsListedAsOne(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, "automatic", func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/history"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/workload"
@@ -130,7 +131,7 @@ func (x *trial) awaitStart(t *testing.T, names ...string) {
 func (x *trial) holdfast(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	args = slices.Concat(args, x.rootFlags(t), []string{"--endpoints", strings.Join(x.front(), ","), "--command-timeout=30s"})
-	return launch.Output(t.Context(), x.build(t, "holdfast"), args...)
+	return launch.Output(t.Context(), framework.Program(t, "holdfast"), args...)
 }
 
 // finding is one line of the verdict of `holdfast status`.

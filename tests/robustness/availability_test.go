@@ -63,7 +63,6 @@ func TestAvailability(t *testing.T) {
 // TestSimulatedAvailability is TestAvailability in simulated time.
 func TestSimulatedAvailability(t *testing.T) {
 	t.Parallel()
-	require.Empty(t, *releaseFlag, "a released build cannot run in simulated time")
 	require.NotContains(t, *systemFlag, "etcd", "etcd cannot run in simulated time")
 	generate(t, true)
 }
@@ -112,11 +111,8 @@ type trials struct {
 func (all *trials) run(t *testing.T, kind string, seed uint64, p plan) {
 	t.Helper()
 	t.Run(fmt.Sprintf("%s/seed=%d", kind, seed), func(t *testing.T) {
-		build := buildUnderTest(t)
-		if kind == "etcd" {
-			build = framework.Program
-		}
-		path := build(t, map[string]string{"standalone": "holdfast", "split": "consensus-node", "etcd": "etcd"}[kind])
+		program := map[string]string{"standalone": "holdfast", "split": "consensus-node", "etcd": "etcd"}[kind]
+		path := framework.Program(t, program)
 		configOf := func(seed uint64) config {
 			return draw(kind, seed).with(t, p.choices).with(t, *configFlag).supported(t, kind, path).in(all.simulated)
 		}

@@ -109,7 +109,7 @@ func (c config) supported(t *testing.T, kind, program string) config {
 			c[d.name] = "off"
 		}
 	}
-	if *releaseFlag != "" || c["distance"] == "far" { // the latest release loses leases at that distance
+	if c["distance"] == "far" { // the latest release loses leases at that distance
 		c["mixed"] = "off"
 	}
 	if kind == "etcd" { // its learners end watches, and it forgets its tokens at a restart
@@ -209,7 +209,6 @@ func (c config) allows(kind, scenario string) bool {
 	}
 	// The previous release neither detects wrong data nor gives advice on it.
 	checked := !c.on("mixed") && kind != "etcd"
-	current := checked && *releaseFlag == ""
 	switch words[0] {
 	case "volume", "replace-member":
 		return c.voters() >= 3
@@ -222,13 +221,13 @@ func (c config) allows(kind, scenario string) bool {
 	case "move", "swap-addresses": // the relay of real processes accepts connections at the old address, so that never looks vacant
 		return c.on("simulated") && c.voters() >= 3
 	case "rename": // with automatic membership, an empty process replaces the member of its name
-		return current && (words[1] == "new" || c.voters() > 1 && !c.on("auto-membership"))
+		return checked && (words[1] == "new" || c.voters() > 1 && !c.on("auto-membership"))
 	case "stranger": // a service takes it for its cluster's successor if half of its endpoints lead there
-		return current && c.voters() >= 3
+		return checked && c.voters() >= 3
 	case "enable-auth": // it ends all tokens
 		return c.on("auth") && c.on("tls") && (c.voters() != 2 || words[1] == "healthy")
 	case "rolling-upgrade": // the latest release refuses compressed data, loses far leases, and promotes an operator's learner by itself
-		return *releaseFlag != "" || !c.on("simulated") && !c.on("compression") && c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
+		return !c.on("simulated") && !c.on("compression") && c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
 	case "slow-readers": // its values would fill a small quota, and its lists a thin link
 		return checked && !c.on("small-quota") && !c.on("thin-links")
 	case "rotate":

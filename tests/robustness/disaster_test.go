@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 // disaster is an action that can end the history, so it begins after the recorded clients have stopped and the services with them.
@@ -271,9 +273,9 @@ func recreateSome(t *testing.T, d *disaster, args []string) {
 		case "force":
 			d.force(t, name)
 		case "restore":
-			d.restoreData(t, d.build(t, "holdfast"), snapshot, name, d.first)
+			d.restoreData(t, framework.Program(t, "holdfast"), snapshot, name, d.first)
 		default:
-			d.restoreData(t, d.build(t, "holdfast"), snapshot, name, []string{name})
+			d.restoreData(t, framework.Program(t, "holdfast"), snapshot, name, []string{name})
 		}
 	}
 	d.launch(t, chosen...)

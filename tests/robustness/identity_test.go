@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 	"github.com/holdfastdb/holdfast/tests/relay"
@@ -85,7 +86,7 @@ func meetStranger(t *testing.T, x *trial, args []string) {
 	if x.Credentials != nil {
 		flags = append(flags, x.Credentials.Flags()...)
 	}
-	stranger := launch.Start(t, exec.Command(x.build(t, "holdfast"), flags...), recoverTimeout)
+	stranger := launch.Start(t, exec.Command(framework.Program(t, "holdfast"), flags...), recoverTimeout)
 	defer stranger.Kill()
 	stranger.Await(t, "ready to serve client requests")
 	for _, link := range oneWay(x.Processes(), []string{name}) {

@@ -13,11 +13,10 @@ var (
 	durationFlag = flag.Duration("duration", 0, "how long faults happen, for each system; 0 plays a fixed number")
 	seedFlag     = flag.Uint64("seed", 0, "seed of the faults and the clients; 0 takes HOLDFAST_SEED, else 1, or a new one with -duration")
 	systemFlag   = flag.String("system", "standalone,split", "which of standalone, split and etcd")
-	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication, except in the upgrade test")
+	secureFlag   = flag.Bool("secure", false, "run every system with mutual TLS and authentication")
 	onlyFlag     = flag.String("only", "", "only these faults (kill-leader,pause), or scenarios of TestAvailability (killed:*)")
 	clustersFlag = flag.Int("clusters", 1, "how many clusters of each system TestAvailability runs side by side")
 	configFlag   = flag.String("config", "", "choices that TestAvailability does not draw, for example voters=5,tls=on or plain,distance=far")
-	releaseFlag  = flag.String("release", "", "run TestAvailability on this released commit, for example 8cfe286f")
 
 	powerLossRoundsFlag = flag.Int("power-loss-rounds", 1, "how often the power fails during each activity")
 )

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
 // operatorActions returns the variants of each action. Every action leaves the processes that it found.
@@ -18,7 +19,7 @@ func operatorActions(kind string) [][]scenario {
 	if kind == "split" {
 		added, moved, left = "node hub lease proxy", "leader follower hub lease", "none hubs leases proxies all"
 	}
-	if kind != "etcd" && *releaseFlag == "" { // the others have no replicas
+	if kind != "etcd" { // etcd has no replicas
 		added += " replica"
 	}
 	var upgrades [][]scenario
@@ -78,7 +79,7 @@ func rollBackAndUpgrade(t *testing.T, x *trial, _ []string) {
 	order := append(slices.Clone(x.nonvoters), x.upgradeOrder(t)...)
 	x.monitor.locked(func() { x.monitor.mixed = true })
 	for _, name := range slices.Backward(order) {
-		x.restart(t, name, func() { x.configure(t, name, latestRelease) })
+		x.restart(t, name, func() { x.configure(t, name, framework.Released) })
 	}
 	for _, name := range order {
 		x.restart(t, name, func() { x.configure(t, name, x.buildOf(name)) })

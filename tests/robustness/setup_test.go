@@ -26,8 +26,7 @@ type setup struct {
 	system *system
 	config config
 	seed   uint64
-	// build is the build under test. The members in released run the latest release instead.
-	build    func(testing.TB, string) string
+	// released has the members that run the latest release.
 	released []string
 	// replica is the name of the replica, if there is one, and preferred that of the voter with a priority.
 	replica, preferred string
@@ -36,27 +35,10 @@ type setup struct {
 	starved            *starvation
 }
 
-// buildUnderTest returns today's programs, or those of -release.
-func buildUnderTest(t *testing.T) func(testing.TB, string) string {
-	t.Helper()
-	if *releaseFlag == "" {
-		return framework.Program
-	}
-	at := slices.IndexFunc(framework.Releases(), func(r framework.Release) bool { return r.Commit == *releaseFlag })
-	require.GreaterOrEqual(t, at, 0, "-release=%s is not a released commit", *releaseFlag)
-	return framework.Releases()[at].Program
-}
-
-func latestRelease(tb testing.TB, program string) string {
-	tb.Helper()
-	releases := framework.Releases()
-	return releases[len(releases)-1].Program(tb, program)
-}
-
 // startConfigured starts the voters and services of a configuration. The members that do not vote are only defined.
 func startConfigured(t *testing.T, kind string, c config, seed uint64) *setup {
 	t.Helper()
-	u := &setup{config: c, seed: seed, build: buildUnderTest(t), clusterToken: "generated"}
+	u := &setup{config: c, seed: seed, clusterToken: "generated"}
 	start, prefix := map[string]func(testing.TB, framework.Options) *framework.Cluster{
 		"standalone": framework.Standalone, "split": framework.Split, "etcd": framework.Etcd,
 	}[kind], "s"
@@ -64,7 +46,7 @@ func startConfigured(t *testing.T, kind string, c config, seed uint64) *setup {
 		prefix = "n"
 	}
 	// The framework starts a fixed shape, whose processes are stopped and become the templates of the real ones.
-	s := startRelayed(t, start, framework.Options{TLS: c.on("tls"), Build: u.build, Data: t.TempDir()})
+	s := startRelayed(t, start, framework.Options{TLS: c.on("tls"), Data: t.TempDir()})
 	u.system = s
 	s.stop(t, syscall.SIGKILL, s.others("nats")...)
 	for _, name := range ofKind(s.Processes(), "node") {
@@ -149,7 +131,7 @@ func (u *setup) define(t *testing.T, name string) {
 	t.Helper()
 	u.reserve(t, name)
 	u.place(name)
-	u.configure(t, name, u.build)
+	u.configure(t, name, framework.Program)
 	u.system.setFlags(name, "--initial-cluster-token", u.clusterToken)
 	if first := u.system.process(strings.TrimRight(name, "0123456789") + "1"); kindOf(name) != "node" {
 		u.system.setFlags(name, "--consensus-endpoints", first.Args[slices.Index(first.Args, "--consensus-endpoints")+1])
@@ -158,9 +140,9 @@ func (u *setup) define(t *testing.T, name string) {
 
 func (u *setup) buildOf(name string) func(testing.TB, string) string {
 	if slices.Contains(u.released, name) {
-		return latestRelease
+		return framework.Released
 	}
-	return u.build
+	return framework.Program
 }
 
 // upgradeForAdd moves a member to the build under test if "member add" needs that, as it does with automatic membership.
@@ -169,7 +151,7 @@ func (u *setup) upgradeForAdd(t *testing.T, name string) {
 	t.Helper()
 	if u.config.on("auto-membership") || u.config.on("compression") {
 		u.released = except(u.released, name)
-		u.configure(t, name, u.build)
+		u.configure(t, name, framework.Program)
 	}
 }
 

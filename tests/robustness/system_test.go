@@ -149,7 +149,6 @@ func startSystem(t *testing.T, kind string) *system {
 // startWith starts a system with the given options. With TLS, it also enables authentication.
 func startWith(t *testing.T, kind string, options framework.Options) *system {
 	t.Helper()
-	require.Empty(t, *releaseFlag, "only TestAvailability takes -release")
 	start, names := framework.Split, []string{"n1", "n2", "n3"}
 	switch kind {
 	case "standalone":

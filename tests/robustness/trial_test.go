@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
@@ -65,7 +66,7 @@ func startTrial(t *testing.T, kind string, c config, seed uint64) *trial {
 	if c.on("balancer") {
 		s.startBalancer(t)
 	}
-	x.outage, x.web, x.backup = &outage{system: s}, s.webClient(t), startBackup(t, s, x.build(t, "holdfast"), c.on("backup"))
+	x.outage, x.web, x.backup = &outage{system: s}, s.webClient(t), startBackup(t, s, framework.Program(t, "holdfast"), c.on("backup"))
 	x.startClients(t)
 	t.Cleanup(func() {
 		x.outage.heal()

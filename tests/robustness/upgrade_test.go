@@ -12,27 +12,27 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
 
-// TestRollingUpgrade replaces the released programs one at a time, in the documented order, and then
-// rolls them back in reverse. The history check finds any lost write, watch event or lease.
+// TestRollingUpgrade replaces the programs of the latest release one at a time, in the documented order,
+// and then rolls them back in reverse. Each shape runs with mutual TLS and authentication. The history check
+// finds any lost write, watch event or lease.
 func TestRollingUpgrade(t *testing.T) {
 	need.FullRun(t)
 	t.Parallel()
-	for _, release := range framework.Releases() {
-		for _, kind := range []string{"standalone", "split"} {
-			t.Run(release.Commit+"/"+kind, func(t *testing.T) {
-				t.Parallel()
-				withClientsOf(t, startWith(t, kind, framework.Options{Build: release.Program}), kind, func(r *run, _ *rand.Rand) {
-					r.progress(t, "before the upgrade")
-					order := r.upgradeOrder(t)
-					for _, name := range order {
-						r.replace(t, name, framework.Program)
-					}
-					for _, name := range slices.Backward(order) {
-						r.replace(t, name, release.Program)
-					}
-				})
+	for _, kind := range []string{"standalone", "split"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			system := startWith(t, kind, framework.Options{Build: framework.Released, TLS: true})
+			withClientsOf(t, system, kind, func(r *run, _ *rand.Rand) {
+				r.progress(t, "before the upgrade")
+				order := r.upgradeOrder(t)
+				for _, name := range order {
+					r.replace(t, name, framework.Program)
+				}
+				for _, name := range slices.Backward(order) {
+					r.replace(t, name, framework.Released)
+				}
 			})
-		}
+		})
 	}
 }
 

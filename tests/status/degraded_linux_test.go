@@ -128,14 +128,10 @@ func TestResizeHandsOverToAMemberThatIsNotDegraded(t *testing.T) {
 
 func TestASlowLeaderGivesWayToReleasedMembers(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases() {
-		t.Run(release.Commit, func(t *testing.T) {
-			c := framework.StandaloneCluster(t, framework.Options{Build: release.Program})
-			slow := impairedDisk(t, c, "s1")
-			leadUnderLoad(t, c, "s1", slow)
-			slow(slowSync)
-			harness.AwaitMetrics(t, c, "s1", `holdfast_member_degraded{cause="disk"} 1`, "etcd_server_is_leader 0", "holdfast_raft_has_leader 1")
-			requireProbesPass(t, c, c.ClientURL("s1"))
-		})
-	}
+	c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released})
+	slow := impairedDisk(t, c, "s1")
+	leadUnderLoad(t, c, "s1", slow)
+	slow(slowSync)
+	harness.AwaitMetrics(t, c, "s1", `holdfast_member_degraded{cause="disk"} 1`, "etcd_server_is_leader 0", "holdfast_raft_has_leader 1")
+	requireProbesPass(t, c, c.ClientURL("s1"))
 }

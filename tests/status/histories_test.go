@@ -37,12 +37,13 @@ func awaitSides(t *testing.T, endpoints []string, sides ...string) {
 func TestEndpointsOfDifferentClusters(t *testing.T) {
 	t.Parallel()
 	a := framework.Standalone(t, framework.Options{})
-	b := framework.Standalone(t, framework.Options{Build: framework.Releases()[2].Program})
+	b := framework.Standalone(t, framework.Options{Build: framework.Released})
 	_, err := a.Client(t).Put(t.Context(), "k", "v")
 	require.NoError(t, err)
 	endpoints := slices.Concat(a.Endpoints(), b.Endpoints())
 	awaitSides(t, endpoints,
-		side(t, endpoints[0], `generation began 20\d\d-.* UTC, voters s1 \(leader\), revision 2\b`), side(t, endpoints[1], `voters s1 \(leader\)$`))
+		side(t, endpoints[0], `generation began 20\d\d-.* UTC, voters s1 \(leader\), revision 2\b`),
+		side(t, endpoints[1], `generation began .* UTC, voters s1 \(leader\), revision 1\b`))
 
 	stdout, exitCode := runStatus(t, "-w", "json", "--endpoints", strings.Join(endpoints, ","))
 	require.Equal(t, 1, exitCode)
@@ -55,26 +56,23 @@ func TestEndpointsOfDifferentClusters(t *testing.T) {
 	require.Contains(t, printed.Findings[0].Text, disagree)
 }
 
-// The cluster ID stays the same. Members of 159de185 report no generation.
+// The cluster ID stays the same.
 func TestEndpointsOfTwoForcedClusters(t *testing.T) {
-	t.Parallel()
-	for name, options := range map[string]framework.Options{"current": {}, "159de185": {Build: framework.Releases()[2].Program}} {
-		sim.RunIf(t, options.Build == nil, name, func(t *testing.T) {
-			c := framework.StandaloneCluster(t, options)
-			for _, name := range c.Processes() {
-				c.Kill(t, name, syscall.SIGKILL)
-			}
-			for _, name := range []string{"s1", "s2"} {
-				c.Restart(t, name, "--force-new-cluster=true")
-				c.Kill(t, name, syscall.SIGTERM)
-				c.Wait(t, name)
-				c.Redefine(name, func(p *runner.Process) { p.Args = append(p.Args, "--force-new-cluster=false") })
-			}
-			c.Launch(t, "s1")
-			c.Launch(t, "s2")
-			awaitSides(t, c.Endpoints(), side(t, c.ClientURL("s1"), `.*voters s1 \(leader\)`), side(t, c.ClientURL("s2"), `.*voters s2 \(leader\)`))
-		})
-	}
+	sim.Parallel(t, func(t *testing.T) {
+		c := framework.StandaloneCluster(t, framework.Options{})
+		for _, name := range c.Processes() {
+			c.Kill(t, name, syscall.SIGKILL)
+		}
+		for _, name := range []string{"s1", "s2"} {
+			c.Restart(t, name, "--force-new-cluster=true")
+			c.Kill(t, name, syscall.SIGTERM)
+			c.Wait(t, name)
+			c.Redefine(name, func(p *runner.Process) { p.Args = append(p.Args, "--force-new-cluster=false") })
+		}
+		c.Launch(t, "s1")
+		c.Launch(t, "s2")
+		awaitSides(t, c.Endpoints(), side(t, c.ClientURL("s1"), `.*voters s1 \(leader\)`), side(t, c.ClientURL("s2"), `.*voters s2 \(leader\)`))
+	})
 }
 
 // The copy has the original's cluster ID, generation and member ID.

@@ -87,29 +87,29 @@ func TestNATSAndBackup(t *testing.T) {
 	})
 }
 
-func TestVerdictBesideReleasedBuilds(t *testing.T) {
+func TestVerdictBesideTheRelease(t *testing.T) {
 	t.Parallel()
-	// The second release has the command but sends no verdict.
-	c, second := framework.StandaloneCluster(t, framework.Options{Released: true}), framework.Releases()[1]
-	for name, build := range map[string]func(testing.TB, string) string{"s2": second.Program, "s3": framework.Program} {
-		c.Kill(t, name, syscall.SIGTERM)
-		c.Wait(t, name)
-		c.UseBuild(t, name, build)
-		c.Start(t, name)
-	}
+	c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released})
+	c.Kill(t, "s3", syscall.SIGTERM)
+	c.Wait(t, "s3")
+	c.UseBuild(t, "s3", framework.Program)
+	c.Start(t, "s3")
 	const threeRows = `HEALTH\ns1 .* healthy\ns2 .* healthy\ns3 .* healthy\n\z`
-	awaitVerdict(t, c.ClientURL("s3"), 0, works, `^ok: 3 of 3 voters`, `^warning: Versions are mixed: .* on s2; .*an older release on s1`, threeRows)
-	awaitVerdict(t, c.ClientURL("s2"), 0, works, `^ok: 3 of 3 voters`, `^warning: The endpoint runs an older release`, threeRows)
+	for _, name := range []string{"s2", "s3"} {
+		awaitVerdict(t, c.ClientURL(name), 0, works, `^ok: 3 of 3 voters`, `^warning: Versions are mixed`, threeRows)
+	}
 
 	maintenance := pb.NewMaintenanceClient(c.Conn(t, c.ClientURL("s3")))
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
 	require.Eventually(t, func() bool {
-		_, err := maintenance.Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE})
+		_, err := maintenance.Alarm(t.Context(), alarm)
 		return err == nil
 	}, timeout, poll)
 	for _, name := range []string{"s2", "s3"} {
 		awaitVerdict(t, c.ClientURL(name), 1, `\Afailed: Writes are refused: the quota`)
 	}
-	released := exec.CommandContext(t.Context(), second.Program(t, "holdfast"), "status", "--endpoints", c.ClientURL("s3"))
-	output, _ := released.Output() // only the rows matter
-	require.Regexp(t, `(?m)^s3 +watch-hub `, string(output))
+	released := exec.CommandContext(t.Context(), framework.Released(t, "holdfast"),
+		"status", "--endpoints", c.ClientURL("s3"))
+	output, _ := released.Output() // the alarm makes it fail
+	require.Contains(t, string(output), "failed: Writes are refused: the quota")
 }

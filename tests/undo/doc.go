@@ -1,3 +1,3 @@
 // Package undo tests `holdfast history`, `holdfast diff` and `holdfast undo`: on each shape of Holdfast in
-// simulated time, and on etcd and earlier releases as real processes.
+// simulated time, and on etcd and the latest release as real processes.
 package undo

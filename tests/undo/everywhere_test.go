@@ -18,16 +18,14 @@ import (
 func TestByRevision(t *testing.T) {
 	t.Parallel()
 	options := framework.Options{}
-	releases := framework.Releases()
-	withoutTimes := framework.Options{Build: releases[3].Program}
-	previous := framework.Options{Build: releases[len(releases)-1].Program}
+	previous := framework.Options{Build: framework.Released}
 	for name, kind := range map[string]struct {
 		start      func(testing.TB, framework.Options) *framework.Cluster
 		options    framework.Options
 		knowsTimes bool
 	}{
 		"standalone": {framework.Standalone, options, true}, "split": {framework.Split, options, true},
-		"etcd": {framework.Etcd, options, false}, "release 0.4": {framework.Standalone, withoutTimes, false},
+		"etcd":             {framework.Etcd, options, false},
 		"previous release": {framework.Standalone, previous, true},
 	} {
 		sim.RunIf(t, kind.knowsTimes && kind.options.Build == nil, name, func(t *testing.T) {

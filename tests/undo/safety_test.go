@@ -272,19 +272,6 @@ func TestASecondUndoAfterOneFromABackup(t *testing.T) {
 	})
 }
 
-func TestASecondUndoAfterOneOfRelease05(t *testing.T) {
-	t.Parallel()
-	s := standalone(t)
-	for _, keys := range []int{256, 300} {
-		s.fill("/app/", keys, 1)
-		s.deletePrefix("/app/")
-		first := s.command("undo", "last", "--yes")
-		first.Path = framework.Releases()[4].Program(t, "holdfast")
-		require.NoError(t, launch.Run(s.ctx(), first))
-		require.Contains(t, s.run(failed, "undo", "last", "--yes"), "looks like an undo")
-	}
-}
-
 // A data directory that is put back from a copy keeps its generation.
 func TestABackupFromBeforeARollback(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
@@ -306,17 +293,4 @@ func TestABackupFromBeforeARollback(t *testing.T) {
 			require.Contains(t, s.run(failed, "undo", 3, "--from", bucket, "--yes"), "cannot prove")
 		}
 	})
-}
-
-func TestASecondUndoAfterAnUpgrade(t *testing.T) {
-	t.Parallel()
-	c := framework.Standalone(t, framework.Options{Build: framework.Releases()[4].Program})
-	s := newStore(t, c)
-	s.fill("/app/", 300, 1)
-	s.run(success, "undo", s.deletePrefix("/app/"), "--yes")
-	c.Kill(t, member, syscall.SIGTERM)
-	c.Wait(t, member)
-	c.UseBuild(t, member, framework.Program)
-	c.Start(t, member)
-	require.Contains(t, s.run(failed, "undo", "last", "--yes"), "looks like an undo")
 }

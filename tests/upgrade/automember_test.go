@@ -125,13 +125,12 @@ func requireNotes(t *testing.T, bucket string) {
 	}
 }
 
-// The third release adds generations, members that join automatically, replicas and notes in backups. One cluster
-// gets them all, and is upgraded and rolled back one member at a time.
-func TestDataOfTheThirdRelease(t *testing.T) {
+// A cluster has members that joined automatically, a replica, users and a backup. It is
+// upgraded and rolled back one member at a time.
+func TestAutomaticMembersAreUpgradedAndRolledBack(t *testing.T) {
 	t.Parallel()
-	release := framework.Releases()[2]
-	old, current, bucket := release.Program(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
-	c := framework.Standalone(t, framework.Options{Build: release.Program, Args: []string{"--auto-membership", "--bcrypt-cost=4"}})
+	old, current, bucket := framework.Released(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
+	c := framework.Standalone(t, framework.Options{Build: framework.Released, Args: []string{"--auto-membership", "--bcrypt-cost=4"}})
 	client := c.Client(t)
 	fill(t, client)
 	growAutomatically(t, c, client)
@@ -176,13 +175,13 @@ func TestDataOfTheThirdRelease(t *testing.T) {
 	}
 	roll("upgrade", current, framework.Program)
 	slices.Reverse(order)
-	roll("rollback", old, release.Program)
+	roll("rollback", old, framework.Released)
 
 	// The backup has continued its timeline, and both builds restore what both have written.
 	var listed struct{ Ranges []struct{ Timeline int } }
 	require.NoError(t, json.Unmarshal([]byte(must(t, current, "backup", "list", "--from", bucket, "--write-out", "json")), &listed))
 	require.Len(t, listed.Ranges, 1)
-	for _, build := range []func(testing.TB, string) string{framework.Program, release.Program} {
+	for _, build := range []func(testing.TB, string) string{framework.Program, framework.Released} {
 		program, file := build(t, "holdfast"), filepath.Join(t.TempDir(), "restored.db")
 		must(t, program, "backup", "verify", "--from", bucket)
 		must(t, program, "backup", "restore", "--from", bucket, "--output", file)

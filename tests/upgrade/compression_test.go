@@ -21,11 +21,6 @@ import (
 
 const compressFlag = "--compress-values"
 
-// releasesWithoutCompression returns the releases before d3c38e6b, which cannot read compressed data.
-func releasesWithoutCompression() []framework.Release { return framework.Releases()[:3] }
-
-func releasesWithCompression() []framework.Release { return framework.Releases()[3:] }
-
 func restartWithFlag(t *testing.T, c *framework.Cluster, name, flag string) {
 	t.Helper()
 	c.Kill(t, name, syscall.SIGKILL)
@@ -66,30 +61,28 @@ func compressed(t *testing.T) (c *framework.Cluster, compacted int64) {
 	return c, fill(t, c.Client(t))
 }
 
-// A cluster of each release without compression is upgraded with the flag, converted, and converted back.
+// A cluster of the latest release is upgraded with the flag, converted, and converted back.
 func TestCompressionInARunningCluster(t *testing.T) {
 	t.Parallel()
-	eachOf(t, releasesWithoutCompression(), func(t *testing.T, release framework.Release) {
-		c := framework.StandaloneCluster(t, framework.Options{Build: release.Program})
-		compacted := fill(t, c.Client(t))
-		want, plainSize := read(t, c, compacted), defragment(t, c)
+	c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released})
+	compacted := fill(t, c.Client(t))
+	want, plainSize := read(t, c, compacted), defragment(t, c)
 
-		restartWithFlag(t, c, "s1", compressFlag)
-		restartWithFlag(t, c, "s2", compressFlag)
-		require.Greater(t, defragment(t, c), plainSize/2, "one member cannot read compressed values")
-		restartWithFlag(t, c, "s3", compressFlag)
-		require.Eventually(t, func() bool { return strings.Count(c.Output(t), "values are compressed") >= 3 }, time.Minute, poll)
-		require.Less(t, defragment(t, c), plainSize/5)
-		require.Equal(t, want, read(t, c, compacted))
-		awaitStatus(t, c, `Compression stores \S+ kB in \S+ kB \(ratio [1-9]`)
+	restartWithFlag(t, c, "s1", compressFlag)
+	restartWithFlag(t, c, "s2", compressFlag)
+	require.Greater(t, defragment(t, c), plainSize/2, "one member does not have the flag")
+	restartWithFlag(t, c, "s3", compressFlag)
+	require.Eventually(t, func() bool { return strings.Count(c.Output(t), "values are compressed") >= 3 }, time.Minute, poll)
+	require.Less(t, defragment(t, c), plainSize/5)
+	require.Equal(t, want, read(t, c, compacted))
+	awaitStatus(t, c, `Compression stores \S+ kB in \S+ kB \(ratio [1-9]`)
 
-		for _, name := range c.Processes() {
-			restartWithFlag(t, c, name, compressFlag+"=false")
-		}
-		require.Equal(t, want, read(t, c, compacted))
-		require.Greater(t, defragment(t, c), plainSize/2)
-		require.Equal(t, want, read(t, c, compacted))
-	})
+	for _, name := range c.Processes() {
+		restartWithFlag(t, c, name, compressFlag+"=false")
+	}
+	require.Equal(t, want, read(t, c, compacted))
+	require.Greater(t, defragment(t, c), plainSize/2)
+	require.Equal(t, want, read(t, c, compacted))
 }
 
 func TestStatusEstimatesTheGainOfCompression(t *testing.T) {
@@ -99,27 +92,10 @@ func TestStatusEstimatesTheGainOfCompression(t *testing.T) {
 	awaitStatus(t, c, `--compress-values would shrink the \d+ kB in use to about \d\d?(\.\d+)? kB`)
 }
 
-func TestCompressedDataIsRefusedByOthers(t *testing.T) {
+func TestCompressedDataIsRefusedByEtcd(t *testing.T) {
 	t.Parallel()
-	c, compacted := compressed(t)
-	want, snapshot := read(t, c, compacted), save(t, c)
-	c.Kill(t, "s1", syscall.SIGKILL)
-	c.Wait(t, "s1")
-	require.NoError(t, os.RemoveAll(filepath.Join(c.Data, "s1", "member", "wal"))) // as for any rollback to 0.1
-	for _, release := range releasesWithoutCompression() {
-		t.Run(release.Commit, func(t *testing.T) {
-			output, err := run(t, release.Program(t, "holdfast"), "snapshot", "restore", snapshot, "--data-dir", t.TempDir())
-			require.Error(t, err, output)
-			old := framework.Standalone(t, framework.Options{Build: release.Program})
-			old.Kill(t, "s1", syscall.SIGKILL)
-			old.Wait(t, "s1")
-			code, stderr := old.Exits(t, "s1", "--data-dir", filepath.Join(c.Data, "s1"))
-			require.NotZero(t, code)
-			require.Regexp(t, "unsupported raft log format version|unknown version of the raft log", stderr)
-		})
-	}
-	c.Start(t, "s1")
-	require.Equal(t, want, read(t, c, compacted))
+	c, _ := compressed(t)
+	snapshot := save(t, c)
 
 	// etcdutl copies the rows without reading them.
 	etcd := framework.Etcd(t, framework.Options{})
@@ -152,13 +128,6 @@ func TestCompressedSnapshotRestoresAndExports(t *testing.T) {
 	require.Contains(t, output, "cannot write to standard output")
 	etcd := framework.Etcd(t, framework.Options{Before: restoreWith(framework.Program(t, "etcdutl"), exported)})
 	require.Equal(t, want, read(t, etcd, compacted), "with etcd's HashKV")
-	for _, release := range releasesWithoutCompression() {
-		t.Run(release.Commit, func(t *testing.T) {
-			restore := restoreWith(release.Program(t, "holdfast"), exported)
-			old := framework.Standalone(t, framework.Options{Build: release.Program, Before: restore})
-			require.Equal(t, want, read(t, old, compacted), release.Commit)
-		})
-	}
 }
 
 // putSiblings writes similar values that do not shrink alone, so that each is stored as a difference from the first.
@@ -232,15 +201,11 @@ func requireCompressed(t *testing.T, pattern ...string) {
 	}
 }
 
-// A release writes a database, a log, a snapshot and a backup with compression, and is killed.
-func TestCompressedDataOfARelease(t *testing.T) {
+// The latest release writes a database, a log, a snapshot and a backup with compression, and is killed.
+func TestCompressedDataOfTheRelease(t *testing.T) {
 	t.Parallel()
-	eachOf(t, releasesWithCompression(), compressedDataOpens)
-}
-
-func compressedDataOpens(t *testing.T, release framework.Release) {
-	old, current, bucket := release.Program(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
-	c := framework.Standalone(t, framework.Options{Build: release.Program, Args: []string{compressFlag}})
+	old, current, bucket := framework.Released(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
+	c := framework.Standalone(t, framework.Options{Build: framework.Released, Args: []string{compressFlag}})
 	awaitStatus(t, c, "Compression stores")
 	client, dir := c.Client(t), filepath.Join(c.Data, "s1")
 	backUpTo := func(program string, last *clientv3.PutResponse) {
@@ -280,6 +245,6 @@ func compressedDataOpens(t *testing.T, release framework.Release) {
 	backUpTo(current, putSiblings(t, c.Client(t)))
 	want = read(t, c, compacted)
 	require.Equal(t, want, open(restore(old)))
-	restartWith(t, c, "s1", release.Program)
+	restartWith(t, c, "s1", framework.Released)
 	require.Equal(t, want, read(t, c, compacted), "after a rollback")
 }

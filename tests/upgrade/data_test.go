@@ -105,17 +105,13 @@ func members(t *testing.T, client *clientv3.Client) string {
 
 func TestReleasedDataDirectoryOpensAfterKill(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, dataDirectoryOpensAfterKill)
-}
-
-func dataDirectoryOpensAfterKill(t *testing.T, release framework.Release) {
 	for name, args := range map[string][]string{
 		"whole log": nil,
 		"cut log":   {"--snapshot-count", "10", "--snapshot-catchup-entries", "5"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := framework.StandaloneCluster(t, framework.Options{Build: release.Program, Args: append(args, "--strict-reconfig-check=false")})
+			c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released, Args: append(args, "--strict-reconfig-check=false")})
 			ctx, client := bounded(t), c.ClientAt(t, c.ClientURL("s1"))
 			added, err := client.MemberAddAsLearner(ctx, []string{c.Reserve(t, "gone")})
 			require.NoError(t, err)
@@ -177,14 +173,10 @@ func save(t *testing.T, c *framework.Cluster) (path string) {
 
 func TestReleasedSnapshotRestores(t *testing.T) {
 	t.Parallel()
-	eachRelease(t, snapshotRestores)
-}
-
-func snapshotRestores(t *testing.T, release framework.Release) {
-	source := framework.Standalone(t, framework.Options{Build: release.Program})
+	source := framework.Standalone(t, framework.Options{Build: framework.Released})
 	compacted := fill(t, source.Client(t))
 	want, snapshot := read(t, source, compacted), save(t, source)
-	for _, restorer := range []string{framework.Program(t, "holdfast"), release.Program(t, "holdfast")} {
+	for _, restorer := range []string{framework.Program(t, "holdfast"), framework.Released(t, "holdfast")} {
 		restored := framework.Standalone(t, framework.Options{Before: restoreWith(restorer, snapshot)})
 		require.Equal(t, want, read(t, restored, compacted))
 	}

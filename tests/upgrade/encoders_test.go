@@ -69,14 +69,12 @@ func rowsWithABase(t *testing.T, database string) (count int) {
 	return count
 }
 
-// Since 0.5, Holdfast's own encoders write the log (Zstandard) and the rows that have a base (S2).
-// A release and the current build each read both from the other.
+// The log is compressed with Zstandard, and the rows that have a base with S2.
+// The latest release and the current build each read both from the other.
 func TestOutputOfTheEncoders(t *testing.T) {
 	t.Parallel()
-	eachOf(t, releasesWithCompression(), func(t *testing.T, release framework.Release) {
-		t.Run("upgrade", func(t *testing.T) { readsEncodedValues(t, release.Program, framework.Program) })
-		t.Run("rollback", func(t *testing.T) { readsEncodedValues(t, framework.Program, release.Program) })
-	})
+	t.Run("upgrade", func(t *testing.T) { readsEncodedValues(t, framework.Released, framework.Program) })
+	t.Run("rollback", func(t *testing.T) { readsEncodedValues(t, framework.Program, framework.Released) })
 }
 
 func readsEncodedValues(t *testing.T, writer, reader func(testing.TB, string) string) {

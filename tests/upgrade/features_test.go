@@ -61,14 +61,13 @@ func describe(t *testing.T, c *framework.Cluster) (text string) {
 	return text
 }
 
-// The second release adds users, tokens, imports, the index file and backups. One member gets them all.
-func TestDataOfTheSecondRelease(t *testing.T) {
+// A member of the latest release gets an import, users, tokens, an index file and a backup.
+func TestAnImportIsUpgradedAndRolledBack(t *testing.T) {
 	t.Parallel()
-	release := framework.Releases()[1]
-	old, current, bucket := release.Program(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
+	old, current, bucket := framework.Released(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
 	source := framework.Etcd(t, framework.Options{})
 	fill(t, source.Client(t))
-	c := framework.Standalone(t, framework.Options{Build: release.Program, Args: []string{"--bcrypt-cost=4"}})
+	c := framework.Standalone(t, framework.Options{Build: framework.Released, Args: []string{"--bcrypt-cost=4"}})
 	migrate := func(command ...string) []string {
 		return append(append([]string{"migrate"}, command...), "--from", source.Endpoints()[0], "--to", c.Endpoints()[0])
 	}
@@ -123,6 +122,6 @@ func TestDataOfTheSecondRelease(t *testing.T) {
 		require.NoError(t, err, stderr)
 		require.Equal(t, "current\n", stdout)
 	}
-	restartWith(t, c, "s1", release.Program)
+	restartWith(t, c, "s1", framework.Released)
 	require.Equal(t, want, describe(t, c), "after a rollback")
 }

@@ -6,9 +6,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
-var record = flag.Bool("record", false, "let the releases write the archives of TestStoredData")
+var record = flag.Bool("record", false, "let the latest release write its archive for TestStoredData")
 
 // stored is what a release served from the data in its archive.
 type stored struct {
@@ -28,40 +29,63 @@ type stored struct {
 	// Saved is in the snapshot and the backup. Killed is in the data directory.
 	Saved, Killed contents
 	Auth          string
-	// Early is the last acknowledged value in earlyDir, if the archive has that.
+	// Early is the last acknowledged value in the directory early, if the archive has that.
 	Early string `json:",omitempty"`
 }
 
-// TestStoredData opens a data directory, a snapshot and a backup of each release after the first.
+// unpack copies a directory of an archive in testdata, and returns the path of the copy.
+func unpack(t *testing.T, name, dir string) string {
+	t.Helper()
+	archive, err := zip.OpenReader(filepath.Join("testdata", name+".zip"))
+	require.NoError(t, err, "testdata/README.md says how to record an archive")
+	defer archive.Close()
+	files, err := fs.Sub(archive, dir)
+	require.NoError(t, err)
+	target := t.TempDir()
+	require.NoError(t, os.CopyFS(target, files))
+	return target
+}
+
+// recorded returns the stored.json in a directory of an archive.
+func recorded(t *testing.T, name, dir string) (want stored) {
+	t.Helper()
+	archive, err := zip.OpenReader(filepath.Join("testdata", name+".zip"))
+	require.NoError(t, err)
+	defer archive.Close()
+	encoded, err := fs.ReadFile(archive, path.Join(dir, "stored.json"))
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(encoded, &want))
+	return want
+}
+
+// openStored starts the current build on the member s1 in a directory of an archive.
+func openStored(t *testing.T, name, dir string, args ...string) *framework.Cluster {
+	t.Helper()
+	return framework.Standalone(t, framework.Options{Data: unpack(t, name, dir), Args: args})
+}
+
+// TestStoredData opens a data directory, a snapshot and a backup of each release from 0.2 on.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
-	for _, release := range framework.Releases()[1:] {
-		t.Run(release.Commit, func(t *testing.T) {
+	for _, commit := range []string{
+		"8cfe286f", "159de185", "d3c38e6b", "4f5e04ee", "ab96be0f", "99730ecd", "bde1a334", framework.ReleasedCommit(),
+	} {
+		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			path := filepath.Join("testdata", release.Commit+".zip")
-			if *record {
-				writeArchive(t, path, recordData(t, release))
+			if *record && commit == framework.ReleasedCommit() {
+				writeArchive(t, filepath.Join("testdata", commit+".zip"), recordData(t))
 			}
-			archive, err := zip.OpenReader(path)
-			require.NoError(t, err, "write it with ALL_RELEASES=1 go test ./tests/upgrade -run %s -record", t.Name())
-			defer archive.Close()
-			dir := t.TempDir()
-			require.NoError(t, os.CopyFS(dir, archive))
-			storedDataOpens(t, release, dir)
+			storedDataOpens(t, unpack(t, commit, "."), recorded(t, commit, "."))
 		})
 	}
 }
 
-func storedDataOpens(t *testing.T, release framework.Release, dir string) {
-	encoded, err := os.ReadFile(filepath.Join(dir, "stored.json"))
-	require.NoError(t, err)
-	var want stored
-	require.NoError(t, json.Unmarshal(encoded, &want))
-
+func storedDataOpens(t *testing.T, dir string, want stored) {
 	c := framework.Standalone(t, framework.Options{Data: dir})
 	require.Equal(t, want.Auth, describe(t, c))
 	etcdctl(t, c, "auth disable "+rootFlag)
 	require.Equal(t, want.Killed, read(t, c, want.Compacted))
+	save(t, c) // verifies the checksum
 
 	current := framework.Program(t, "holdfast")
 	bucket := filepath.Join(dir, "backup")
@@ -71,28 +95,33 @@ func storedDataOpens(t *testing.T, release framework.Release, dir string) {
 		restored := framework.Standalone(t, framework.Options{Before: restoreWith(current, filepath.Join(dir, file))})
 		require.Equal(t, want.Saved, read(t, restored, want.Compacted), file)
 	}
-	if slices.Contains(releasesWithTickets(), release) {
-		storedLogsOpen(t, dir, want)
-	}
+
+	// The member keeps its generation, so the backup continues its timeline.
+	put, err := c.Client(t).Put(bounded(t), "after", "the upgrade")
+	require.NoError(t, err)
+	list := []string{"backup", "list", "--from", bucket, "--write-out", "json"}
+	runUntil(t, current, []string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
+		list, fmt.Sprintf(`"last_revision": ?%d,`, put.Header.Revision))
+	var listed struct{ Ranges []struct{ Timeline int } }
+	require.NoError(t, json.Unmarshal([]byte(must(t, current, list...)), &listed))
+	require.Len(t, listed.Ranges, 1)
 }
 
-// recordData runs a release until it is killed, and returns the directory of all that it has written.
-func recordData(t *testing.T, release framework.Release) (dir string) {
+// recordData runs the latest release until it is killed, and returns the directory of all that it has written.
+func recordData(t *testing.T) (dir string) {
 	dir = t.TempDir()
-	c := framework.Standalone(t, framework.Options{Build: release.Program, Data: dir, Args: []string{"--bcrypt-cost=4"}})
+	c := framework.Standalone(t, framework.Options{Build: framework.Released, Data: dir, Args: []string{"--bcrypt-cost=4"}})
 	want := stored{Compacted: fill(t, c.Client(t))}
-	if slices.Contains(releasesWithCompression(), release) {
-		c.Kill(t, "s1", syscall.SIGTERM)
-		c.Wait(t, "s1")
-		c.Redefine("s1", func(p *runner.Process) { p.Args = append(p.Args, compressFlag) })
-		c.Start(t, "s1")
-		awaitStatus(t, c, "Compression stores")
-	}
+	c.Kill(t, "s1", syscall.SIGTERM)
+	c.Wait(t, "s1")
+	c.Redefine("s1", func(p *runner.Process) { p.Args = append(p.Args, compressFlag) })
+	c.Start(t, "s1")
+	awaitStatus(t, c, "Compression stores")
 	client := c.Client(t)
 	bucket := filepath.Join(dir, "backup")
 	require.NoError(t, os.Mkdir(bucket, 0o700))
 	backUpTo := func(last *clientv3.PutResponse) {
-		runUntil(t, release.Program(t, "holdfast"),
+		runUntil(t, framework.Released(t, "holdfast"),
 			[]string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
 			[]string{"backup", "list", "--from", bucket, "--write-out", "json"},
 			fmt.Sprintf(`"last_revision": ?%d,`, last.Header.Revision))
@@ -110,10 +139,6 @@ func recordData(t *testing.T, release framework.Release) (dir string) {
 	c.Kill(t, "s1", syscall.SIGKILL)
 	c.Wait(t, "s1")
 
-	if slices.Contains(releasesWithTickets(), release) {
-		want.Early = recordEarlyCommit(t, release, dir)
-		recordRestore(t, release, dir)
-	}
 	encoded, err := json.Marshal(want)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "stored.json"), encoded, 0o600))
@@ -128,11 +153,11 @@ func etcdctl(t *testing.T, c *framework.Cluster, commands ...string) {
 	}
 }
 
-func writeArchive(t *testing.T, path, dir string) {
+func writeArchive(t *testing.T, file, dir string) {
 	t.Helper()
 	var content bytes.Buffer
 	archive := zip.NewWriter(&content)
 	require.NoError(t, archive.AddFS(os.DirFS(dir)))
 	require.NoError(t, archive.Close())
-	require.NoError(t, os.WriteFile(path, content.Bytes(), 0o644))
+	require.NoError(t, os.WriteFile(file, content.Bytes(), 0o644))
 }

@@ -54,7 +54,7 @@ var shapes = []shape{
 		}),
 	},
 	{
-		name: "released", chart: releasedChartDir, members: "member", flags: []string{"--set=shape=standalone"},
+		name: "released", chart: latestChartDir, members: "member", flags: []string{"--set=shape=standalone"},
 		steps: []step{
 			{name: "upgrade-with-member-down", run: afterChartUpgrade(upgradeWithMemberDown)},
 			{name: "rollback", run: afterChartUpgrade(rollBackShrink), interrupts: true},
@@ -71,7 +71,7 @@ var shapes = []shape{
 		steps: []step{{name: "upgrade-and-roll-back", run: upgradeAndRollBack}},
 	},
 	{
-		name: "balanced", chart: releasedChartDir, members: "consensus",
+		name: "balanced", chart: latestChartDir, members: "consensus",
 		flags: []string{"--set=nats.enabled=false,proxy.autoscaling.enabled=false"},
 		steps: []step{
 			{name: "freeze-proxy", run: behindBalancer(silenceProxy(freeze))},

@@ -14,8 +14,6 @@ import (
 
 const (
 	chartDir = repository + "/deploy/helm/holdfast"
-	// releasedChartDir is the last chart without automatic membership, so an upgrade from it changes the most.
-	releasedChartDir = repository + "/bin/source-8cfe286f/deploy/helm/holdfast"
 	// latestChartDir is the chart of 0.9, which most users upgrade from.
 	latestChartDir = repository + "/bin/source-6f842678/deploy/helm/holdfast"
 	rootPassword   = "test-only"

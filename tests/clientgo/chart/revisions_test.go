@@ -9,11 +9,12 @@ import (
 )
 
 // afterChartUpgrade returns a step that first moves a release of the released chart to the current one.
+// A changed variable restarts the members, as a new image would.
 func afterChartUpgrade(run func(*testing.T, *release)) func(*testing.T, *release) {
 	return func(t *testing.T, r *release) {
 		if r.chart != chartDir {
 			before := r.pods(t, r.members)
-			r.helm(t, "upgrade", "db", chartDir, "--reuse-values", "--wait")
+			r.helm(t, upgrade("env.ETCD_LOG_LEVEL=info", "--wait")...)
 			r.chart = chartDir
 			if old := survivors(before, r.pods(t, r.members)); len(old) > 0 {
 				t.Errorf("the new chart has not restarted %v", old)
