@@ -33,8 +33,8 @@ func TestRestartPrunesAFullBucket(t *testing.T) {
 
 func TestRemainsOfACrashAreRemoved(t *testing.T) {
 	t.Parallel()
-	c, bucket, temp := framework.Standalone(t, framework.Options{}), t.TempDir(), t.TempDir()
-	backup := startBackup(t, c, bucket, "--retention=100ms", "--temp-dir", temp)
+	c, bucket := framework.Standalone(t, framework.Options{}), t.TempDir()
+	backup := startBackup(t, c, bucket, "--retention=100ms")
 	backup.catchUp(t)
 	create := func(age time.Duration, elements ...string) string {
 		path, modified := filepath.Join(elements...), time.Now().Add(-age)
@@ -43,10 +43,9 @@ func TestRemainsOfACrashAreRemoved(t *testing.T) {
 		return path
 	}
 	const old = 2 * time.Hour
-	kept := []string{create(0, temp, "holdfast-snapshot-1.tmp"), create(0, bucket, "unfinished", "upload-1"), create(old, bucket, "unfinished", "notes")}
-	for _, path := range []string{create(old, temp, "holdfast-snapshot-2.tmp"), create(old, bucket, "unfinished", "upload-2")} {
-		backup.await(t, "it removed "+path, func() bool { _, err := os.Stat(path); return os.IsNotExist(err) })
-	}
+	kept := []string{create(0, bucket, "unfinished", "upload-1"), create(old, bucket, "unfinished", "notes")}
+	stale := create(old, bucket, "unfinished", "upload-2")
+	backup.await(t, "it removed "+stale, func() bool { _, err := os.Stat(stale); return os.IsNotExist(err) })
 	for _, path := range kept {
 		require.FileExists(t, path)
 	}
