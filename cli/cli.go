@@ -4,8 +4,6 @@
 package cli
 
 import (
-	"context"
-	"io"
 	"slices"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup"
@@ -13,26 +11,13 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/migrate"
 	"github.com/holdfastdb/holdfast/cli/internal/status"
 	"github.com/holdfastdb/holdfast/cli/internal/top"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
-	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // Commands returns all subcommands, the most common first. offline are the consensus node's commands, which
 // work on its files, and extra are further commands of the program.
-func Commands(offline, extra []process.Command) []process.Command {
-	return slices.Concat([]process.Command{status.Command()}, extra, history.Commands(),
-		[]process.Command{top.Command(), backup.Command(), migrate.Standby()},
+func Commands(offline, extra []command.Command) []command.Command {
+	return slices.Concat([]command.Command{status.Command()}, extra, history.Commands(),
+		[]command.Command{top.Command(), backup.Command(), migrate.Standby()},
 		migrate.Extend(offline))
-}
-
-// Run applies the rules that all commands share, and runs the program.
-func Run(ctx context.Context, prog process.Program, src config.Source, stdout, stderr io.Writer) error {
-	prog = cmdline.Apply(prog)
-	prog.Commands = history.WithExitCodes(prog.Commands)
-	var err error
-	if src.Args, err = cmdline.Arguments(prog, src, stderr); err != nil {
-		return err
-	}
-	return prog.Main(ctx, src, stdout, stderr)
 }

@@ -4,8 +4,8 @@ package ctl
 
 import (
 	"github.com/holdfastdb/holdfast/cli/internal/ctl"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // Command returns the subcommand. Like etcdctl, it exits the process when it fails.
-func Command() process.Command { return ctl.Command() }
+func Command() command.Command { return ctl.Command() }

@@ -21,13 +21,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/direct"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // diskChildEnv makes the test binary a node whose log is on a disk that fails, in the way that it names, while it is written to.
 const diskChildEnv = "HOLDFAST_APP_DISK_CHILD"
 
 func diskChild(how string) int {
-	return lifecycle.Main(Program, os.Stderr, func(ctx context.Context) error {
+	return process.Main(Program, os.Stderr, func(ctx context.Context) error {
 		cfg := NewConfig()
 		set := config.NewSet(Program)
 		cfg.DeclareMember(set)

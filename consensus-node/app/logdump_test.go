@@ -21,9 +21,8 @@ import (
 func dump(t *testing.T, dir string) (lines []cli.DumpLine, err error) {
 	t.Helper()
 	var out strings.Builder
-	err = Main(t.Context(), config.Source{
-		Args: []string{"log", "dump", "--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"},
-	}, &out, io.Discard)
+	args, env := []string{"log", "dump", "--data-dir", dir}, []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"}
+	err = Main(t.Context(), config.Source{Args: args, Env: env}, &out, io.Discard)
 	for text := range strings.Lines(out.String()) {
 		var line cli.DumpLine
 		require.NoError(t, json.Unmarshal([]byte(text), &line), text)

@@ -13,13 +13,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/buffers"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/grpcserver"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
@@ -39,22 +39,17 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 }
 
 func mainWith(ctx context.Context, cfg *Config, src config.Source, stdout, stderr io.Writer) error {
-	prog := cmdline.Apply(process.Program{
-		Name: Program, Audited: true, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(Program),
+	return process.Program{
+		Name: Program, Audited: true, Flags: cfg.processFlags(), Run: cfg.run, Commands: Commands(),
 		Summary: "Run a consensus node, which replicates and stores the data of a Holdfast cluster.",
 		Declare: func(set *config.Set) { cfg.DeclareMember(set); cfg.DeclareProcess(set) },
 		// A signal must not turn a host name lookup into a configuration error.
 		Finish: func(config.Outcome) error { return cfg.finish(context.WithoutCancel(ctx)) },
-	})
-	var err error
-	if src.Args, err = cmdline.Arguments(prog, src, stderr); err != nil {
-		return err
-	}
-	return prog.Main(ctx, src, stdout, stderr)
+	}.Main(ctx, src, stdout, stderr)
 }
 
-// Commands returns the subcommands snapshot, log, migrate and resize for the named program.
-func Commands(program string) []process.Command { return cli.Commands(program) }
+// Commands returns the subcommands snapshot, log, migrate and resize.
+func Commands() []command.Command { return cli.Commands() }
 
 // Join determines this member's identity and peer URLs from its data directory and the other
 // members, and records them in cfg. It uses the Logger and Network of deps. It takes up to 10 s for a

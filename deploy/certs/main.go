@@ -18,11 +18,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 func main() {
-	os.Exit(lifecycle.Main("certs", os.Stderr, func(context.Context) error { return run(os.Args[1:], os.Stdout) }))
+	os.Exit(process.Main("certs", os.Stderr, func(context.Context) error { return run(os.Args[1:], os.Stdout) }))
 }
 
 func run(args []string, stdout io.Writer) error {

@@ -26,7 +26,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 const (
@@ -37,7 +37,7 @@ const (
 	passwordBytesMax = 72
 )
 
-func main() { os.Exit(lifecycle.Main("enable-auth", os.Stderr, run)) }
+func main() { os.Exit(process.Main("enable-auth", os.Stderr, run)) }
 
 func run(ctx context.Context) error {
 	var files certs.Config

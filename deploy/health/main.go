@@ -9,11 +9,11 @@ import (
 	"os"
 
 	"github.com/holdfastdb/holdfast/services/health"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/process"
 )
 
 func main() {
-	os.Exit(lifecycle.Main(health.Command, os.Stderr, func(ctx context.Context) error {
+	os.Exit(process.Main(health.Command, os.Stderr, func(ctx context.Context) error {
 		if len(os.Args) != 2 {
 			return errors.New("expected one argument, the URL to check, for example http://127.0.0.1:8222/healthz")
 		}

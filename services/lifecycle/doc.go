@@ -13,7 +13,4 @@
 // A Group's Run returns only after every Start, Run and Stop has returned or the stop timeout has
 // expired. In the latter case, its error names the parts that did not stop. A part's Start, Run and
 // Stop must each return when their context ends.
-//
-// Main provides what every main function needs: signal handling, a one-line error on stderr and the
-// exit code.
 package lifecycle

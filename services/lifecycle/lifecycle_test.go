@@ -1,12 +1,10 @@
 package lifecycle_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -177,28 +175,4 @@ func TestErrorsWhileStoppingAreReturned(t *testing.T) {
 	err := lifecycle.NewGroup(discard, 0, a, b).Run(t.Context())
 	require.Equal(t, failure.ExitStorage, failure.ExitCode(err))
 	require.Regexp(t, "^b: first\n", err.Error())
-}
-
-func TestMainAnswersSignals(t *testing.T) {
-	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
-		var stderr bytes.Buffer
-		code := lifecycle.Main("test", &stderr, func(ctx context.Context) error {
-			if err := syscall.Kill(syscall.Getpid(), sig); err != nil {
-				return err
-			}
-			<-ctx.Done()
-			return nil
-		})
-		require.Equal(t, failure.ExitOK, code)
-		require.Empty(t, stderr.String())
-	}
-}
-
-func TestMainPrintsOneLine(t *testing.T) {
-	var stderr bytes.Buffer
-	code := lifecycle.Main("test", &stderr, func(context.Context) error {
-		return errors.Join(failure.New(failure.Config, "bad flag"), errors.New("and more"))
-	})
-	require.Equal(t, failure.ExitInput, code)
-	require.Equal(t, "test: bad flag; and more\n", stderr.String())
 }

@@ -98,3 +98,12 @@ func (r *runner) stop(ctx context.Context) error {
 	r.become(Stopped)
 	return nil
 }
+
+// StartError returns the error of a startup step, or nil if ctx has ended, because the step then
+// failed due to the shutdown.
+func StartError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return nil //nolint:nilerr // shutdown during startup is not a failure
+	}
+	return err
+}

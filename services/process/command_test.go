@@ -13,6 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // runDemo runs a program whose server prints its --name and whose "snapshot restore" prints its
@@ -35,12 +36,14 @@ func runDemo(t *testing.T, args ...string) (string, error) {
 			_, err := fmt.Fprintf(&stdout, "server %q", *flags.Name)
 			return err
 		},
-		Commands: []process.Command{{Use: "snapshot", Summary: "Work with snapshots.", Commands: []process.Command{{
-			Use: "restore FILE", Summary: "Restore a snapshot.",
-			Flags: func(f *pflag.FlagSet) { f.Bool("skip-hash-check", false, "Skip it.") },
-			Run: func(_ context.Context, src config.Source, stdout, _ io.Writer) error {
-				_, err := fmt.Fprint(stdout, "restore ", src.Args)
-				return err
+		Commands: []command.Command{{Name: "snapshot", Summary: "Work with snapshots.", Commands: []command.Command{{
+			Name: "restore", Argument: "FILE", Required: "the snapshot", Summary: "Restore a snapshot.",
+			Declare: func(f *pflag.FlagSet) command.Run {
+				skip := f.Bool("skip-hash-check", false, "Skip it.")
+				return func(_ context.Context, in command.Input) error {
+					_, err := fmt.Fprintln(in.Stdout, in.Path, in.Args, *skip)
+					return err
+				}
 			},
 		}}}},
 	}.Main(t.Context(), config.Source{Args: args}, &stdout, io.Discard)
@@ -62,8 +65,8 @@ func TestCommands(t *testing.T) {
 		"help health":                      {"Usage: demo health [flags]"},
 		"snapshot --help":                  {"Usage: demo snapshot COMMAND", "Restore a snapshot."},
 		"help snapshot":                    {"Usage: demo snapshot COMMAND"},
-		"help snapshot restore":            {"restore [--help]"},
-		"snapshot restore f -x --y z":      {"restore [f -x --y z]"},
+		"help snapshot restore":            {"Usage: demo snapshot restore FILE [flags]", "--skip-hash-check"},
+		"snapshot restore -- -f":           {"[snapshot restore] [-f] false"},
 		"completion bash":                  {"__start_demo"},
 		"completion zsh":                   {"#compdef demo"},
 		"completion fish":                  {"complete -c demo"},
@@ -90,6 +93,7 @@ func TestCommandErrors(t *testing.T) {
 		"help nope":         `unknown command "nope" (see demo --help)`,
 		"snapshot nope":     `unknown command "nope" (see demo snapshot --help)`,
 		"snapshot":          "snapshot requires a command: restore (see demo snapshot --help)",
+		"snapshot restore":  "snapshot restore requires exactly one argument, the snapshot (see --help)",
 		"version x":         "version takes no arguments (see demo version --help)",
 		"completion csh":    "completion requires one argument: bash, zsh or fish (see demo completion --help)",
 		"health --nope":     "unknown flag: --nope (see --help)",

@@ -1,5 +1,5 @@
-// Package process is the skeleton of every Holdfast server program. It parses flags, dispatches
-// subcommands, and sets up logging, tracing, metrics, the network and the bus. A program supplies its
+// Package process is the skeleton of every Holdfast server program. It sets up logging, tracing, metrics, the
+// network and the bus, and leaves the command line to package command. A program supplies its
 // flags, its own subcommands and a function that builds and runs its parts. Every program also gets
 // etcd's TLS, logging and tracing flags, and the commands help, version, health and completion.
 //
@@ -15,7 +15,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -26,8 +25,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/collector"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // Exec is the body of a main function. It applies the process-wide settings, calls main with the
@@ -41,11 +41,35 @@ func Exec(name string, heapHeadroom uint64, main func(ctx context.Context, src c
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" { // by default gRPC writes its errors straight to stderr, as plain text
 		grpclog.SetLoggerV2(newGRPCLogger(stderr))
 	}
-	code := lifecycle.Main(name, stderr, func(ctx context.Context) error {
+	code := Main(name, stderr, func(ctx context.Context) error {
 		return main(ctx, config.Process(os.Args[1:]), os.Stdout, stderr)
 	})
 	stderr.flush()
 	os.Exit(code)
+}
+
+// Main calls run with a context that is canceled by SIGINT or SIGTERM, prints any error as one line
+// on stderr, and returns the exit code (see failure.ExitCode). A second signal kills the process
+// immediately. A program that is not a server uses it in place of Exec:
+//
+//	func main() { os.Exit(process.Main("certs", os.Stderr, run)) }
+func Main(name string, stderr io.Writer, run func(ctx context.Context) error) int {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	// Restore default signal handling after the first signal, so that a second one kills the
+	// process.
+	context.AfterFunc(ctx, stop)
+	err := run(ctx)
+	if err != nil && err.Error() != "" { // an error without text only sets the exit code
+		fmt.Fprintf(stderr, "%s: %s\n", name, config.Redact(oneLine(strings.TrimPrefix(err.Error(), name+": "))))
+	}
+	return failure.ExitCode(err)
+}
+
+// oneLine joins the lines of an error message. Joined errors span several lines, and log collectors
+// expect one.
+func oneLine(text string) string {
+	return strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
 }
 
 // Program describes one server program.
@@ -57,7 +81,7 @@ type Program struct {
 	// Examples are lines for the top of the help text. They may be empty.
 	Examples string
 	// Commands are the program's own subcommands, the most common first.
-	Commands []Command
+	Commands []command.Command
 	// Flags are the shared settings. Declare must declare them along with the program's own.
 	Flags   Flags
 	Declare func(*config.Set)
@@ -78,46 +102,44 @@ type Program struct {
 	Run func(ctx context.Context, p *Process) error
 }
 
-// Main runs the subcommand that the first argument names. If that argument is a flag or missing, it
-// parses src and runs the server, or answers --help or --version.
+// commonSettings are the settings that every program has besides its Flags.
+type commonSettings struct {
+	security  config.TLS
+	logs      logSettings
+	tracing   etcdTracing
+	auditing  audit.Config
+	reusePort bool
+}
+
+// Main runs the subcommand that the arguments name, or else the server; see [command.Program.Main].
 func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-	set := config.NewSet(prog.commandName())
+	set, common := config.NewSet(command.InstalledName(prog.Name)), &commonSettings{}
+	set.Examples(prog.Examples)
 	prog.Declare(set)
-	security := &config.TLS{}
-	security.Declare(set)
-	logs, tracing := &logSettings{}, &etcdTracing{}
-	logs.declare(set)
-	tracing.declare(set)
-	var auditing audit.Config
+	common.security.Declare(set)
+	common.logs.declare(set)
+	common.tracing.declare(set)
 	if prog.Audited {
-		declareAudit(set, &auditing)
+		declareAudit(set, &common.auditing)
 	}
-	var reusePort bool
 	set.Group("Sockets", func(f *pflag.FlagSet) {
-		f.BoolVar(&reusePort, "socket-reuse-port", false, "Set SO_REUSEPORT on listeners, so that another process can bind the same ports.")
+		f.BoolVar(&common.reusePort, "socket-reuse-port", false,
+			"Set SO_REUSEPORT on listeners, so that another process can bind the same ports.")
 	})
-	root := prog.commandTree(set, security, src) //nolint:contextcheck // commands get ctx from ExecuteContext
-	// Cobra never sees the server's arguments: it would take "health" in "-name health" for a command.
-	if len(src.Args) > 0 && !strings.HasPrefix(src.Args[0], "-") {
-		root.SetArgs(src.Args)
-		root.SetOut(stdout)
-		root.SetErr(stderr)
-		return root.ExecuteContext(ctx)
-	}
-	// Beside other flags, -v remains a flag of etcd 0.x, which etcd accepts and ignores.
-	if slices.Equal(src.Args, []string{"-v"}) || slices.Equal(src.Args, []string{"--v"}) {
-		src.Args = []string{"--version"}
-	}
-	outcome, err := set.Parse(src)
-	switch {
-	case err != nil:
-		return err
-	case outcome.Help:
-		return set.WriteHelp(stdout)
-	case outcome.Version:
-		_, err := fmt.Fprint(stdout, versionText(prog.Name))
-		return err
-	}
+	return command.Program{
+		Name: prog.Name, Summary: prog.Summary, Commands: prog.Commands, Health: prog.healthCommand(),
+		Settings: set, TLS: &common.security,
+		Serve: func(ctx context.Context, outcome config.Outcome) error {
+			return prog.serve(ctx, set, common, outcome, src, stdout, stderr)
+		},
+	}.Main(ctx, src, stdout, stderr)
+}
+
+// serve runs the server with the parsed settings.
+func (prog Program) serve(ctx context.Context, set *config.Set, common *commonSettings, outcome config.Outcome,
+	src config.Source, stdout, stderr io.Writer,
+) (err error) {
+	security, logs, tracing := &common.security, &common.logs, &common.tracing
 	if err := config.Join(prog.Finish(outcome), security.Check()); err != nil {
 		return err
 	}
@@ -137,12 +159,12 @@ func (prog Program) Main(ctx context.Context, src config.Source, stdout, stderr 
 		// As in etcd: a forged SRV record must not lead to any host that has a publicly trusted certificate.
 		security.PeerServerName = flagValue(set, "discovery-srv")
 	}
-	p.Network.SetReusePort(reusePort)
+	p.Network.SetReusePort(common.reusePort)
 	if err := p.Network.ConfigureTLS(*security, flagValue(set, "data-dir")); err != nil {
 		return p.close(ctx, err)
 	}
 	if prog.Audited {
-		if p.Audit, err = auditing.Open(stdout, p.Logger, p.Metrics); err != nil {
+		if p.Audit, err = common.auditing.Open(stdout, p.Logger, p.Metrics); err != nil {
 			return p.close(ctx, err)
 		}
 		p.Defer(p.Audit.Close)

@@ -18,25 +18,26 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // Command returns the backup command with its subcommands.
-func Command() process.Command {
-	return process.Command{Use: "backup", Summary: "Back up a cluster continuously and restore any revision.", Commands: []process.Command{
-		command("run", "Copy every change of a cluster to a directory or to S3-compatible storage.", declareRun),
-		command("restore", "Write a snapshot file for a revision or time, or put a prefix back into a cluster.", declareRestore),
-		command("list", "List the revisions and times that a backup can restore.", declareList),
-		command("log", "List when keys were changed or deleted, to find the revision to restore.", declareLog),
-		command("verify", "Replay a backup and compare its hashes.", declareVerify),
-		command("keygen", "Create a key file for encrypted backups.", declareKeygen),
+func Command() command.Command {
+	const summary = "Back up a cluster continuously and restore any revision."
+	return command.Command{Name: "backup", Summary: summary, Commands: []command.Command{
+		verb("run", "Copy every change of a cluster to a directory or to S3-compatible storage.", declareRun),
+		verb("restore", "Write a snapshot file for a revision or time, or put a prefix back into a cluster.",
+			declareRestore),
+		verb("list", "List the revisions and times that a backup can restore.", declareList),
+		verb("log", "List when keys were changed or deleted, to find the revision to restore.", declareLog),
+		verb("verify", "Replay a backup and compare its hashes.", declareVerify),
+		verb("keygen", "Create a key file for encrypted backups.", declareKeygen),
 	}}
 }
 
-func command(name, summary string, declare func(*pflag.FlagSet) subcommand.Action) process.Command {
-	return subcommand.New(declare, cmdline.Spec{Path: "backup " + name, Summary: summary})
+func verb(name, summary string, declare func(*pflag.FlagSet) connect.Action) command.Command {
+	return connect.Command(declare, command.Command{Name: name, Summary: summary})
 }
 
 // Location holds the flags that name an archive.
@@ -54,56 +55,56 @@ func DeclareLocation(f *pflag.FlagSet, flag string) *Location {
 func declareTempDir(f *pflag.FlagSet) *string {
 	dir := f.String("temp-dir", "",
 		"Existing `directory` for temporary copies of the database. Defaults to TMPDIR or /tmp.")
-	cmdline.Mark(f, cmdline.LocalPath, "temp-dir")
+	command.Mark(f, command.LocalPath, "temp-dir")
 	return dir
 }
 
 // checkDirectory returns an error for a directory that was probably meant as a URL. Earlier releases wrote to
 // such a directory, so one that exists can be read.
 func (l *Location) checkDirectory() error {
-	if strings.Contains(l.url, "://") || !cmdline.LooksLikeURL(l.url) {
+	if strings.Contains(l.url, "://") || !command.LooksLikeURL(l.url) {
 		return nil
 	}
 	const problem = "--%s looks like a mistyped or unsupported URL: use s3://BUCKET/PREFIX, or start a directory with ./"
 	switch _, err := os.Stat(l.url); {
 	case err != nil:
-		return cmdline.BadInput(problem, l.flag)
+		return command.BadInput(problem, l.flag)
 	case l.flag == "to":
-		return cmdline.BadInput(problem+"; a local directory has that name, and --from still reads it", l.flag)
+		return command.BadInput(problem+"; a local directory has that name, and --from still reads it", l.flag)
 	}
 	return nil
 }
 
 func (l *Location) open() (*archive.Archive, error) {
 	if l.url == "" {
-		return nil, cmdline.BadInput("--%s is required", l.flag)
+		return nil, command.BadInput("--%s is required", l.flag)
 	}
 	if err := l.checkDirectory(); err != nil {
 		return nil, err
 	}
 	b, err := bucket.Open(l.url, os.Getenv)
 	if err != nil {
-		return nil, cmdline.BadInput("--%s: %v", l.flag, err)
+		return nil, command.BadInput("--%s: %v", l.flag, err)
 	}
 	keys, err := segment.LoadKeys(l.keyFile)
 	if err != nil {
-		return nil, cmdline.BadInput("--encryption-key-file: %v", err)
+		return nil, command.BadInput("--encryption-key-file: %v", err)
 	}
 	return &archive.Archive{Bucket: b, Keys: keys}, nil
 }
 
 // Replayer opens the archive for reading.
-func (l *Location) Replayer(c subcommand.Console) (*replay.Replayer, error) {
+func (l *Location) Replayer(c connect.Console) (*replay.Replayer, error) {
 	a, err := l.open()
 	return &replay.Replayer{Archive: a, Logger: c.Logger, Reporter: c.Reporter}, err
 }
 
-func declareKeygen(f *pflag.FlagSet) subcommand.Action {
+func declareKeygen(f *pflag.FlagSet) connect.Action {
 	output := f.String("output", "", "New key `file`. Keep a copy outside the cluster: without it the backup cannot be read.")
-	cmdline.Mark(f, cmdline.LocalPath, "output")
-	return func(context.Context, subcommand.Console) error {
+	command.Mark(f, command.LocalPath, "output")
+	return func(context.Context, connect.Console) error {
 		if *output == "" {
-			return cmdline.BadInput("--output is required")
+			return command.BadInput("--output is required")
 		}
 		key, err := segment.NewKey()
 		if err != nil {

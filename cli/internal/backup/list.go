@@ -13,8 +13,9 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // listedRange is one range in the output. Every key is always present.
@@ -32,10 +33,10 @@ type listedRange struct {
 	Problem string `json:"problem"`
 }
 
-func declareList(f *pflag.FlagSet) subcommand.Action {
+func declareList(f *pflag.FlagSet) connect.Action {
 	from, format := DeclareLocation(f, "from"), config.NewChoice("table", "json")
 	f.VarP(format, "write-out", "w", "Output format.")
-	return func(ctx context.Context, c subcommand.Console) error {
+	return func(ctx context.Context, c connect.Console) error {
 		a, err := from.open()
 		if err != nil {
 			return err
@@ -47,7 +48,7 @@ func declareList(f *pflag.FlagSet) subcommand.Action {
 		if format.String() == "table" {
 			return writeTable(c.Stdout, ranges)
 		}
-		return subcommand.WriteJSON(c.Stdout, map[string]any{"ranges": ranges})
+		return command.WriteJSON(c.Stdout, map[string]any{"ranges": ranges})
 	}
 }
 

@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -29,12 +29,12 @@ type loggedChange struct {
 	Key      []byte `json:"key"`
 }
 
-func declareLog(f *pflag.FlagSet) subcommand.Action {
+func declareLog(f *pflag.FlagSet) connect.Action {
 	from, format := DeclareLocation(f, "from"), config.NewChoice("table", "json")
 	prefix := f.String("prefix", "", "List only the keys with this prefix.")
 	timeline := f.Uint32("timeline", 0, "List only this timeline, as numbered by backup list.")
 	f.VarP(format, "write-out", "w", "Output format. json prints one object per line, with the key in base64.")
-	return func(ctx context.Context, c subcommand.Console) error {
+	return func(ctx context.Context, c connect.Console) error {
 		replayer, err := from.Replayer(c)
 		if err != nil {
 			return err

@@ -9,14 +9,14 @@ import (
 	"io"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // putBack runs "backup restore --prefix". That is "undo --prefix --from" with other defaults and other output.
-func (r *restoreFlags) putBack(ctx context.Context, c subcommand.Console, replayer *replay.Replayer) (err error) {
+func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer *replay.Replayer) (err error) {
 	client, err := r.cluster.Connect(ctx, c.Logger)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func warnUnproved(w io.Writer, unproved error) {
 }
 
 // confirm asks before keys are deleted in another cluster than the backup's. unproved is the result of ProvePoint.
-func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup, cluster uint64, extra int64,
+func (r *restoreFlags) confirm(ctx context.Context, c connect.Console, backup, cluster uint64, extra int64,
 	unproved error,
 ) error {
 	if _, foreign := errors.AsType[*history.ForeignError](unproved); r.yes || extra == 0 || backup == cluster && !foreign {
@@ -112,7 +112,7 @@ func (r *restoreFlags) confirm(ctx context.Context, c subcommand.Console, backup
 	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup %s", extra, cluster, owner)
 	return progress.Confirm(ctx, c.Stderr, warning+". Continue?",
 		errors.New("the restore was not confirmed; nothing was changed"),
-		cmdline.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning))
+		command.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning))
 }
 
 // listWrites writes a line for each put, and then for each deletion.

@@ -11,10 +11,9 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // restoreFlags are the flags of "backup restore".
@@ -30,7 +29,7 @@ type restoreFlags struct {
 	timeout                        time.Duration
 }
 
-func declareRestore(f *pflag.FlagSet) subcommand.Action {
+func declareRestore(f *pflag.FlagSet) connect.Action {
 	r := &restoreFlags{set: f, from: DeclareLocation(f, "from"), cluster: connect.Declare(f, ""), tempDir: declareTempDir(f)}
 	f.Int64Var(&r.target.Revision, "revision", 0, "Revision to restore. Without it or --time, the end of the backup is restored.")
 	f.StringVar(&r.time, "time", "", "The point to restore: "+history.WhenForms+".")
@@ -46,39 +45,39 @@ func declareRestore(f *pflag.FlagSet) subcommand.Action {
 	f.BoolVar(&r.yes, "yes", false, "Do not ask before --delete-extra deletes keys in another cluster than the one that was backed up.")
 	f.DurationVar(&r.timeout, "command-timeout", 0,
 		"With --prefix, time to wait for each response of the cluster, including retries; 0 means no limit.")
-	cmdline.Mark(f, cmdline.Harmless, "compact", "dry-run")
-	cmdline.Mark(f, cmdline.LocalPath, "output")
+	command.Mark(f, command.Harmless, "compact", "dry-run")
+	command.Mark(f, command.LocalPath, "output")
 	return r.run
 }
 
 func (r *restoreFlags) check() error {
 	switch {
 	case r.set.Changed("revision") && r.set.Changed("time"):
-		return cmdline.BadInput("--revision and --time exclude each other")
+		return command.BadInput("--revision and --time exclude each other")
 	case r.set.Changed("revision") && r.target.Revision < 1:
-		return cmdline.BadInput("--revision is %d: must be at least 1", r.target.Revision)
+		return command.BadInput("--revision is %d: must be at least 1", r.target.Revision)
 	case (r.output == "") == (r.prefix == ""):
-		return cmdline.BadInput("pass either --output, or --prefix with --endpoints")
+		return command.BadInput("pass either --output, or --prefix with --endpoints")
 	case r.output != "" && (r.set.Changed("prefix") || r.set.Changed("to-prefix") || r.deleteExtra || r.dryRun || r.set.Changed("endpoints")):
-		return cmdline.BadInput("--output excludes --prefix, --to-prefix, --endpoints, --delete-extra and --dry-run")
+		return command.BadInput("--output excludes --prefix, --to-prefix, --endpoints, --delete-extra and --dry-run")
 	case r.target.Compact && r.output == "":
-		return cmdline.BadInput("--compact needs --output")
+		return command.BadInput("--compact needs --output")
 	case r.set.Changed("to-prefix") && r.toPrefix == "":
-		return cmdline.BadInput("--to-prefix must not be empty")
+		return command.BadInput("--to-prefix must not be empty")
 	case r.deleteExtra && r.toPrefix != "" && r.toPrefix != r.prefix && strings.HasPrefix(r.prefix, r.toPrefix):
-		return cmdline.BadInput("--delete-extra with --to-prefix %q would delete the keys under --prefix", r.toPrefix)
+		return command.BadInput("--delete-extra with --to-prefix %q would delete the keys under --prefix", r.toPrefix)
 	case !r.set.Changed("time"):
 		return nil
 	}
 	at, err := history.ParseWhen(r.time, host.Now())
 	if err != nil {
-		return cmdline.BadInput("--time is %q: %v", r.time, err)
+		return command.BadInput("--time is %q: %v", r.time, err)
 	}
 	r.target.Revision, r.target.Time = at.Revision, at.Time
 	return nil
 }
 
-func (r *restoreFlags) run(ctx context.Context, c subcommand.Console) error {
+func (r *restoreFlags) run(ctx context.Context, c connect.Console) error {
 	replayer, err := r.from.Replayer(c)
 	if err == nil {
 		err = r.check()
@@ -107,7 +106,7 @@ func adviseRevision(err error) error {
 }
 
 // explain says what --time was understood to mean.
-func (r *restoreFlags) explain(c subcommand.Console, result replay.Result) {
+func (r *restoreFlags) explain(c connect.Console, result replay.Result) {
 	if !r.target.Time.IsZero() {
 		fmt.Fprintln(c.Stderr, history.Point{Revision: result.Revision, Time: r.target.Time}.Explain())
 	}

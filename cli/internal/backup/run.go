@@ -16,8 +16,6 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/export"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/scratch"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
@@ -25,6 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/process/command"
 	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
@@ -38,7 +37,7 @@ type runFlags struct {
 	export.Settings
 }
 
-func declareRun(f *pflag.FlagSet) subcommand.Action {
+func declareRun(f *pflag.FlagSet) connect.Action {
 	r := &runFlags{
 		cluster: connect.Declare(f, "", "127.0.0.1:2379"), to: DeclareLocation(f, "to"), tempDir: declareTempDir(f),
 		metricsURLs: config.NewURLs(config.Listen), set: f,
@@ -57,15 +56,15 @@ func (r *runFlags) check() error {
 	const flushesPerTimeoutMin = 3
 	switch {
 	case r.FlushInterval <= 0 || r.SnapshotInterval <= 0:
-		return cmdline.BadInput("--flush-interval and --snapshot-interval must be positive")
+		return command.BadInput("--flush-interval and --snapshot-interval must be positive")
 	case r.Retention < 0:
-		return cmdline.BadInput("--retention is %v: must not be negative", r.Retention)
+		return command.BadInput("--retention is %v: must not be negative", r.Retention)
 	case r.TakeoverTimeout/flushesPerTimeoutMin < r.FlushInterval:
-		return cmdline.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval",
+		return command.BadInput("--takeover-timeout is %v: must be at least %d times --flush-interval",
 			r.TakeoverTimeout, flushesPerTimeoutMin)
 	}
 	if err := checkTempDir(*r.tempDir); err != nil {
-		return cmdline.BadInput("--temp-dir: %v", err)
+		return command.BadInput("--temp-dir: %v", err)
 	}
 	return nil
 }
@@ -79,7 +78,7 @@ func checkTempDir(dir string) error {
 	return probe.Close()
 }
 
-func (r *runFlags) run(ctx context.Context, c subcommand.Console) (err error) {
+func (r *runFlags) run(ctx context.Context, c connect.Console) (err error) {
 	a, err := r.to.open()
 	if err != nil {
 		return err

@@ -9,13 +9,12 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
 )
 
-func declareVerify(f *pflag.FlagSet) subcommand.Action {
+func declareVerify(f *pflag.FlagSet) connect.Action {
 	from, cluster, tempDir := DeclareLocation(f, "from"), connect.Declare(f, ""), declareTempDir(f)
 	f.Lookup("endpoints").Usage = "Client URLs of a cluster with which to compare the end of the backup. Fails if the backup has stopped. Optional."
-	return func(ctx context.Context, c subcommand.Console) error {
+	return func(ctx context.Context, c connect.Console) error {
 		replayer, err := from.Replayer(c)
 		if err != nil {
 			return err
@@ -39,7 +38,9 @@ func declareVerify(f *pflag.FlagSet) subcommand.Action {
 	}
 }
 
-func compare(ctx context.Context, c subcommand.Console, replayer *replay.Replayer, cluster *connect.Flags, last replay.Verified) (err error) {
+func compare(ctx context.Context, c connect.Console, replayer *replay.Replayer, cluster *connect.Flags,
+	last replay.Verified,
+) (err error) {
 	client, err := cluster.Connect(ctx, c.Logger)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func declareDiscovery(f *pflag.FlagSet) {
 // discover replaces the endpoints with those in the SRV records of --discovery-srv, if that is set. Unlike etcdctl,
 // it never falls back to other endpoints, which may be another cluster's.
 func (c *Flags) discover(ctx context.Context, f *pflag.FlagSet) error {
-	domain, _ := f.GetString("discovery-srv") // declareDiscovery has declared all three
+	domain, _ := f.GetString("discovery-srv") // empty for a command with two clusters, which lacks these flags
 	suffix, _ := f.GetString("discovery-srv-name")
 	insecure, _ := f.GetBool("insecure-discovery")
 	if domain == "" {

@@ -1,5 +1,6 @@
 // Package connect connects a command to the client ports of a cluster, Holdfast or etcd. It has
-// etcdctl's connection flags, and a connection that logs in and moves between endpoints.
+// etcdctl's connection flags, a connection that logs in and moves between endpoints, and [Command], which gives a
+// command its endpoints, logs and progress.
 package connect
 
 import (
@@ -18,12 +19,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/grpcclient"
 	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // Flags holds the connection settings for one cluster.
@@ -101,9 +102,10 @@ func Declare(f *pflag.FlagSet, prefix string, endpoints ...string) *Flags {
 	c.plaintext = f.Bool(prefix+"insecure-transport", true, "If false, use TLS for an endpoint without a scheme.")
 	if prefix == "" {
 		declareDiscovery(f)
+		command.Mark(f, command.OnlyCluster, c.endpointsFlag())
 	} else {
-		cmdline.Mark(f, cmdline.OneOfTwoClusters, c.endpointsFlag())
-		cmdline.Mark(f, cmdline.Harmless, prefix+"insecure-skip-tls-verify", prefix+"insecure-transport")
+		command.Mark(f, command.OneOfTwoClusters, c.endpointsFlag())
+		command.Mark(f, command.Harmless, prefix+"insecure-skip-tls-verify", prefix+"insecure-transport")
 	}
 	return c
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -15,7 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // records is a resolver that knows the SRV records of example.test, by service.
@@ -29,6 +32,25 @@ func (r records) LookupSRV(_ context.Context, service, _, domain string) (string
 		return "", nil, errors.New("no such host")
 	}
 	return "", []*net.SRV{r.of[service]}, nil
+}
+
+// parse runs a command that has one cluster and --write-out, and returns their values.
+func parse(t *testing.T, env, args, prefix string, defaults ...string) (flags *connect.Flags, format string, _ error) {
+	t.Helper()
+	declare := func(f *pflag.FlagSet) connect.Action {
+		cluster, writeOut := connect.Declare(f, prefix, defaults...), f.String("write-out", "table", "")
+		return func(context.Context, connect.Console) error {
+			flags, format = cluster, *writeOut
+			return nil
+		}
+	}
+	program := command.Program{
+		Commands: []command.Command{connect.Command(declare, command.Command{Name: "test"})},
+		Settings: config.NewSet("holdfast"),
+	}
+	src := config.Source{Args: strings.Fields("test " + args), Env: strings.Fields(env)}
+	err := program.Main(t.Context(), src, io.Discard, io.Discard)
+	return flags, format, err
 }
 
 func TestVariables(t *testing.T) {
@@ -57,14 +79,13 @@ func TestVariables(t *testing.T) {
 		{"from-", all, "--from=a:1", "[a:1]|ca|up|"},
 		{"from-", all, "--from=a:1,c:1", "[a:1 c:1]|||"},
 	} {
-		f := pflag.NewFlagSet("test", pflag.ContinueOnError)
-		flags, format := connect.Declare(f, c.prefix, "default:1"), f.String("write-out", "table", "")
-		require.NoError(t, f.Parse(strings.Fields(c.args)))
-		if err := connect.ApplyVariables(t.Context(), f, strings.Fields(c.env)); err != nil {
+		flags, format, err := parse(t, c.env, c.args, c.prefix, "default:1")
+		if err != nil {
 			require.ErrorContains(t, err, c.want)
 			continue
 		}
-		require.Contains(t, fmt.Sprintf("%v|%s|%s%s|%s", flags.Endpoints, flags.TLS.CAFile, flags.User, flags.Password, *format), c.want, "%+v", c)
+		got := fmt.Sprintf("%v|%s|%s%s|%s", flags.Endpoints, flags.TLS.CAFile, flags.User, flags.Password, format)
+		require.Contains(t, got, c.want, "%+v", c)
 	}
 }
 
@@ -80,10 +101,8 @@ func TestHTTPAsksForTheCertificateOfTheSRVDomain(t *testing.T) {
 	host.Replace(func() *host.Host { return fake })
 	defer host.Replace(func() *host.Host { return system })
 
-	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	flags := connect.Declare(f, "", "")
-	require.NoError(t, f.Parse([]string{"-d=example.test", "--insecure-discovery=false", "--insecure-skip-tls-verify"}))
-	require.NoError(t, connect.ApplyVariables(t.Context(), f, nil))
+	flags, _, err := parse(t, "", "-d=example.test --insecure-discovery=false --insecure-skip-tls-verify", "", "")
+	require.NoError(t, err)
 	client, err := flags.Connect(t.Context(), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer client.Close()
@@ -97,9 +116,7 @@ func TestHTTPAsksForTheCertificateOfTheSRVDomain(t *testing.T) {
 // "backup restore --output" needs no cluster and refuses --endpoints, so it must not be asked for that flag.
 func TestSRVVariableLeavesAnOptionalClusterUnset(t *testing.T) {
 	t.Parallel()
-	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	flags := connect.Declare(f, "")
-	env := []string{"ETCDCTL_DISCOVERY_SRV=example.invalid", "ETCDCTL_ENDPOINTS=a:1"}
-	require.NoError(t, connect.ApplyVariables(t.Context(), f, env))
+	flags, _, err := parse(t, "ETCDCTL_DISCOVERY_SRV=example.invalid ETCDCTL_ENDPOINTS=a:1", "", "")
+	require.NoError(t, err)
 	require.Empty(t, flags.Endpoints, "etcdctl would use the SRV records, which may name another cluster")
 }

@@ -8,21 +8,16 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
-
-func declareGlobal(f *pflag.FlagSet) {
-	cmdline.DeclareEtcdctl(f)
-	f.ParseErrorsAllowlist.UnknownFlags = true // those of etcdctl's commands
-}
 
 // newFlags returns a set with etcdctl's global flags, which prints nothing.
 func newFlags() *pflag.FlagSet {
 	f := pflag.NewFlagSet("ctl", pflag.ContinueOnError)
 	f.SetOutput(io.Discard)
-	cmdline.DeclareEtcdctl(f)
+	command.DeclareEtcdctl(f)
 	return f
 }
 

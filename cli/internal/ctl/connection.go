@@ -14,9 +14,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // connection holds the settings with which etcdctl would connect.
@@ -29,12 +29,12 @@ type connection struct {
 }
 
 // parse reads the connection flags of f, a result of newFlags. It returns false unless the settings are valid and the
-// arguments are the words of command, which may be abbreviated. Without those words, any command will do.
-func (c *connection) parse(f *pflag.FlagSet, src config.Source, command ...string) bool {
+// arguments are the given words, which may be abbreviated. Without those words, any command will do.
+func (c *connection) parse(f *pflag.FlagSet, src config.Source, words ...string) bool {
 	if f.Parse(src.Args) != nil || !applyVariables(f, src.Env) {
 		return false
 	}
-	if command != nil && !slices.EqualFunc(command, f.Args(), strings.HasPrefix) {
+	if words != nil && !slices.EqualFunc(words, f.Args(), strings.HasPrefix) {
 		return false
 	}
 	text, on := valueOf(f.GetString), valueOf(f.GetBool)
@@ -83,7 +83,7 @@ func valueOf[T any](get func(string) (T, error)) func(string) T {
 func applyVariables(f *pflag.FlagSet, env []string) bool {
 	valid := true
 	f.VisitAll(func(flag *pflag.Flag) {
-		value := cmdline.Getenv(env, cmdline.VariableName("ETCDCTL_", flag.Name))
+		value := command.Getenv(env, command.VariableName("ETCDCTL_", flag.Name))
 		if value != "" && flag.Name != "cluster" { // etcdctl has variables only for its global flags
 			valid = valid && !flag.Changed && f.Set(flag.Name, value) == nil
 		}

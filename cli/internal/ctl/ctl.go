@@ -4,13 +4,12 @@
 // keeps secrets out of the output.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
-// streams, and exits. Only package command may import this one.
+// streams, and exits. Only the holdfast program may import this package.
 package ctl
 
 import (
 	"cmp"
 	"context"
-	"io"
 	"os"
 	"os/signal"
 	"strings"
@@ -18,11 +17,11 @@ import (
 	_ "unsafe" // for go:linkname
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // root is etcdctl's root command, which ctlv3 does not export.
@@ -35,26 +34,32 @@ var root *cobra.Command //nolint:gochecknoglobals // it is ctlv3's variable
 func init() { cobra.EnablePrefixMatching = false }
 
 // Command returns the ctl subcommand.
-func Command() process.Command {
-	return process.Command{
-		Use: "ctl COMMAND", Summary: "Run the built-in etcdctl, with its commands, flags and ETCDCTL_ variables.", Run: run,
-		Flags: declareGlobal,
+func Command() command.Command {
+	return command.Command{
+		Name: "ctl", Argument: "COMMAND", Required: "a command of etcdctl", WrapsEtcdctl: true,
+		Summary: "Run the built-in etcdctl, with its commands, flags and ETCDCTL_ variables.",
+		Declare: func(f *pflag.FlagSet) command.Run {
+			command.DeclareEtcdctl(f)
+			return run
+		},
 	}
 }
 
-func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
+func run(ctx context.Context, in command.Input) error {
+	src, stdout, stderr := config.Source{Args: in.Args, Env: in.Env}, in.Stdout, in.Stderr
 	signal.Reset(os.Interrupt, syscall.SIGTERM) // etcdctl does not follow the context that these cancel
 	cobra.EnablePrefixMatching = true
 	os.Args = append([]string{os.Args[0]}, src.Args...)
-	if cmdline.IsCompletion(src.Args) {
+	if command.IsCompletion(src.Args) {
 		completeGlobalFlags(src.Args, stdout)
 		return ctlv3.Start()
 	}
-	if err := cmp.Or(checkCommand(src.Args), exportVariables(src.Env), hideSecrets()); err != nil {
+	err := cmp.Or(dropCredentials(src.Args), checkCommand(src.Args), exportVariables(src.Env), hideSecrets())
+	if err != nil {
 		return err
 	}
 	root.PersistentFlags().AddFlag(newFlags().Lookup("password-file")) // for the help
-	src, err := usePasswordFile(ctx, src)
+	src, err = usePasswordFile(ctx, src, valueOf(in.Flags.GetString)("password-file"))
 	if err != nil {
 		return err
 	}
@@ -70,7 +75,7 @@ func run(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
 	return nil
 }
 
-// exportVariables gives etcdctl the ETCDCTL_ variables that package cmdline has derived from HOLDFAST_ ones.
+// exportVariables gives etcdctl the ETCDCTL_ variables that package command has derived from HOLDFAST_ ones.
 func exportVariables(env []string) error {
 	for _, entry := range env {
 		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "ETCDCTL_") {

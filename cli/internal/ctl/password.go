@@ -11,15 +11,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // usePasswordFile replaces --password-file, which etcdctl lacks, with --password. The new argument exists only in this
 // process's memory, whereas a variable would reach the commands that "lock" and "watch" run.
-func usePasswordFile(ctx context.Context, src config.Source) (config.Source, error) {
-	file, args := cutPasswordFile(src.Args)
+func usePasswordFile(ctx context.Context, src config.Source, file string) (config.Source, error) {
+	args := withoutPasswordFile(src.Args)
 	src.Args = args
 	if file == "" {
 		return src, nil
@@ -28,9 +28,9 @@ func usePasswordFile(ctx context.Context, src config.Source) (config.Source, err
 	if f.Parse(args) != nil {
 		return src, nil //nolint:nilerr // etcdctl prints its help, or reports the invalid flag
 	}
-	hasUser := f.Changed("user") || cmdline.Getenv(src.Env, "ETCDCTL_USER") != ""
+	hasUser := f.Changed("user") || command.Getenv(src.Env, "ETCDCTL_USER") != ""
 	if !hasUser || f.Changed("password") {
-		return src, cmdline.BadInput("--password-file needs --user and excludes --password")
+		return src, command.BadInput("--password-file needs --user and excludes --password")
 	}
 	passwords, err := connect.ReadPassword(file)
 	switch {
@@ -50,22 +50,20 @@ func usePasswordFile(ctx context.Context, src config.Source) (config.Source, err
 	return src, os.Unsetenv("ETCDCTL_PASSWORD")
 }
 
-// cutPasswordFile returns the last value of --password-file, and the other arguments.
-func cutPasswordFile(args []string) (file string, rest []string) {
+// withoutPasswordFile returns the arguments other than --password-file and its value.
+func withoutPasswordFile(args []string) (rest []string) {
 	for i := 0; i < len(args); i++ {
-		switch name, value, hasValue := strings.Cut(args[i], "="); {
+		switch name, _, hasValue := strings.Cut(args[i], "="); {
 		case args[i] == "--":
-			return file, append(rest, args[i:]...)
+			return append(rest, args[i:]...)
 		case name == "--password-file" && hasValue:
-			file = value
 		case name == "--password-file" && i+1 < len(args):
 			i++
-			file = args[i]
 		default:
 			rest = append(rest, args[i])
 		}
 	}
-	return file, rest
+	return rest
 }
 
 // refusesLogin reports whether the cluster rejects the password. It ignores other errors, which etcdctl meets too.

@@ -9,10 +9,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // noteAfter is how long etcdctl runs before its endpoints are checked. Most commands have ended by then.
@@ -48,10 +48,10 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 func endpoints(src config.Source) []string {
 	flags := newLenientFlags()
 	if flags.Parse(src.Args) != nil || valueOf(flags.GetString)("discovery-srv") != "" ||
-		cmdline.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
+		command.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
 		return nil
 	}
-	if listed := cmdline.Getenv(src.Env, "ETCDCTL_ENDPOINTS"); listed != "" && !flags.Changed("endpoints") {
+	if listed := command.Getenv(src.Env, "ETCDCTL_ENDPOINTS"); listed != "" && !flags.Changed("endpoints") {
 		return strings.Split(listed, ",")
 	}
 	return valueOf(flags.GetStringSlice)("endpoints")

@@ -14,15 +14,14 @@ import (
 	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc/grpclog"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // masked replaces a secret, as in config.Redact.
 const masked = "xxxxx"
 
-// hideSecrets keeps passwords and tokens out of etcdctl's debug output, logs and errors. Package cmdline has already
-// removed the credentials from the endpoints.
+// hideSecrets keeps passwords and tokens out of etcdctl's debug output, logs and errors.
 func hideSecrets() error {
 	hide := func(string) string { return masked }
 	for name, show := range map[string]func(string) string{
@@ -31,7 +30,7 @@ func hideSecrets() error {
 		flag := root.PersistentFlags().Lookup(name)
 		flag.Value = shownAs{flag.Value, show}
 	}
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cmdline.RedactFlagError(err) })
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return command.RedactFlagError(err) })
 
 	mirror, _, err := root.Find([]string{"make-mirror"})
 	if err != nil {
@@ -39,7 +38,7 @@ func hideSecrets() error {
 	}
 	mirror.PreRunE = func(_ *cobra.Command, destination []string) (err error) {
 		for i := 0; i < len(destination) && err == nil; i++ {
-			destination[i], err = cmdline.WithoutCredentials(destination[i])
+			destination[i], err = command.WithoutCredentials(destination[i])
 		}
 		return err
 	}
@@ -49,6 +48,23 @@ func hideSecrets() error {
 	return zap.RegisterEncoder(encoding, func(c zapcore.EncoderConfig) (zapcore.Encoder, error) {
 		return withoutVariables{zapcore.NewJSONEncoder(c)}, nil
 	})
+}
+
+// dropCredentials removes the credentials from each --endpoints in args. It works on the text, because etcdctl may take
+// that flag for the value of another one, and quote it in an error.
+func dropCredentials(args []string) (err error) {
+	for i := 0; i < len(args) && args[i] != "--" && err == nil; i++ {
+		switch name, list, hasValue := strings.Cut(args[i], "="); {
+		case name != "--endpoints" && name != "-endpoints":
+		case hasValue:
+			list, err = command.WithoutCredentials(list)
+			args[i] = name + "=" + list
+		case i+1 < len(args):
+			i++
+			args[i], err = command.WithoutCredentials(args[i])
+		}
+	}
+	return err
 }
 
 // shownAs is the value of a flag that --debug lists as another text. That list uses Format, and the commands String.

@@ -20,28 +20,26 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/host"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // Commands returns the three commands.
-func Commands() []process.Command {
-	return []process.Command{
-		subcommand.New(declareHistory, cmdline.Spec{
-			Path: "history", Argument: "KEY", Details: historyDetails + whenDetails,
+func Commands() []command.Command {
+	return []command.Command{
+		connect.Command(declareHistory, command.Command{
+			Name: "history", Argument: "KEY", Details: historyDetails + whenDetails,
 			Summary: "List the changes of a key or prefix, newest first.",
 		}),
-		subcommand.New(declareDiff, cmdline.Spec{
-			Path: "diff", Argument: "KEY", Details: diffDetails + whenDetails,
+		connect.Command(declareDiff, command.Command{
+			Name: "diff", Argument: "KEY", Details: diffDetails + whenDetails, ErrorCode: exitTrouble,
 			Summary: "Show how a key or prefix has changed since a revision or time.",
 		}),
-		subcommand.New(declareUndo, cmdline.Spec{
-			Path: "undo", Argument: "REVISION", Details: undoDetails + whenDetails,
+		connect.Command(declareUndo, command.Command{
+			Name: "undo", Argument: "REVISION", Details: undoDetails + whenDetails,
 			Summary: "Revert one revision, or return a prefix to an earlier revision or time.",
 		}),
 	}
@@ -70,26 +68,26 @@ func declareOptions(f *pflag.FlagSet, sinceUsage string) *options {
 	f.Lookup("from").Usage = "Read the past from this `backup`, a directory or s3:// URL, instead of from the cluster. It has what the cluster has compacted."
 	f.StringVar(&o.prefix, "prefix", "",
 		"Select the keys that start with this `prefix`. KEY --prefix does the same.")
-	cmdline.OnlyWith(f, "encryption-key-file", "from")
+	command.OnlyWith(f, "encryption-key-file", "from")
 	f.StringVar(&o.since, "since", "", sinceUsage)
 	f.Uint32Var(&o.timeline, "timeline", 0, "With --from, the timeline to read, as numbered by backup list.")
 	f.StringVar(&o.tempDir, "temp-dir", "", "Existing `directory` for temporary files. Defaults to TMPDIR or /tmp.")
-	cmdline.Mark(f, cmdline.LocalPath, "temp-dir")
+	command.Mark(f, command.LocalPath, "temp-dir")
 	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout, "Time to wait for each response of the cluster, including retries.")
 	return o
 }
 
 // keys returns the keys that the argument or --prefix selects, or all keys if there is neither.
-func (o *options) keys() (access.Range, error) {
+func (o *options) keys(args []string) (access.Range, error) {
 	switch {
-	case o.set.NArg() == 0:
+	case len(args) == 0:
 		return history.Prefix(o.prefix), nil
 	case o.set.Changed("prefix"):
-		return access.Range{}, cmdline.BadInput("pass either a key or --prefix PREFIX")
-	case o.set.Arg(0) == "":
-		return access.Range{}, cmdline.BadInput("the key is empty")
+		return access.Range{}, command.BadInput("pass either a key or --prefix PREFIX")
+	case args[0] == "":
+		return access.Range{}, command.BadInput("the key is empty")
 	}
-	return access.Range{Key: o.set.Arg(0)}, nil
+	return access.Range{Key: args[0]}, nil
 }
 
 // when parses a flag, and returns the present if it was not given.
@@ -100,7 +98,7 @@ func (o *options) when(flag string) (history.When, error) {
 	text := o.set.Lookup(flag).Value.String()
 	at, err := parseWhen(flag, text, host.Now())
 	if err != nil {
-		return at, cmdline.BadInput("--%s is %q: %v", flag, text, err)
+		return at, command.BadInput("--%s is %q: %v", flag, text, err)
 	}
 	return at, nil
 }
@@ -120,18 +118,19 @@ func parseWhen(flag, text string, now time.Time) (history.When, error) {
 	return history.ParseWhen(text, now)
 }
 
-var errUntilBeforeSince = cmdline.BadInput("--until is before --since")
+var errUntilBeforeSince = command.BadInput("--until is before --since")
 
 // hintAtPrefix is for a command that has found nothing. If it was given a key, that may have been meant as a prefix.
-func (o *options) hintAtPrefix(c subcommand.Console) {
-	if o.set.NArg() > 0 {
-		fmt.Fprintf(c.Stderr, "Only the key %s itself was selected. For all keys that start with it, use --prefix.\n", showKey([]byte(o.set.Arg(0))))
+func (o *options) hintAtPrefix(c connect.Console) {
+	if len(c.Args) > 0 {
+		fmt.Fprintf(c.Stderr, "Only the key %s itself was selected. For all keys that start with it, use --prefix.\n",
+			showKey([]byte(c.Args[0])))
 	}
 }
 
 // session has the source of the past, and the cluster if it is needed.
 type session struct {
-	subcommand.Console
+	connect.Console
 
 	// backup is nil if the past comes from the cluster.
 	backup  *replay.Source
@@ -140,11 +139,11 @@ type session struct {
 }
 
 // open calls use with a session. Unless needsCluster is set, a command that reads a backup does not connect.
-func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster bool, use func(session) error) error {
+func (o *options) open(ctx context.Context, c connect.Console, needsCluster bool, use func(session) error) error {
 	s := session{Console: c}
 	switch {
 	case o.timeout <= 0:
-		return cmdline.BadInput("--command-timeout is %v: must be positive", o.timeout)
+		return command.BadInput("--command-timeout is %v: must be positive", o.timeout)
 	case o.set.Changed("from"):
 		replayer, err := o.from.Replayer(c)
 		if err != nil {
@@ -152,7 +151,7 @@ func (o *options) open(ctx context.Context, c subcommand.Console, needsCluster b
 		}
 		s.backup = &replay.Source{Replayer: replayer, Timeline: o.timeline, TempDir: o.tempDir}
 	case o.set.Changed("timeline"), o.set.Changed("encryption-key-file"):
-		return cmdline.BadInput("--timeline and --encryption-key-file need --from")
+		return command.BadInput("--timeline and --encryption-key-file need --from")
 	}
 	if s.backup == nil || needsCluster {
 		client, err := o.connection.Connect(ctx, c.Logger)

@@ -4,19 +4,13 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"slices"
-	"strings"
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/internal/history"
-	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const diffDetails = `Shows how a key, a prefix or all keys differ between then and now, as a unified diff. JSON is indented, and
@@ -31,26 +25,7 @@ const (
 	exitTrouble = 2
 )
 
-var errDiffers = cmdline.ExitError{Code: exitDiffers}
-
-// WithExitCodes returns a program's commands, of which diff exits with exitTrouble after every error. It is separate
-// from [Commands] so that it also covers the errors of package cmdline, which must not read as a difference.
-func WithExitCodes(commands []process.Command) []process.Command {
-	commands = slices.Clone(commands)
-	for i, c := range commands {
-		if !strings.HasPrefix(c.Use, "diff ") {
-			continue
-		}
-		commands[i].Run = func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error {
-			err := c.Run(ctx, src, stdout, stderr)
-			if err == nil || errors.Is(err, errDiffers) {
-				return err
-			}
-			return cmdline.ExitError{Code: exitTrouble, Text: err.Error()}
-		}
-	}
-	return commands
-}
+var errDiffers = command.ExitError{Code: exitDiffers}
 
 type diffCommand struct {
 	*options
@@ -58,21 +33,21 @@ type diffCommand struct {
 	showSecrets bool
 }
 
-func declareDiff(f *pflag.FlagSet) subcommand.Action {
+func declareDiff(f *pflag.FlagSet) connect.Action {
 	d := &diffCommand{options: declareOptions(f, "Compare the state at `WHEN`. Required.")}
 	f.String("until", "", "Compare it with the state at `WHEN` instead of the current one.")
 	f.BoolVar(&d.showSecrets, "show-secrets", false, "Show the contents of Kubernetes Secrets.")
 	return d.run
 }
 
-func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
-	keys, keysErr := d.keys()
+func (d *diffCommand) run(ctx context.Context, c connect.Console) error {
+	keys, keysErr := d.keys(c.Args)
 	since, sinceErr := d.when("since")
 	until, untilErr := d.when("until")
 	if err := cmp.Or(keysErr, sinceErr, untilErr); err != nil {
 		return err
 	} else if !d.set.Changed("since") {
-		return cmdline.BadInput("--since is required: pass %s", history.WhenForms)
+		return command.BadInput("--since is required: pass %s", history.WhenForms)
 	}
 	withPresent := until == history.When{}
 	return d.open(ctx, c, withPresent, func(s session) error {
@@ -97,7 +72,7 @@ func (d *diffCommand) run(ctx context.Context, c subcommand.Console) error {
 	})
 }
 
-func (d *diffCommand) write(ctx context.Context, c subcommand.Console, then, now history.State) (result error) {
+func (d *diffCommand) write(ctx context.Context, c connect.Console, then, now history.State) (result error) {
 	out := bufio.NewWriter(c.Stdout)
 	patch := patchWriter{out: out, colour: c.Colour, showSecrets: d.showSecrets, then: then.Point().Revision, now: now.Point().Revision}
 	found := false

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const historyDetails = `Lists the changes of a key, of a prefix or of all keys, newest first.
@@ -28,7 +28,7 @@ type historyCommand struct {
 	format *config.Choice
 }
 
-func declareHistory(f *pflag.FlagSet) subcommand.Action {
+func declareHistory(f *pflag.FlagSet) connect.Action {
 	const defaultLimit = 20
 	h := &historyCommand{options: declareOptions(f, "List only the changes after `WHEN`."), format: config.NewChoice("table", "json")}
 	f.String("until", "", "List only the changes up to and including `WHEN`. This selects the next page.")
@@ -37,14 +37,14 @@ func declareHistory(f *pflag.FlagSet) subcommand.Action {
 	return h.run
 }
 
-func (h *historyCommand) run(ctx context.Context, c subcommand.Console) error {
-	keys, keysErr := h.keys()
+func (h *historyCommand) run(ctx context.Context, c connect.Console) error {
+	keys, keysErr := h.keys(c.Args)
 	since, sinceErr := h.when("since")
 	until, untilErr := h.when("until")
 	if err := cmp.Or(keysErr, sinceErr, untilErr); err != nil {
 		return err
 	} else if h.limit < 0 {
-		return cmdline.BadInput("--limit is %d: must not be negative", h.limit)
+		return command.BadInput("--limit is %d: must not be negative", h.limit)
 	}
 	return h.open(ctx, c, false, func(s session) (err error) {
 		q := history.Query{Keys: keys}

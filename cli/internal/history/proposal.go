@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/process/command"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
@@ -75,9 +75,9 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 	case skipped == 0:
 		return nil
 	case dryRun:
-		return cmdline.ExitError{Code: exitSkipped, Text: "the undo would skip " + count(skipped, "key")}
+		return command.ExitError{Code: exitSkipped, Text: "the undo would skip " + count(skipped, "key")}
 	}
-	return cmdline.ExitError{Code: exitSkipped, Text: "the undo skipped " + count(skipped, "key")}
+	return command.ExitError{Code: exitSkipped, Text: "the undo skipped " + count(skipped, "key")}
 }
 
 // preview lists every key that is skipped, and the first writes or all of them.
@@ -168,7 +168,7 @@ func (p *proposal) confirm(ctx context.Context, yes bool) error {
 	}
 	return progress.Confirm(ctx, p.Stderr, "Continue?",
 		errors.New("the undo was not confirmed; nothing was changed"),
-		cmdline.BadInput("nothing was changed: standard input is not a terminal, so confirm the undo with --yes"))
+		command.BadInput("nothing was changed: standard input is not a terminal, so confirm the undo with --yes"))
 }
 
 func (p *proposal) report(ctx context.Context, o history.Outcome) {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const undoDetails = `Reverts one revision, or returns a key or prefix to an earlier state, with ordinary new writes. It shows what it
@@ -30,14 +30,14 @@ type undoCommand struct {
 	dryRun, yes, includeLeased bool
 }
 
-func declareUndo(f *pflag.FlagSet) subcommand.Action {
+func declareUndo(f *pflag.FlagSet) connect.Action {
 	u := &undoCommand{options: declareOptions(f, "Return --prefix to its state at `WHEN`.")}
 	f.BoolVar(&u.dryRun, "dry-run", false, "List every key that would be changed or skipped, and change nothing.")
 	f.BoolVarP(&u.yes, "yes", "y", false, "Do not ask for confirmation.")
 	f.BoolVar(&u.includeLeased, "include-leased", false,
 		"Also change keys that have or had a lease. That can break locks, elections and registrations.")
-	cmdline.Mark(f, cmdline.Harmless, "dry-run")
-	cmdline.NotKeys(f, `^(last|\d+)$`)
+	command.Mark(f, command.Harmless, "dry-run")
+	command.NotKeys(f, `^(last|\d+)$`)
 	return u.run
 }
 
@@ -49,33 +49,36 @@ func (u *undoCommand) leases() history.Leases {
 }
 
 // check validates the flags. It returns the revision to revert, which is 0 for the last one and with --since.
-func (u *undoCommand) check() (revision int64, _ error) {
-	argument, hasArgument := u.set.Arg(0), u.set.NArg() > 0
+func (u *undoCommand) check(args []string) (revision int64, _ error) {
+	argument, hasArgument := "", len(args) > 0
+	if hasArgument {
+		argument = args[0]
+	}
 	revision, err := strconv.ParseInt(argument, 10, 64)
 	isRevision := err == nil || argument == "last"
 	switch since := u.set.Changed("since"); {
 	case u.set.Changed("prefix") && u.prefix == "":
-		return 0, cmdline.BadInput("--prefix must not be empty")
+		return 0, command.BadInput("--prefix must not be empty")
 	case since && isRevision, !since && !hasArgument:
-		return 0, cmdline.BadInput(`pass either a revision or "last", or --since with a key or --prefix; ` +
+		return 0, command.BadInput(`pass either a revision or "last", or --since with a key or --prefix; ` +
 			`"holdfast history" lists the revisions`)
 	case since && u.prefix == "" && !hasArgument:
-		return 0, cmdline.BadInput("--since needs --prefix or a key")
+		return 0, command.BadInput("--since needs --prefix or a key")
 	case since, argument == "last":
 		return 0, nil
 	case err != nil || revision < 1:
-		return 0, cmdline.BadInput(`the revision is %q: must be a positive number or "last"; `+
+		return 0, command.BadInput(`the revision is %q: must be a positive number or "last"; `+
 			`for a time, use --prefix with --since; for a key, add --since`, argument)
 	}
 	return revision, nil
 }
 
-func (u *undoCommand) run(ctx context.Context, c subcommand.Console) error {
-	revision, err := u.check()
+func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
+	revision, err := u.check(c.Args)
 	if err != nil {
 		return err
 	}
-	keys, keysErr := u.keys()
+	keys, keysErr := u.keys(c.Args)
 	since, err := u.when("since")
 	if u.set.Changed("since") { // otherwise the argument is a revision
 		err = cmp.Or(keysErr, err)

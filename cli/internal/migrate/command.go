@@ -8,10 +8,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const (
@@ -23,7 +21,7 @@ const (
 
 // options holds the flags of all commands.
 type options struct {
-	command
+	verb
 	from, to          *connect.Flags
 	timeout           time.Duration
 	fenceTimeout      time.Duration
@@ -36,7 +34,7 @@ type options struct {
 }
 
 // group returns the word before the command's name.
-func (c command) group() string {
+func (c verb) group() string {
 	if c.standby {
 		return "standby"
 	}
@@ -48,8 +46,8 @@ func (o *options) lasting() bool { return o.name == "run" }
 
 func (o *options) hasSource() bool { return len(o.from.Endpoints) > 0 }
 
-// command describes one subcommand.
-type command struct {
+// verb describes one subcommand.
+type verb struct {
 	name, summary, help string
 	// standby is set for the commands of "holdfast standby".
 	standby bool
@@ -58,8 +56,8 @@ type command struct {
 	first rule
 }
 
-func commands() []command {
-	return []command{{
+func migrateVerbs() []verb {
+	return []verb{{
 		name: "run", summary: "Copy a running etcd into an empty Holdfast cluster and follow its changes.",
 		help: "The target refuses client writes until the cutover. The command can be stopped and run\n" +
 			"again. After the cutover it renews the leases that clients still renew on the source,\n" +
@@ -92,7 +90,7 @@ func declareFormat(f *pflag.FlagSet, o *options) {
 func declareTempDir(f *pflag.FlagSet, o *options) {
 	f.StringVar(&o.tempDir, "temp-dir", "",
 		"Directory for snapshots of the source, each as large as its database. Defaults to the system's.")
-	cmdline.Mark(f, cmdline.LocalPath, "temp-dir")
+	command.Mark(f, command.LocalPath, "temp-dir")
 }
 
 func declareCopying(f *pflag.FlagSet, o *options) {
@@ -113,19 +111,19 @@ func declareCutover(f *pflag.FlagSet, o *options) {
 }
 
 // Extend returns a program's commands with those of this package added to its "migrate" group.
-func Extend(program []process.Command) []process.Command {
+func Extend(program []command.Command) []command.Command {
 	program = slices.Clone(program)
-	group := &program[slices.IndexFunc(program, func(c process.Command) bool { return c.Use == "migrate" })]
-	for _, c := range commands() {
+	group := &program[slices.IndexFunc(program, func(c command.Command) bool { return c.Name == "migrate" })]
+	for _, c := range migrateVerbs() {
 		group.Commands = append(slices.Clip(group.Commands), c.command())
 	}
 	return program
 }
 
 // Standby returns the command "holdfast standby".
-func Standby() process.Command {
-	group := process.Command{Use: "standby", Summary: "Keep a second cluster up to date, and make it the primary."}
-	for _, c := range []command{{
+func Standby() command.Command {
+	group := command.Command{Name: "standby", Summary: "Keep a second cluster up to date, and make it the primary."}
+	for _, c := range []verb{{
 		name: "run", summary: "Copy the primary into an empty cluster, and keep that standby up to date.",
 		help: "The standby serves reads and watches, and refuses writes. The command can be stopped and run again,\n" +
 			"and a second copy waits until the first stops. After a promotion it keeps the old primary fenced.",
@@ -162,19 +160,18 @@ func Standby() process.Command {
 	return group
 }
 
-func (c command) command() process.Command {
-	path := c.group() + " " + c.name
-	return subcommand.New(c.declare, cmdline.Spec{
-		Path: path, Usage: path + " --from URLS --to URLS [flags]", NoArguments: "takes no arguments",
+func (c verb) command() command.Command {
+	return connect.Command(c.declare, command.Command{
+		Name: c.name, Usage: "--from URLS --to URLS [flags]", NoArguments: "takes no arguments",
 		Summary: c.summary, Details: c.summary + "\n" + c.help,
 	})
 }
 
-func (c command) declare(f *pflag.FlagSet) subcommand.Action {
+func (c verb) declare(f *pflag.FlagSet) connect.Action {
 	o := &options{from: connect.Declare(f, "from-"), to: connect.Declare(f, "to-"), fenceTimeout: 30 * time.Second, format: "table"}
 	f.Lookup("from").Usage = "Comma-separated client URLs of the source, which runs etcd 3.4 to 3.7."
 	f.Lookup("to").Usage = "Comma-separated client URLs of the target, which runs Holdfast."
-	o.command, o.bump = c, bumpDefault
+	o.verb, o.bump = c, bumpDefault
 	if c.standby {
 		f.Lookup("from").Usage = "Comma-separated client URLs of the primary (the source), which runs Holdfast or etcd."
 		f.Lookup("to").Usage = "Comma-separated client URLs of the standby (the target), which runs Holdfast."
@@ -184,20 +181,20 @@ func (c command) declare(f *pflag.FlagSet) subcommand.Action {
 	return o.main
 }
 
-func (o *options) main(ctx context.Context, c subcommand.Console) error {
+func (o *options) main(ctx context.Context, c connect.Console) error {
 	switch {
 	case !o.hasSource() && o.name != "status" && (!o.standby || !o.force):
-		return cmdline.BadInput("--from is empty: set it to the client URLs of the source")
+		return command.BadInput("--from is empty: set it to the client URLs of the source")
 	case len(o.to.Endpoints) == 0 && (o.standby || !o.force):
-		return cmdline.BadInput("--to is empty: set it to the client URLs of the target")
+		return command.BadInput("--to is empty: set it to the client URLs of the target")
 	case o.timeout <= 0 || o.fenceTimeout <= 0:
-		return cmdline.BadInput("a timeout must be positive")
+		return command.BadInput("a timeout must be positive")
 	case o.bump <= 0:
-		return cmdline.BadInput("--bump-revision is %d: must be positive", o.bump)
+		return command.BadInput("--bump-revision is %d: must be positive", o.bump)
 	case o.atomicBytes < 0 || o.atomicBytes > atomicBytesMax:
-		return cmdline.BadInput("--atomic-catch-up-bytes is %d: must be from 0 to %d", o.atomicBytes, atomicBytesMax)
+		return command.BadInput("--atomic-catch-up-bytes is %d: must be from 0 to %d", o.atomicBytes, atomicBytesMax)
 	case o.format != "table" && o.format != "json":
-		return cmdline.BadInput("--write-out is %q: must be table or json", o.format)
+		return command.BadInput("--write-out is %q: must be table or json", o.format)
 	}
 	m, err := newMigrator(ctx, o, c.Stdout, c.Stderr)
 	if err != nil {

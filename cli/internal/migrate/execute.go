@@ -11,9 +11,9 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/internal/await"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // executor runs the steps that decide chooses, and holds what lasts from one to the next.
@@ -255,5 +255,5 @@ func (m *migrator) confirm(ctx context.Context, question, consequence string) er
 	}
 	return progress.Confirm(ctx, m.stderr, question,
 		errors.New("the cutover was not confirmed; nothing was changed"),
-		cmdline.BadInput("%s: confirm it with --yes", consequence))
+		command.BadInput("%s: confirm it with --yes", consequence))
 }

@@ -206,11 +206,11 @@ func begin(line string) state {
 	name, force := strings.CutSuffix(line, " --force")
 	o := &options{from: &connect.Flags{Endpoints: []string{"source"}}, force: force}
 	o.standby = strings.HasPrefix(name, "standby")
-	o.command.first = map[string]rule{
+	o.verb.first = map[string]rule{
 		"migrate run": runMigration, "migrate status": showStatus, "migrate cutover": cutover, "migrate abort": abort,
 		"standby run": runStandby, "standby promote": promote,
 	}[name]
-	return state{options: o, plan: do().then(o.command.first)}
+	return state{options: o, plan: do().then(o.verb.first)}
 }
 
 // These steps change nothing in the model, so their order among those of another command does not matter. The executor

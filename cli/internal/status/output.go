@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // row is one instance or process in the JSON output. Every key but verified, warnings and memory is always present.
@@ -99,5 +99,5 @@ func writeJSON(w io.Writer, overview *statusv1.OverviewResponse) error {
 	for _, e := range overview.GetEvents() {
 		out.Events = append(out.Events, newEvent(e))
 	}
-	return subcommand.WriteJSON(w, out)
+	return command.WriteJSON(w, out)
 }

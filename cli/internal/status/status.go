@@ -14,12 +14,10 @@ import (
 	"golang.org/x/term"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const details = `Says what clients experience, how many more voters may fail and what will cause
@@ -32,9 +30,9 @@ clusters or generations.`
 const defaultTimeout = 30 * time.Second
 
 // Command returns the status subcommand.
-func Command() process.Command {
-	return subcommand.New(declare, cmdline.Spec{
-		Path: "status", Details: details, NoArguments: "takes no arguments; name endpoints with --endpoints",
+func Command() command.Command {
+	return connect.Command(declare, command.Command{
+		Name: "status", Details: details, NoArguments: "takes no arguments; name endpoints with --endpoints",
 		Summary: "List the members and service instances of a cluster with their health.",
 	})
 }
@@ -46,7 +44,7 @@ type options struct {
 	events, memory bool
 }
 
-func declare(f *pflag.FlagSet) subcommand.Action {
+func declare(f *pflag.FlagSet) connect.Action {
 	o := &options{connection: connect.Declare(f, "", "127.0.0.1:2379")}
 	f.StringVarP(&o.format, "write-out", "w", "table", "Output format: table or json.")
 	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout, "Time to wait for a response.")
@@ -54,12 +52,12 @@ func declare(f *pflag.FlagSet) subcommand.Action {
 		"Also list recent events, such as processes that went down or came back, leader changes and alarms.")
 	f.BoolVar(&o.memory, "memory", false,
 		"List who holds the memory budget of every process, not only of those that use a tenth of it or more.")
-	cmdline.Mark(f, cmdline.Harmless, "events", "memory")
+	command.Mark(f, command.Harmless, "events", "memory")
 	return o.run
 }
 
 // run prints the overview even if it returns an error because something is down.
-func (o *options) run(ctx context.Context, c subcommand.Console) error {
+func (o *options) run(ctx context.Context, c connect.Console) error {
 	screen := screen{colour: c.Colour, allMemory: o.memory}
 	if file, ok := c.Stdout.(interface{ Fd() uintptr }); ok {
 		screen.width, _, _ = term.GetSize(int(file.Fd())) // 0 if it is unknown, or the output is not a terminal
@@ -67,11 +65,11 @@ func (o *options) run(ctx context.Context, c subcommand.Console) error {
 	write := screen.writeTable
 	switch {
 	case o.format != "table" && o.format != "json":
-		return cmdline.BadInput("--write-out is %q: must be table or json", o.format)
+		return command.BadInput("--write-out is %q: must be table or json", o.format)
 	case len(o.connection.Endpoints) == 0:
-		return cmdline.BadInput("--endpoints is empty")
+		return command.BadInput("--endpoints is empty")
 	case o.timeout <= 0:
-		return cmdline.BadInput("--command-timeout is %v: must be positive", o.timeout)
+		return command.BadInput("--command-timeout is %v: must be positive", o.timeout)
 	case o.format == "json":
 		write = writeJSON
 	}
@@ -92,7 +90,7 @@ func (o *options) run(ctx context.Context, c subcommand.Console) error {
 		return err
 	}
 	if err = failures(overview.GetVerdict()); err != nil && o.format == "table" && sharedWithErrors(c.Stdout) {
-		return cmdline.ExitError{Code: failure.ExitCode(err)} // the table has shown the failure
+		return command.ExitError{Code: failure.ExitCode(err)} // the table has shown the failure
 	}
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 type fakeProxy struct {
@@ -55,7 +56,8 @@ func serveVerdict(t *testing.T, verdict *statusv1.Verdict, instances ...*statusv
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out strings.Builder
-	err := status.Command().Run(t.Context(), config.Source{Args: args}, &out, io.Discard)
+	program := command.Program{Commands: []command.Command{status.Command()}, Settings: config.NewSet("holdfast")}
+	err := program.Main(t.Context(), config.Source{Args: append([]string{"status"}, args...)}, &out, io.Discard)
 	return out.String(), err
 }
 

@@ -16,11 +16,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/cli/internal/subcommand"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const details = `Shows the busiest clients and key prefixes of the last 30 to 60 seconds and the
@@ -42,7 +40,7 @@ type options struct {
 	timeout              time.Duration
 }
 
-func declare(f *pflag.FlagSet) subcommand.Action {
+func declare(f *pflag.FlagSet) connect.Action {
 	o := &options{connection: connect.Declare(f, "", "127.0.0.1:2379")}
 	f.StringVarP(&o.format, "write-out", "w", "table", "Output format: table or json.")
 	f.StringVar(&o.sort, "sort", "time", "Order of clients and prefixes: calls, bytes or time.")
@@ -51,35 +49,35 @@ func declare(f *pflag.FlagSet) subcommand.Action {
 	f.Uint32Var(&o.depth, "storage-depth", 2, "Number of key segments (ending in / or :) after --storage-prefix by which storage is grouped, from 1 to 16.")
 	f.BoolVar(&o.once, "once", false, "Print once and exit, also on a terminal.")
 	f.DurationVar(&o.timeout, "command-timeout", 30*time.Second, "Time to wait for a response.")
-	cmdline.Mark(f, cmdline.Harmless, "once")
+	command.Mark(f, command.Harmless, "once")
 	return o.run
 }
 
 func (o *options) check() error {
 	switch {
 	case o.format != "table" && o.format != "json":
-		return cmdline.BadInput("--write-out is %q: must be table or json", o.format)
+		return command.BadInput("--write-out is %q: must be table or json", o.format)
 	case !slices.Contains([]string{"calls", "bytes", "time"}, o.sort):
-		return cmdline.BadInput("--sort is %q: must be calls, bytes or time", o.sort)
+		return command.BadInput("--sort is %q: must be calls, bytes or time", o.sort)
 	case o.rows < 1 || o.rows > 50:
-		return cmdline.BadInput("--rows is %d: must be from 1 to 50", o.rows)
+		return command.BadInput("--rows is %d: must be from 1 to 50", o.rows)
 	case o.depth < 1 || o.depth > 16:
-		return cmdline.BadInput("--storage-depth is %d: must be from 1 to 16", o.depth)
+		return command.BadInput("--storage-depth is %d: must be from 1 to 16", o.depth)
 	case o.timeout <= 0:
-		return cmdline.BadInput("--command-timeout is %v: must be positive", o.timeout)
+		return command.BadInput("--command-timeout is %v: must be positive", o.timeout)
 	}
 	return nil
 }
 
 // Command returns the top subcommand.
-func Command() process.Command {
-	return subcommand.New(declare, cmdline.Spec{
-		Path: "top", Details: details, NoArguments: "takes no arguments; name endpoints with --endpoints",
+func Command() command.Command {
+	return connect.Command(declare, command.Command{
+		Name: "top", Details: details, NoArguments: "takes no arguments; name endpoints with --endpoints",
 		Summary: "Show the clients and key prefixes that cause the most load and use the most storage.",
 	})
 }
 
-func (o *options) run(ctx context.Context, c subcommand.Console) error {
+func (o *options) run(ctx context.Context, c connect.Console) error {
 	if err := o.check(); err != nil {
 		return err
 	}
@@ -97,7 +95,7 @@ func (o *options) run(ctx context.Context, c subcommand.Console) error {
 	case err != nil:
 		return err
 	case o.format == "json":
-		return subcommand.WriteJSON(c.Stdout, r)
+		return command.WriteJSON(c.Stdout, r)
 	}
 	_, err = io.WriteString(c.Stdout, r.tables(int(o.rows), true))
 	return err

@@ -9,18 +9,18 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
-func declareExport(f *pflag.FlagSet) cmdline.Action {
+func declareExport(f *pflag.FlagSet) command.Run {
 	output := f.String("output", "", "Snapshot file to create. It needs room for the uncompressed values.")
-	cmdline.Mark(f, cmdline.LocalPath, "output")
+	command.Mark(f, command.LocalPath, "output")
 	var skipHash bool
 	declareSkipHash(f, &skipHash)
-	return func(ctx context.Context, _ []string, stdout, stderr io.Writer) error {
-		return exportSnapshot(ctx, f.Arg(0), *output, skipHash, stdout, stderr)
+	return func(ctx context.Context, in command.Input) error {
+		return exportSnapshot(ctx, in.Args[0], *output, skipHash, in.Stdout, in.Stderr)
 	}
 }
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,10 +19,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // DumpLine is one line of a log dump.
@@ -32,27 +32,21 @@ type DumpLine struct {
 	Requests []json.RawMessage `json:"requests,omitempty"`
 }
 
-func declareDataDir(f *pflag.FlagSet, dir *datadir.Dir) {
+func declareDump(f *pflag.FlagSet) command.Run {
+	var dir datadir.Dir
 	f.StringVar(&dir.Path, "data-dir", "", "Data directory of a stopped node.")
 	f.StringVar(&dir.WALDir, "wal-dir", "", "Directory of the node's Raft log, if it was started with --wal-dir.")
-	cmdline.Mark(f, cmdline.LocalPath, "data-dir", "wal-dir")
+	command.Mark(f, command.LocalPath, "data-dir", "wal-dir")
+	return func(_ context.Context, in command.Input) error {
+		if dir.Path == "" && dir.WALDir == "" {
+			return failure.New(failure.Config, "--data-dir is empty: set it to the data directory of a stopped node")
+		}
+		return dumpLog(dir, in.Stdout)
+	}
 }
 
-// runDump prints the entries of a stopped node's log as JSON lines, in the order of writing. An entry that a later
-// leader overwrote appears before its replacement. name is the command's name in the help text.
-func runDump(name string, src config.Source, stdout io.Writer) error {
-	set := config.NewSet(name)
-	var dir datadir.Dir
-	set.Group("Log", func(f *pflag.FlagSet) { declareDataDir(f, &dir) })
-	if ok, err := parseAsServer(set, src, stdout); !ok {
-		return err
-	}
-	if dir.Path == "" && dir.WALDir == "" {
-		return failure.New(failure.Config, "--data-dir is empty: set it to the data directory of a stopped node")
-	}
-	return dumpLog(dir, stdout)
-}
-
+// dumpLog prints the entries of a stopped node's log as JSON lines, in the order of writing. An entry
+// that a later leader overwrote appears before its replacement.
 func dumpLog(location datadir.Dir, stdout io.Writer) (err error) {
 	dir, logDir := cmp.Or(location.WALDir, location.Path), location.LogDir()
 	lock, err := wal.LockStopped(vfs.OS{}, logDir)
@@ -96,8 +90,8 @@ func dumpEntry(entry *raftpb.Entry) (DumpLine, error) {
 	if err := commands.UnmarshalVT(entry.GetData()); err != nil {
 		return line, fmt.Errorf("entry %d is not readable: %w", entry.GetIndex(), err)
 	}
-	for _, command := range commands.GetCommands() {
-		request, err := dumpCommand(command)
+	for _, write := range commands.GetCommands() {
+		request, err := dumpCommand(write)
 		if err != nil {
 			return line, fmt.Errorf("entry %d: %w", entry.GetIndex(), err)
 		}
@@ -136,9 +130,9 @@ func dumpConfChange(entry *raftpb.Entry) (json.RawMessage, error) {
 }
 
 // dumpCommand encodes a command with its etcd request decoded.
-func dumpCommand(command *journalv1.Command) (json.RawMessage, error) {
+func dumpCommand(write *journalv1.Command) (json.RawMessage, error) {
 	kind, request, data := "", proto.Message(nil), []byte(nil)
-	switch c := command.GetCommand().(type) {
+	switch c := write.GetCommand().(type) {
 	case *journalv1.Command_Put:
 		kind, request, data = "put", &pb.PutRequest{}, c.Put
 	case *journalv1.Command_DeleteRange:
@@ -156,10 +150,10 @@ func dumpCommand(command *journalv1.Command) (json.RawMessage, error) {
 	case *journalv1.Command_Auth:
 		kind, request, data = "auth", &pb.InternalRaftRequest{}, c.Auth
 	default:
-		return protojson.Marshal(command)
+		return protojson.Marshal(write)
 	}
 	if err := proto.Unmarshal(data, request); err != nil {
-		return nil, fmt.Errorf("request of command %x is not readable: %w", command.GetId(), err)
+		return nil, fmt.Errorf("request of command %x is not readable: %w", write.GetId(), err)
 	}
 	if change, ok := request.(*pb.InternalRaftRequest); ok {
 		omitPasswordHashes(change)
@@ -168,8 +162,8 @@ func dumpCommand(command *journalv1.Command) (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	fields := map[string]any{"id": fmt.Sprintf("%x", command.GetId()), kind: json.RawMessage(shown)}
-	if user := command.GetUser(); user != "" {
+	fields := map[string]any{"id": fmt.Sprintf("%x", write.GetId()), kind: json.RawMessage(shown)}
+	if user := write.GetUser(); user != "" {
 		fields["user"] = user
 	}
 	return json.Marshal(fields)

@@ -8,13 +8,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 func TestDumpRefusesWhatIsNoLog(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	src := config.Source{Args: []string{"--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"}}
-	err := runDump("log dump", src, io.Discard)
+	src := config.Source{
+		Args: []string{"log", "dump", "--data-dir", dir}, Env: []string{"ETCD_NAME=n1", "ETCD_CONFIG_FILE=x"},
+	}
+	program := command.Program{Name: "node", Commands: Commands(), Settings: config.NewSet("node")}
+	err := program.Main(t.Context(), src, io.Discard, io.Discard)
 	require.ErrorContains(t, err, "holds no raft log")
 	names, err := os.ReadDir(dir)
 	require.NoError(t, err)

@@ -4,16 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcddir"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
-	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 type migrateFlags struct {
@@ -21,28 +19,23 @@ type migrateFlags struct {
 	inPlace bool
 }
 
-func (m *migrateFlags) declare(f *pflag.FlagSet) {
+func declareMigrate(f *pflag.FlagSet) command.Run {
+	m := &migrateFlags{}
 	f.StringVar(&m.From, "from", "", "Data directory of a stopped etcd member. Only --in-place changes it.")
 	f.BoolVar(&m.inPlace, "in-place", false, "Convert --from itself, and keep etcd's files in its folder etcd-original.")
 	f.StringVar(&m.FromWAL, "from-wal-dir", "", "WAL directory of that member, if it ran with --wal-dir.")
 	f.StringVar(&m.To, "data-dir", "", "Path to the data directory to create.")
 	f.StringVar(&m.ToWAL, "wal-dir", "", "Directory in which to create the Raft log (default \"${data-dir}/member/log\").")
 	f.BoolVar(&m.DiscardV2Keys, "discard-v2-keys", false, "Convert even if etcd 3.4 or 3.5 has keys of its v2 API, which are not copied.")
-	cmdline.Mark(f, cmdline.LocalPath, "from-wal-dir", "data-dir", "wal-dir")
+	command.Mark(f, command.LocalPath, "from-wal-dir", "data-dir", "wal-dir")
+	return m.run
 }
 
-// migrateDataDir runs "migrate data-dir". name is the command's name in the help text.
-func migrateDataDir(ctx context.Context, name string, src config.Source, stdout, stderr io.Writer) error {
-	set := config.NewSet(name)
-	var m migrateFlags
-	set.Group("Migration", m.declare)
-	if ok, err := parseAsServer(set, src, stdout); !ok {
-		return err
-	}
+func (m *migrateFlags) run(ctx context.Context, in command.Input) error {
 	if m.From == "" {
 		return failure.New(failure.Config, "--from is empty: set it to the data directory of a stopped etcd member")
 	}
-	log := logging.New(stderr, slog.LevelInfo, "")
+	log := logging.New(in.Stderr, slog.LevelInfo, "")
 	if m.inPlace {
 		return convertInPlace(ctx, m.Migration, log)
 	}

@@ -17,21 +17,22 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // resizeTimeout is how long resize keeps trying.
 const resizeTimeout = 60 * timing.T
 
-func resizeCommand() process.Command {
-	return process.Command{
-		Use: "resize", Summary: "Remove the members that --initial-cluster does not list, and let those that it lists join.",
+func resizeCommand() command.Command {
+	return process.AsPeer(command.Command{
+		Name:    "resize",
+		Summary: "Remove the members that --initial-cluster does not list, and let those that it lists join.",
 		ServerFlags: []string{
 			"initial-cluster", "initial-cluster-token", "config-file", "heartbeat-interval", "election-timeout",
 			"peer-trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-client-cert-file", "peer-client-key-file",
 		},
-		RunAsPeer: resize,
-	}
+	}, resize)
 }
 
 func resize(ctx context.Context, flags *pflag.FlagSet, p *process.Process) error {

@@ -21,27 +21,25 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/logging"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // snapshotCommands returns the commands that take one snapshot file.
-func snapshotCommands(program string) []process.Command {
-	command := func(name, flags, summary string, declare func(*pflag.FlagSet) cmdline.Action) process.Command {
-		path := "snapshot " + name
-		return cmdline.Spec{
-			Program: program, Path: path, Argument: "FILE", Required: "the snapshot file",
-			Usage: path + " FILE " + flags, Summary: summary,
-		}.Command(declare)
+func snapshotCommands() []command.Command {
+	verb := func(name, flags, summary string, declare func(*pflag.FlagSet) command.Run) command.Command {
+		return command.Command{
+			Name: name, Argument: "FILE", Required: "the snapshot file", Usage: "FILE " + flags, Summary: summary,
+			Declare: declare,
+		}
 	}
-	return []process.Command{
-		command("restore", "--data-dir DIR [flags]",
+	return []command.Command{
+		verb("restore", "--data-dir DIR [flags]",
 			"Create a member's data directory from a snapshot of Holdfast or etcd.", declareRestore),
-		command("status", "[flags]", "Print the hash, revision, key count and size of a snapshot.", declareStatus),
-		command("export", "--output FILE",
+		verb("status", "[flags]", "Print the hash, revision, key count and size of a snapshot.", declareStatus),
+		verb("export", "--output FILE",
 			"Write an uncompressed copy of a snapshot, which etcd and earlier releases can restore.", declareExport),
 	}
 }
@@ -55,7 +53,7 @@ type restoreFlags struct {
 	quotaBytes                            int64
 }
 
-func declareRestore(f *pflag.FlagSet) cmdline.Action {
+func declareRestore(f *pflag.FlagSet) command.Run {
 	r := &restoreFlags{peers: config.NewURLs(config.Advertise, bootstrap.DefaultPeerURL)}
 	f.StringVar(&r.name, "name", bootstrap.DefaultName, "Human-readable name of this member.")
 	f.StringVar(&r.dataDir, "data-dir", "", "Path to the data directory to create (default \"${name}.holdfast\").")
@@ -68,8 +66,8 @@ func declareRestore(f *pflag.FlagSet) cmdline.Action {
 	f.BoolVar(&r.markCompacted, "mark-compacted", false, "Mark all revisions up to the bumped one as compacted; required with --bump-revision.")
 	f.Int64Var(&r.quotaBytes, "quota-backend-bytes", 0, "Quota of the new cluster. The restore is refused if the database would exceed it (0: not checked).")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
-	cmdline.Mark(f, cmdline.LocalPath, "data-dir", "wal-dir")
-	return func(ctx context.Context, _ []string, _, stderr io.Writer) error { return r.run(ctx, f.Arg(0), stderr) }
+	command.Mark(f, command.LocalPath, "data-dir", "wal-dir")
+	return func(ctx context.Context, in command.Input) error { return r.run(ctx, in.Args[0], in.Stderr) }
 }
 
 func declareSkipHash(f *pflag.FlagSet, skip *bool) {
@@ -151,11 +149,11 @@ func logLost(logger *slog.Logger, lost []store.LostValue) {
 	}
 }
 
-func declareStatus(f *pflag.FlagSet) cmdline.Action {
+func declareStatus(f *pflag.FlagSet) command.Run {
 	format := f.StringP("write-out", "w", "simple", "Output format: simple, json, fields or table.")
-	cmdline.IgnoresEtcdctlFormat(f) // as etcdutl does
-	return func(_ context.Context, _ []string, stdout, _ io.Writer) error {
-		return snapshotStatus(f.Arg(0), *format, stdout)
+	command.IgnoresEtcdctlFormat(f) // as etcdutl does
+	return func(_ context.Context, in command.Input) error {
+		return snapshotStatus(in.Args[0], *format, in.Stdout)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // The exit codes of env and of a shell.
@@ -33,17 +33,17 @@ var restoreCoreLimit = func() func() { //nolint:gochecknoglobals // it must read
 
 // become replaces this process with the command, by the rules of execvp(3). It returns only if the
 // command cannot start.
-func become(command, env []string) error {
+func become(argv, env []string) error {
 	runtime.LockOSThread() // the command gets the settings of the thread that starts it
 	restoreThread()
 	restoreCoreLimit()
 	reason := error(syscall.ENOENT)
-	for _, path := range candidates(command[0]) {
-		err := syscall.Exec(path, command, env)
+	for _, path := range candidates(argv[0]) {
+		err := syscall.Exec(path, argv, env)
 		if errors.Is(err, syscall.ENOEXEC) { // a script without #!
-			err = syscall.Exec(shell, slices.Concat([]string{shell, path}, command[1:]), env)
+			err = syscall.Exec(shell, slices.Concat([]string{shell, path}, argv[1:]), env)
 		}
-		if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) && path != command[0] {
+		if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) && path != argv[0] {
 			continue
 		}
 		reason = err
@@ -51,7 +51,7 @@ func become(command, env []string) error {
 			break
 		}
 	}
-	failed := cmdline.ExitError{Code: codeCannotRun, Text: fmt.Sprintf("cannot run %q: %v", command[0], reason)}
+	failed := command.ExitError{Code: codeCannotRun, Text: fmt.Sprintf("cannot run %q: %v", argv[0], reason)}
 	if errors.Is(reason, syscall.ENOENT) {
 		failed.Code = codeNotFound
 	}

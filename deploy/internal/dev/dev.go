@@ -22,8 +22,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const membersMax = 7
@@ -41,11 +40,12 @@ could lead it to another cluster. The members' warnings go to its standard error
 synced to disk, and is deleted at the end.`
 
 // Command returns the command.
-func Command() process.Command {
-	return cmdline.Spec{
-		Path: "dev", Argument: "-- COMMAND...", Usage: "dev [flags] [-- COMMAND...]", CheckArguments: checkArguments,
+func Command() command.Command {
+	return command.Command{
+		Name: "dev", Argument: "-- COMMAND...", Usage: "[flags] [-- COMMAND...]", CheckArguments: checkArguments,
 		Summary: "Run a throwaway cluster until Ctrl-C, or for the command after --.", Details: details,
-	}.Command(declare)
+		Declare: declare,
+	}
 }
 
 // options describe one run.
@@ -59,7 +59,7 @@ type options struct {
 	wipe      bool
 }
 
-func declare(f *pflag.FlagSet) cmdline.Action {
+func declare(f *pflag.FlagSet) command.Run {
 	o := &options{}
 	f.IntVar(&o.Members, "members", 1, fmt.Sprintf("Number of members, from 1 to %d.", membersMax))
 	f.Var((*portValue)(&o.Port), "port",
@@ -71,9 +71,9 @@ func declare(f *pflag.FlagSet) cmdline.Action {
 	f.StringVar(&o.endpoints, "endpoints", "",
 		"For kill and start: the cluster. Defaults to "+endpointsVariable+", or else 127.0.0.1:2379.")
 	f.BoolVar(&o.wipe, "wipe", false, "For start: delete the member's data first, so that it replaces itself.")
-	return func(ctx context.Context, env []string, stdout, stderr io.Writer) error {
-		o.env = env
-		return o.dispatch(ctx, f, stdout, stderr)
+	return func(ctx context.Context, in command.Input) error {
+		o.env = in.Env
+		return o.dispatch(ctx, f, in.Stdout, in.Stderr)
 	}
 }
 
@@ -96,27 +96,27 @@ func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr
 	case verb == guardCommand:
 		return runGuard(ctx, stderr)
 	case o.wipe && verb != verbStart:
-		return cmdline.BadInput("--wipe is only for dev start")
+		return command.BadInput("--wipe is only for dev start")
 	case verb != "" && f.NArg() != 2:
-		return cmdline.BadInput("dev %s takes the name of one member, such as m2", verb)
+		return command.BadInput("dev %s takes the name of one member, such as m2", verb)
 	case verb != "":
 		if o.ListenAll || o.given(f, "members") || o.given(f, "port") || o.given(f, "member-flag") {
-			return cmdline.BadInput(
+			return command.BadInput(
 				"--members, --port, --member-flag and --listen-all are only for a new cluster, not for dev %s", verb)
 		}
 		if !f.Changed("endpoints") {
-			o.endpoints = cmp.Or(cmdline.Getenv(o.env, endpointsVariable), address(loopback, clientPortDefault))
+			o.endpoints = cmp.Or(command.Getenv(o.env, endpointsVariable), address(loopback, clientPortDefault))
 		}
 		return o.ask(ctx, request{Verb: verb, Name: f.Arg(1), Wipe: o.wipe}, stdout)
 	case f.Changed("endpoints"):
-		return cmdline.BadInput("--endpoints is only for dev kill and dev start; a new cluster takes --port")
+		return command.BadInput("--endpoints is only for dev kill and dev start; a new cluster takes --port")
 	case o.Members < 1 || o.Members > membersMax:
-		return cmdline.BadInput("--members is %d, but must be from 1 to %d", o.Members, membersMax)
+		return command.BadInput("--members is %d, but must be from 1 to %d", o.Members, membersMax)
 	case o.Port+(o.Members-1)*portStep > portMax:
-		return cmdline.BadInput("--port %d is too high for %d members, whose ports are %d apart",
+		return command.BadInput("--port %d is too high for %d members, whose ports are %d apart",
 			o.Port, o.Members, portStep)
 	case hasDashes && len(o.command) == 0:
-		return cmdline.BadInput("a command must follow --")
+		return command.BadInput("a command must follow --")
 	}
 	if err := checkMemberFlags(o.MemberFlags); err != nil {
 		return err
@@ -127,7 +127,7 @@ func (o *options) dispatch(ctx context.Context, f *pflag.FlagSet, stdout, stderr
 // given reports whether a flag is set, and its variable is not. The variables for a new cluster may still be
 // set when dev kill runs.
 func (o *options) given(f *pflag.FlagSet, name string) bool {
-	return f.Changed(name) && cmdline.Getenv(o.env, cmdline.VariableName("HOLDFAST_", name)) == ""
+	return f.Changed(name) && command.Getenv(o.env, command.VariableName("HOLDFAST_", name)) == ""
 }
 
 // ownFlag matches the flags that place a member, which dev sets itself. Others could lead it to real data.
@@ -139,12 +139,12 @@ func checkMemberFlags(flags []string) error {
 		name, _, _ := strings.Cut(flag, "=")
 		switch {
 		case !strings.HasPrefix(flag, "-"):
-			return cmdline.BadInput("--member-flag takes one whole flag, as in --member-flag=--max-txn-ops=1024")
+			return command.BadInput("--member-flag takes one whole flag, as in --member-flag=--max-txn-ops=1024")
 		case slices.Contains([]string{"h", "help", "version"}, strings.TrimLeft(name, "-")):
-			return cmdline.BadInput("--member-flag cannot be %s, with which a member exits at once: "+
+			return command.BadInput("--member-flag cannot be %s, with which a member exits at once: "+
 				"holdfast --help lists the members' flags", name)
 		case ownFlag.MatchString(flag):
-			return cmdline.BadInput("--member-flag cannot set %s, because dev chooses the members' names, "+
+			return command.BadInput("--member-flag cannot set %s, because dev chooses the members' names, "+
 				"directories and addresses: use --port, --listen-all or TMPDIR", name)
 		}
 	}

@@ -9,15 +9,15 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
 	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // runGuard is the guard process. It reads an order from its socket, and runs that cluster until the
 // dev process exits or asks it to stop. It then deletes the data.
 func runGuard(ctx context.Context, out io.Writer) error {
 	if _, err := syscall.Getsockname(guardSocket); err != nil {
-		return cmdline.BadInput("only holdfast dev itself runs %s", guardCommand)
+		return command.BadInput("only holdfast dev itself runs %s", guardCommand)
 	}
 	syscall.CloseOnExec(guardSocket)
 	socket := os.NewFile(guardSocket, "guard socket")
@@ -53,7 +53,7 @@ func runGuard(ctx context.Context, out io.Writer) error {
 	if err == nil {
 		return nil
 	}
-	if reports.Encode(report{Failure: &cmdline.ExitError{Code: failure.ExitCode(err), Text: err.Error()}}) == nil {
+	if reports.Encode(report{Failure: &command.ExitError{Code: failure.ExitCode(err), Text: err.Error()}}) == nil {
 		return nil // the dev process prints it
 	}
 	return err

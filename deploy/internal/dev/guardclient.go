@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const (
@@ -47,7 +47,7 @@ type order struct {
 // report is a message from the guard: the members once they are ready, or why the cluster has ended.
 type report struct {
 	Members members
-	Failure *cmdline.ExitError
+	Failure *command.ExitError
 }
 
 // guard is the dev process's handle on the guard process; see runGuard.

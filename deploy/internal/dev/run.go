@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/holdfastdb/holdfast/internal/cmdline"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const dirPrefix = "holdfast-dev-"
@@ -73,7 +73,7 @@ func (o *options) interrupted(s os.Signal) error {
 		return nil
 	}
 	number, _ := s.(syscall.Signal) // the only kind on Unix
-	return cmdline.ExitError{Code: codeSignalBase + int(number)}
+	return command.ExitError{Code: codeSignalBase + int(number)}
 }
 
 // makeDir creates the temporary directory and returns its absolute path.

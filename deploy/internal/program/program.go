@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const examples = `  holdfast                                 Run one member for clients on localhost:2379
@@ -33,7 +34,7 @@ var commonFlags = []string{
 }
 
 // Run runs the subcommand that the arguments name, or else the server. extra are further subcommands.
-func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra ...process.Command) error {
+func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra ...command.Command) error {
 	src.ReadFile = standalone.ReadConfigFile(src.ReadFile)
 	return standalone.Serve(func(prog process.Program) error {
 		prog.Summary = "Run a Holdfast member with all four services in one process, as a replacement for etcd."
@@ -47,7 +48,7 @@ func Run(ctx context.Context, src config.Source, stdout, stderr io.Writer, extra
 				set.CommonFlags(commonFlags...)
 			}
 		}
-		prog.Commands = cli.Commands(consensus.Commands(prog.Name), extra)
-		return cli.Run(ctx, prog, src, stdout, stderr)
+		prog.Commands = cli.Commands(consensus.Commands(), extra)
+		return prog.Main(ctx, src, stdout, stderr)
 	})
 }

@@ -2,7 +2,6 @@ package program
 
 import (
 	"context"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -17,66 +16,93 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // all returns the commands of holdfast, except for ctl, which tests/operator covers.
-func all() []process.Command {
-	return cli.Commands(consensus.Commands("holdfast"), []process.Command{dev.Command()})
+func all() []command.Command {
+	return cli.Commands(consensus.Commands(), []command.Command{dev.Command()})
 }
 
 // outcome is what a command would have run with.
 type outcome struct {
-	args, env []string
-	stderr    string
-	err       error
+	// args has each changed flag as --name=value, in the order of their names, and then the positional arguments.
+	args, env      []string
+	stdout, stderr string
+	ran            bool
+	err            error
 }
 
-// try runs the program, with each command replaced by one that only records its input.
+// recorded is the value of a flag that remembers the text from which it was last set.
+type recorded struct {
+	pflag.Value
+	text string
+}
+
+func (r *recorded) Set(text string) error {
+	r.text = text
+	return r.Value.Set(text)
+}
+
+// record replaces each command with one that takes any positional arguments, and only records its input.
+func (o *outcome) record(commands []command.Command) []command.Command {
+	for i, c := range commands {
+		commands[i].Commands = o.record(c.Commands)
+		if c.Declare == nil {
+			continue
+		}
+		commands[i].Required, commands[i].CheckArguments = "", func(*pflag.FlagSet) error { return nil }
+		commands[i].Declare = func(f *pflag.FlagSet) command.Run {
+			c.Declare(f)
+			f.VisitAll(func(flag *pflag.Flag) { flag.Value = &recorded{Value: flag.Value} })
+			return o.run
+		}
+	}
+	return commands
+}
+
+func (o *outcome) run(_ context.Context, in command.Input) error {
+	in.Flags.VisitAll(func(flag *pflag.Flag) {
+		if value, ok := flag.Value.(*recorded); ok && flag.Changed {
+			o.args = append(o.args, "--"+flag.Name+"="+value.text)
+		}
+	})
+	o.args, o.env, o.ran = append(o.args, in.Args...), in.Env, true
+	return nil
+}
+
+// try runs the program with commands that only record their input.
 func try(t *testing.T, env []string, args ...string) (o outcome) {
 	t.Helper()
-	var record func([]process.Command) []process.Command
-	record = func(commands []process.Command) []process.Command {
-		for i, c := range commands {
-			commands[i].Commands = record(c.Commands)
-			if c.Run != nil {
-				commands[i].Run = func(_ context.Context, src config.Source, _, _ io.Writer) error {
-					o.args, o.env = src.Args, src.Env
-					return nil
-				}
-			}
-		}
-		return commands
-	}
-	var stderr strings.Builder
+	var stdout, stderr strings.Builder
 	o.err = standalone.Serve(func(prog process.Program) error {
-		prog.Commands = record(all())
+		prog.Commands = o.record(all())
 		prog.Finish = func(config.Outcome) error { return failure.New(failure.Config, "a server would start") }
-		return cli.Run(t.Context(), prog, config.Source{Args: args, Env: env}, io.Discard, &stderr)
+		return prog.Main(t.Context(), config.Source{Args: args, Env: env}, &stdout, &stderr)
 	})
-	o.stderr = stderr.String()
+	o.stdout, o.stderr = stdout.String(), stderr.String()
 	return o
 }
 
 // walk calls visit for each command of the tree, with the words that name it.
-func walk(tree []process.Command, parent []string, visit func(path []string, c process.Command)) {
+func walk(tree []command.Command, parent []string, visit func(path []string, c command.Command)) {
 	for _, c := range tree {
-		path := slices.Concat(parent, strings.Fields(c.Use)[:1])
+		path := slices.Concat(parent, []string{c.Name})
 		visit(path, c)
 		walk(c.Commands, path, visit)
 	}
 }
 
-// eachCommand runs a subtest for each command that parses its own flags.
+// eachCommand runs a subtest for each command that has flags of its own.
 func eachCommand(t *testing.T, test func(t *testing.T, path []string, flags *pflag.FlagSet)) {
 	t.Helper()
-	walk(all(), nil, func(path []string, c process.Command) {
-		if c.Run == nil {
+	walk(all(), nil, func(path []string, c command.Command) {
+		if c.Declare == nil {
 			return
 		}
 		t.Run(strings.Join(path, " "), func(t *testing.T) {
-			require.NotNil(t, c.Flags, "the shared rules need the command's flags")
 			flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-			c.Flags(flags)
+			c.Declare(flags)
 			test(t, path, flags)
 		})
 	})
@@ -86,20 +112,21 @@ func variable(prefix, flag string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// sample returns a value that the flag accepts.
-func sample(t *testing.T, flag *pflag.Flag) string {
+// samples returns two values that the flag accepts.
+func samples(t *testing.T, flag *pflag.Flag) (first, second string) {
 	t.Helper()
-	values := []string{"true", "7", "7s", "json", "http://127.0.0.1:1"}
-	i := slices.IndexFunc(values, func(value string) bool { return flag.Value.Set(value) == nil })
-	require.NotEqual(t, -1, i, "add a value for --%s", flag.Name)
-	return values[i]
+	values := strings.Fields("true false 7 8 7s 8s json table http://127.0.0.1:1 http://127.0.0.1:2")
+	values = slices.DeleteFunc(values, func(value string) bool { return flag.Value.Set(value) != nil })
+	require.GreaterOrEqual(t, len(values), 2, "add values for --%s", flag.Name)
+	return values[0], values[1]
 }
 
 func TestEachVariableIsObeyedOrNamed(t *testing.T) {
 	forcing := strings.Fields("yes force delete-extra include-leased skip-hash-check discard-v2-keys in-place wipe")
 	eachCommand(t, func(t *testing.T, path []string, flags *pflag.FlagSet) {
 		flags.VisitAll(func(flag *pflag.Flag) {
-			name, value := variable("HOLDFAST_", flag.Name), sample(t, flag)
+			name := variable("HOLDFAST_", flag.Name)
+			value, other := samples(t, flag)
 			args := path
 			if flag.Name == "encryption-key-file" && flags.Lookup("from") != nil {
 				args = append(slices.Clone(path), "--from=backup")
@@ -115,7 +142,7 @@ func TestEachVariableIsObeyedOrNamed(t *testing.T) {
 				slices.Contains(passed, variable("ETCDCTL_", flag.Name)+"="+value), "%s: %q", name, passed)
 			require.Empty(t, o.stderr, name)
 
-			given := "--" + flag.Name + "=other"
+			given := "--" + flag.Name + "=" + other
 			o = try(t, []string{name + "=" + value}, append(slices.Clone(path), given)...)
 			require.Equal(t, []string{given}, o.args, "a flag overrides its variable")
 		})
@@ -241,10 +268,16 @@ func TestNoFlagIsTakenForAValue(t *testing.T) {
 			}
 			o := try(t, nil, slices.Concat(path, []string{"--" + flag.Name, "--dial-timeout=1s"})...)
 			require.ErrorContains(t, o.err, "needs an argument: --"+flag.Name)
-			require.NoError(t, try(t, nil, append(slices.Clone(path), "--"+flag.Name+"=--dial-timeout")...).err)
+			attached := "--" + flag.Name + "=--dial-timeout"
+			if o = try(t, nil, append(slices.Clone(path), attached)...); flag.Value.Set("--dial-timeout") == nil {
+				require.Equal(t, outcome{args: []string{attached}, ran: true}, o)
+			} else {
+				require.ErrorContains(t, o.err, `invalid argument "--dial-timeout"`)
+			}
 			for _, help := range []string{"--help", "-h"} {
 				o = try(t, nil, slices.Concat(path, []string{"--" + flag.Name, help})...)
-				require.Equal(t, outcome{args: []string{"--help"}}, o)
+				require.Equal(t, outcome{stdout: o.stdout}, o)
+				require.Contains(t, o.stdout, "Usage: holdfast "+strings.Join(path, " "))
 			}
 		})
 	})
@@ -255,7 +288,7 @@ func TestNoURLIsTakenForAPath(t *testing.T) {
 		flags.VisitAll(func(flag *pflag.Flag) {
 			if flag.Name == "output" || strings.HasSuffix(flag.Name, "-dir") {
 				o := try(t, nil, append(slices.Clone(path), "--"+flag.Name+"=s3://bucket/x")...)
-				require.ErrorContains(t, o.err, "--"+flag.Name+" looks like a URL", "mark it as a cmdline.LocalPath")
+				require.ErrorContains(t, o.err, "--"+flag.Name+" looks like a URL", "mark it as a command.LocalPath")
 			}
 		})
 	})
@@ -272,7 +305,11 @@ func TestEachCommandTakesEtcdctlsFlagsBeforeItsName(t *testing.T) {
 			for position := range len(path) + 1 {
 				switch o := try(t, nil, slices.Insert(slices.Clone(path), position, words...)...); {
 				case flags.Lookup(name) != nil:
-					require.Equal(t, outcome{args: words}, o)
+					want := strings.Replace(line, " ", "=", 1)
+					if !strings.Contains(want, "=") {
+						want += "=true"
+					}
+					require.Equal(t, outcome{args: []string{want}, ran: true}, o)
 				case o.err != nil:
 					require.ErrorContains(t, o.err, "which cluster")
 					require.NotNil(t, flags.Lookup("to-user"))
@@ -286,8 +323,8 @@ func TestEachCommandTakesEtcdctlsFlagsBeforeItsName(t *testing.T) {
 }
 
 func TestEachGroupRefusesAnUnknownCommand(t *testing.T) {
-	walk(all(), nil, func(path []string, c process.Command) {
-		if c.Run == nil && c.RunAsPeer == nil {
+	walk(all(), nil, func(path []string, c command.Command) {
+		if c.Declare == nil && c.RunWithSettings == nil {
 			for _, rest := range [][]string{{"nope"}, {"--endpoints", "a:1", "nope"}, {"nope", "--help"}} {
 				require.ErrorContains(t, try(t, nil, slices.Concat(path, rest)...).err, `unknown command "nope"`)
 			}
@@ -298,9 +335,9 @@ func TestEachGroupRefusesAnUnknownCommand(t *testing.T) {
 func TestParticularCommandLines(t *testing.T) {
 	for line, want := range map[string]string{
 		"history /app/ --prefix":                  "--prefix=/app/",
-		"history --prefix --since 10m /app/":      "--prefix=/app/ --since 10m",
-		"history --prefix -wjson -- -a":           "--prefix=-a -wjson --",
-		"history --prefix -a --password --secret": "--prefix -a --password --secret",
+		"history --prefix --since 10m /app/":      "--prefix=/app/ --since=10m",
+		"history --prefix -wjson -- -a":           "--prefix=-a --write-out=json",
+		"history --prefix -a --password --secret": "--password=--secret --prefix=-a",
 		"history --prefix --snce=10m":             "needs an argument: --prefix",
 		"history --prefix --Since=10m":            "needs an argument: --prefix",
 		"history --prefix --dial_timeout=1s":      "needs an argument: --prefix",
@@ -312,9 +349,14 @@ func TestParticularCommandLines(t *testing.T) {
 		"--endpoints a:1 resize":                  "resize takes no --endpoints",
 		"--dial-timeout 1s resize":                "--initial-cluster is empty",
 		"history --prefix=true":                   "--prefix=true",
-		"undo last --prefix=true":                 "last --prefix=true",
-		"HOLDFAST_LIMIT=3 history --help=false":   "--limit=3 --help=false",
-		"undo last /app/ --prefix -y":             "last --prefix=/app/ -y",
+		"undo last --prefix=true":                 "--prefix=true last",
+		"log dump --wal-dir=w --help=false":       "--wal-dir=w",
+		"log dump -d a.test -debug -wal-dir w":    "--wal-dir=w",
+		"snapshot restore f -data-dir=d --debug":  "unknown shorthand flag: 'd'",
+		"status -debug":                           "a long flag starts with two dashes",
+		"history --prefix --snce=10m /app/":       "unknown flag: --snce",
+		"status --endpoints=http://u:secret@a:1":  "--endpoints=http://a:1",
+		"undo last /app/ --prefix -y":             "--prefix=/app/ --yes=true last",
 		"undo last --prefix --yes":                "needs an argument: --prefix",
 		"log dump -data-dir -wal-dir x":           "needs an argument: --data-dir",
 		"snapshot restore f --data-dir s3://b/x":  "--data-dir looks like a URL",

@@ -62,7 +62,7 @@ func holdfastMain(ctx context.Context, src config.Source, stdout, stderr io.Writ
 	return holdfast.Main(ctx, src, stdout, stderr)
 }
 
-// exitCode prints an error as lifecycle.Main does, which cannot run here because it handles real signals.
+// exitCode prints an error as process.Main does, which cannot run here because it handles real signals.
 func exitCode(name string, call world.Call, err error) int {
 	if err != nil && err.Error() != "" {
 		fmt.Fprintf(call.Stderr, "%s: %s\n", name, strings.ReplaceAll(strings.TrimSpace(strings.TrimPrefix(err.Error(), name+": ")), "\n", "; "))

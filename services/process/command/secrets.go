@@ -1,4 +1,4 @@
-package cmdline
+package command
 
 import (
 	"errors"
@@ -56,23 +56,14 @@ func WithoutCredentials(list string) (string, error) {
 	return strings.Join(endpoints, ","), nil
 }
 
-// dropCredentials applies WithoutCredentials to the flags and the variable that give the command its endpoints.
-func (c *call) dropCredentials() error {
-	for i, w := range c.words {
-		if w.flag == nil || w.flag.Name != "endpoints" && OneOfTwoClusters.of(w.flag) == nil {
-			continue
-		}
-		list, err := WithoutCredentials(w.value)
-		if err != nil {
-			return err
-		}
-		if list != w.value {
-			c.words[i] = flagWord(w.flag, list)
-			c.words[i].variable = w.variable
-		}
-	}
+func hasEndpoints(flag *pflag.Flag) bool {
+	return flag.Name == "endpoints" || OneOfTwoClusters.of(flag) != nil
+}
+
+// cleanEndpointsVariable applies WithoutCredentials to the variable that gives the command its endpoints.
+func (c *call) cleanEndpointsVariable() error {
 	const variable = etcdctl + "ENDPOINTS"
-	if c.get(variable) == "" || c.flags.Lookup("endpoints") == nil || c.given("endpoints") {
+	if c.get(variable) == "" || c.own.Lookup("endpoints") == nil || c.isGiven("endpoints") {
 		return nil
 	}
 	list, err := WithoutCredentials(c.get(variable))

@@ -1,12 +1,10 @@
-package cmdline
+package command
 
 import (
 	"slices"
 	"time"
 
 	"github.com/spf13/pflag"
-
-	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // DeclareEtcdctl declares the global flags of ctl, except for --debug, with etcdctl's defaults.
@@ -40,7 +38,7 @@ func declareConnection(f *pflag.FlagSet) {
 
 // connectionFlags returns the flags that every command accepts.
 func connectionFlags() *pflag.FlagSet {
-	f := pflag.NewFlagSet("connection", pflag.ContinueOnError)
+	f := newFlagSet()
 	declareConnection(f)
 	f.Bool("debug", false, "")
 	return f
@@ -48,43 +46,24 @@ func connectionFlags() *pflag.FlagSet {
 
 // globalFlags returns the flags that may precede the name of a command.
 func globalFlags() *pflag.FlagSet {
-	f := pflag.NewFlagSet("global", pflag.ContinueOnError)
+	f := newFlagSet()
 	DeclareEtcdctl(f)
 	f.Bool("debug", false, "")
 	return f
 }
 
-// dropUnused removes the connection flags that the command lacks, with a warning. A command with two clusters
-// refuses those that it has for each cluster.
-func (c *call) dropUnused() error {
-	unused := func(w word) bool { return w.flag != nil && c.flags.Lookup(w.flag.Name) == nil }
-	for _, w := range c.words {
-		switch {
-		case !unused(w):
-		case c.flags.Lookup("to-"+w.flag.Name) != nil:
-			return BadInput("--%s does not say which cluster it is for: use --from-%[1]s or --to-%[1]s", w.flag.Name)
-		case c.hasTwoClusters() && (w.flag.Name == "endpoints" || w.flag.Name == "discovery-srv"):
-			return BadInput("--%s does not say which cluster it is for: use --from and --to", w.flag.Name)
-		default:
-			c.warn("--%s is ignored, because this command has no use for it", w.flag.Name)
-		}
-	}
-	c.words = slices.DeleteFunc(c.words, unused)
-	return nil
-}
-
-// commandFirst returns the arguments with etcdctl's global flags moved behind the words that name the command.
-// It does not change the arguments of a server. A shell's request for completions goes to the command
-// if that passes its arguments on.
-func commandFirst(commands []process.Command, args []string) []string {
+// commandFirst returns the words that name the command, followed by all other arguments, so that etcdctl's global flags
+// may precede the name. It returns the arguments of a server as they are. A shell's request for completions goes to
+// the command if that wraps etcdctl.
+func commandFirst(commands []Command, args []string) []string {
 	const requestAndWord = 2
 	if len(args) <= requestAndWord || !IsCompletion(args) {
 		return moveGlobalFlags(commands, args)
 	}
 	request, last := args[:1], args[len(args)-1:]
 	typed := moveGlobalFlags(commands, args[1:len(args)-1])
-	completesItself := func(c process.Command) bool {
-		return len(typed) > 0 && commandName(c) == typed[0] && flagsOf(c).ParseErrorsAllowlist.UnknownFlags
+	completesItself := func(c Command) bool {
+		return len(typed) > 0 && c.Name == typed[0] && c.WrapsEtcdctl
 	}
 	if slices.ContainsFunc(commands, completesItself) {
 		return slices.Concat(typed[:1], request, typed[1:], last)
@@ -97,13 +76,13 @@ func IsCompletion(args []string) bool {
 	return len(args) > 0 && (args[0] == "__complete" || args[0] == "__completeNoDesc")
 }
 
-func moveGlobalFlags(commands []process.Command, args []string) []string {
+func moveGlobalFlags(commands []Command, args []string) []string {
 	var path, moved []string
 	global, rest := globalFlags(), args
 	for len(rest) > 0 && len(commands) > 0 {
-		if flag, _, hasValue := lookupIn(global, rest[0]); flag != nil {
+		if flag, needsValue := lookup(global, rest[0]); flag != nil {
 			length := 1
-			if !hasValue && flag.NoOptDefVal == "" && len(rest) > 1 && !longFlag.MatchString(rest[1]) {
+			if needsValue && len(rest) > 1 && !longFlag.MatchString(rest[1]) {
 				length++
 			}
 			moved, rest = append(moved, rest[:length]...), rest[length:]
@@ -114,7 +93,7 @@ func moveGlobalFlags(commands []process.Command, args []string) []string {
 			break
 		}
 		path, rest = append(path, name), rest[1:]
-		i := slices.IndexFunc(commands, func(c process.Command) bool { return commandName(c) == name })
+		i := slices.IndexFunc(commands, func(c Command) bool { return c.Name == name })
 		if i < 0 {
 			if slices.Contains([]string{"help", "version", "completion"}, name) { // their output depends on no flag
 				moved = nil

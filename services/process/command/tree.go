@@ -1,8 +1,7 @@
-package process
+package command
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -15,41 +14,66 @@ import (
 	"github.com/holdfastdb/holdfast/services/failure"
 )
 
-// Command is a subcommand of a Program. It has one of Run, Commands and RunAsPeer.
-type Command struct {
-	// Use is the name, followed by any positional arguments, as in "restore FILE".
-	Use string
-	// Summary is one sentence for command lists, shell completion and man pages.
-	Summary string
-	// Flags declares the flags for shell completion and man pages. It may be nil.
-	Flags func(*pflag.FlagSet)
-	// Run receives the unparsed arguments that follow the name. It must handle --help.
-	Run      func(ctx context.Context, src config.Source, stdout, stderr io.Writer) error
-	Commands []Command
-	// RunAsPeer is for a top-level command that takes the server's settings. It gets the parsed flags and a
-	// Process with only Logger, Network and Stdout. ServerFlags names the flags that its help lists.
-	RunAsPeer   func(ctx context.Context, flags *pflag.FlagSet, p *Process) error
-	ServerFlags []string
+// tree returns the program's commands and those that every program has, and lists them in the server's help.
+func (p Program) tree(src config.Source) *cobra.Command {
+	root := newNode(InstalledName(p.Name), p.Summary, p.Settings.Flags())
+	root.SilenceErrors, root.SilenceUsage = true, true
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 || isHelp(args[0]) { // from the help command
+			return p.Settings.WriteHelp(cmd.OutOrStdout())
+		}
+		return unknownCommand(cmd, args[0])
+	}
+	for _, c := range p.Commands {
+		root.AddCommand(p.node(c, nil, src))
+	}
+	if p.Health != nil {
+		root.AddCommand(p.node(*p.Health, nil, src))
+	}
+	help := helpCommand()
+	root.SetHelpCommand(help)
+	root.AddCommand(help, versionCommand(), completionCommand(root.Name()), describeCommand())
+	p.Settings.Summary(p.Summary)
+	listCommands(p.Settings, root, p.Commands, "")
+	return root
 }
 
-// cobra converts c and its subcommands. Cobra selects the command but parses no flags, because it
-// accepts neither etcd's one-dash flags nor variables and configuration files.
-func (c Command) cobra(src config.Source) *cobra.Command {
-	cmd := &cobra.Command{Use: c.Use, Short: c.Summary, DisableFlagParsing: true, Args: cobra.ArbitraryArgs, RunE: runGroup}
-	if c.Flags != nil {
-		c.Flags(cmd.Flags())
-	}
-	if cmd.Flags().Lookup("help") == nil {
-		cmd.Flags().BoolP("help", "h", false, "Print this help and exit.")
-	}
-	if c.Run != nil {
-		cmd.RunE = func(cmd *cobra.Command, args []string) error {
-			src.Args = args
-			return c.Run(cmd.Context(), src, cmd.OutOrStdout(), cmd.ErrOrStderr())
+// node converts a command and its subcommands. parent is the words before its name.
+func (p Program) node(c Command, parent []string, src config.Source) *cobra.Command {
+	path, flags := slices.Concat(parent, []string{c.Name}), c.flags()
+	for _, name := range c.ServerFlags {
+		if flag := p.Settings.Flags().Lookup(name); flag != nil {
+			flags.AddFlag(flag)
 		}
 	}
+	cmd := newNode(c.use(), c.Summary, flags)
 	for _, sub := range c.Commands {
-		cmd.AddCommand(sub.cobra(src))
+		cmd.AddCommand(p.node(sub, path, src))
+	}
+	if c.RunWithSettings != nil {
+		cmd.Long = c.Details
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		src.Args = args
+		in := Input{Path: path, Env: src.Env, Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr()}
+		switch call := (&call{Input: in, program: p, command: c}); {
+		case c.Declare != nil:
+			return c.withErrorCode(call.run(cmd.Context(), src))
+		case c.RunWithSettings != nil:
+			return c.withErrorCode(call.runWithSettings(cmd.Context(), cmd, src))
+		}
+		return runGroup(cmd, args)
+	}
+	return cmd
+}
+
+// newNode returns a command of cobra, which selects it and completes its flags. Cobra parses no flags, because it
+// accepts neither etcd's one-dash flags nor variables and configuration files.
+func newNode(use, summary string, flags *pflag.FlagSet) *cobra.Command {
+	cmd := &cobra.Command{Use: use, Short: summary, DisableFlagParsing: true, Args: cobra.ArbitraryArgs}
+	cmd.Flags().AddFlagSet(flags)
+	if flags.Lookup("help") == nil {
+		cmd.Flags().AddFlag(helpFlag())
 	}
 	return cmd
 }
@@ -133,7 +157,7 @@ const helpColumns = 120
 // that order, and then the built-in ones.
 func listCommands(set *config.Set, cmd *cobra.Command, declared []Command, prefix string) {
 	position := func(sub *cobra.Command) int {
-		return slices.IndexFunc(declared, func(c Command) bool { return c.Use == sub.Use })
+		return slices.IndexFunc(declared, func(c Command) bool { return c.Name == sub.Name() })
 	}
 	subs := slices.Clone(cmd.Commands())
 	slices.SortStableFunc(subs, func(a, b *cobra.Command) int { return cmp.Compare(uint(position(a)), uint(position(b))) }) // -1 goes last

@@ -1,4 +1,4 @@
-package cmdline
+package command
 
 import "github.com/spf13/pflag"
 
@@ -8,15 +8,18 @@ type Kind string
 const (
 	// Harmless is a Boolean flag that its variable may turn on. Any other is assumed to confirm or force an action, or
 	// to turn off a check.
-	Harmless Kind = "cmdline-harmless"
-	// OneOfTwoClusters names the endpoints of one cluster, in a command that has two.
-	OneOfTwoClusters Kind = "cmdline-one-of-two"
+	Harmless Kind = "command-harmless"
+	// OnlyCluster is the --endpoints of a command that has one cluster, and etcdctl's connection flags for it.
+	OnlyCluster Kind = "command-only-cluster"
+	// OneOfTwoClusters names the endpoints of one cluster, in a command that has two. Its name is the prefix of that
+	// cluster's other flags, as in --from and --from-user.
+	OneOfTwoClusters Kind = "command-one-of-two"
 	// LocalPath names a file or directory, so a value that looks like a URL is refused.
-	LocalPath Kind = "cmdline-local-path"
+	LocalPath Kind = "command-local-path"
 
-	ownFormat Kind = "cmdline-own-format"
-	needs     Kind = "cmdline-needs"
-	notKeys   Kind = "cmdline-not-keys"
+	ownFormat Kind = "command-own-format"
+	needs     Kind = "command-needs"
+	notKeys   Kind = "command-not-keys"
 )
 
 // Mark declares the kind of the named flags.
@@ -46,6 +49,6 @@ func (k Kind) set(f *pflag.FlagSet, flag, value string) {
 func (k Kind) of(flag *pflag.Flag) []string { return flag.Annotations[string(k)] }
 
 func (c *call) hasTwoClusters() (two bool) {
-	c.flags.VisitAll(func(flag *pflag.Flag) { two = two || OneOfTwoClusters.of(flag) != nil })
+	c.own.VisitAll(func(flag *pflag.Flag) { two = two || OneOfTwoClusters.of(flag) != nil })
 	return two
 }

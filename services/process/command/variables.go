@@ -1,4 +1,4 @@
-package cmdline
+package command
 
 import (
 	"fmt"
@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/process"
 )
 
 // The prefixes of variables.
@@ -34,11 +33,11 @@ func Getenv(env []string, name string) string {
 	return ""
 }
 
-func (c *call) get(name string) string { return Getenv(c.env, name) }
+func (c *call) get(name string) string { return Getenv(c.Env, name) }
 
 // applyVariables applies the variables of the command's flags, and warns about those that have no effect.
 func (c *call) applyVariables() error {
-	for _, entry := range slices.Sorted(slices.Values(c.env)) {
+	for _, entry := range slices.Sorted(slices.Values(c.Env)) {
 		name, value, _ := strings.Cut(entry, "=")
 		prefix, suffix, _ := strings.Cut(name, "_")
 		prefix += "_"
@@ -46,23 +45,23 @@ func (c *call) applyVariables() error {
 			continue
 		}
 		flagName := strings.ToLower(strings.ReplaceAll(suffix, "_", "-"))
-		flag := c.flags.Lookup(flagName)
+		flag := c.own.Lookup(flagName)
 		switch {
 		case serviceLink.MatchString(name) && strings.HasPrefix(value, "tcp://"): // not meant for a flag such as --port
 		case c.isServers(name, flagName):
-			if flag != nil && !c.given(flagName) && globalFlags().Lookup(flagName) == nil {
+			if flag != nil && !c.isGiven(flagName) && globalFlags().Lookup(flagName) == nil {
 				c.warn("%s configures a server, and this command ignores it: use --%s", name, flagName)
 			}
-		case prefix == ours && flag != nil && flagName != "help" && name == VariableName(ours, flagName):
+		case prefix == ours && flag != nil && name == VariableName(ours, flagName):
 			if err := c.apply(flag, name, value); err != nil {
 				return err
 			}
-		case prefix == etcdctl && c.passesOn() && flagName != "password-file": // etcdctl reports its own
+		case prefix == etcdctl && c.command.WrapsEtcdctl && flagName != "password-file": // etcdctl reports its own
 		case name == "ETCDCTL_WRITE_OUT":
-			if flag != nil && !c.given(flagName) && c.get("HOLDFAST_WRITE_OUT") == "" && ignoresFormat(flag, value) {
+			if flag != nil && !c.isGiven(flagName) && c.get("HOLDFAST_WRITE_OUT") == "" && ignoresFormat(flag, value) {
 				c.warn("%s is %q, which this command ignores: use --write-out", name, value)
 			}
-		case prefix == etcd && (c.given(flagName) || flag == nil && c.passesOn()):
+		case prefix == etcd && (c.isGiven(flagName) || flag == nil && c.command.WrapsEtcdctl):
 			// Scripts keep their own settings in such variables, as in --endpoints=$ETCD_ENDPOINTS.
 		case !c.isKnown(prefix, name, flagName):
 			c.warnUnknown(name, flag)
@@ -81,11 +80,11 @@ func ignoresFormat(flag *pflag.Flag, format string) bool {
 
 // checkLacking reports the variables that the user could expect to apply, although the command lacks their flags.
 func (c *call) checkLacking() error {
-	dryRun := c.flags.Lookup("dry-run") == nil && isTrue(c.get("HOLDFAST_DRY_RUN"))
+	dryRun := c.own.Lookup("dry-run") == nil && isTrue(c.get("HOLDFAST_DRY_RUN"))
 	switch {
 	case dryRun && c.hasTwoClusters():
 		return BadInput("HOLDFAST_DRY_RUN is set, but this command has no dry run: unset it")
-	case dryRun && c.passesOn():
+	case dryRun && c.command.WrapsEtcdctl:
 		c.warn("HOLDFAST_DRY_RUN is ignored, because this command has no dry run")
 	}
 	return nil
@@ -98,9 +97,9 @@ func (c *call) passwordGiven(flag string) string {
 	switch user := c.find(cluster + "user"); {
 	case !ok:
 		return ""
-	case c.given(cluster + "password"):
+	case c.isGiven(cluster + "password"):
 		return "--" + cluster + "password"
-	case c.given(cluster + "password-file"):
+	case c.isGiven(cluster + "password-file"):
 		return "--" + cluster + "password-file"
 	case user != nil && strings.Contains(user.value, ":"):
 		return "--" + cluster + "user"
@@ -124,8 +123,9 @@ func (c *call) warnUnknown(name string, similar *pflag.Flag) {
 }
 
 // isServers reports whether the program's server, or etcd, reads a variable.
-func (t *tree) isServers(name, flag string) bool {
-	return config.EnvName(flag) == name && (strings.HasPrefix(name, etcd) || t.server.Flags().Lookup(flag) != nil)
+func (c *call) isServers(name, flag string) bool {
+	return config.EnvName(flag) == name &&
+		(strings.HasPrefix(name, etcd) || c.program.Settings.Flags().Lookup(flag) != nil)
 }
 
 // serviceLink matches the variables that Kubernetes derives from a Service with a name such as holdfast or etcd.
@@ -135,7 +135,7 @@ var serviceLink = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\
 var setByEtcdctl = regexp.MustCompile(`^ETCD_(LOCK_(KEY|REV)|WATCH_(REVISION|EVENT_TYPE|KEY|VALUE))$`)
 
 // isKnown reports whether a variable belongs to another command or program.
-func (t *tree) isKnown(prefix, name, flag string) bool {
+func (c *call) isKnown(prefix, name, flag string) bool {
 	switch {
 	case serviceLink.MatchString(name), setByEtcdctl.MatchString(name):
 		return true
@@ -145,7 +145,7 @@ func (t *tree) isKnown(prefix, name, flag string) bool {
 		others := []string{"api", "watch-key", "watch-range-end"}
 		return slices.Contains(others, flag) || globalFlags().Lookup(flag) != nil && flag != "password-file"
 	}
-	return prefix == ours && anyHas(t.commands, flag) || knownToServers(name)
+	return prefix == ours && anyHas(c.program.Commands, flag) || knownToServers(name)
 }
 
 // knownToServers reports whether a server would recognize a variable, also as one of another program.
@@ -154,16 +154,19 @@ func knownToServers(name string) bool {
 	return !slices.Contains(outcome.Warnings, fmt.Sprintf(unknownVariable, name))
 }
 
-func anyHas(commands []process.Command, flag string) bool {
-	return slices.ContainsFunc(commands, func(c process.Command) bool {
-		return flagsOf(c).Lookup(flag) != nil || anyHas(c.Commands, flag)
+func anyHas(commands []Command, flag string) bool {
+	return slices.ContainsFunc(commands, func(c Command) bool {
+		return c.flags().Lookup(flag) != nil || anyHas(c.Commands, flag)
 	})
 }
 
 // apply passes the value of a flag's variable to the command, unless the flag is given.
 func (c *call) apply(flag *pflag.Flag, name, value string) error {
-	if w := c.find(flag.Name); w != nil {
-		if w.value != value && flag.NoOptDefVal == "" {
+	if c.ignoresVariables {
+		return nil
+	}
+	if s := c.find(flag.Name); s != nil {
+		if s.value != value && flag.Value.Type() != "bool" {
 			c.warn("%s is ignored because --%s is given", name, flag.Name)
 		}
 		return nil
@@ -172,14 +175,14 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		c.warn("%s is ignored because %s gives the password", name, other)
 		return nil
 	}
-	if err := flag.Value.Set(value); err != nil { // the command has its own copy of the flags
+	if err := c.command.flags().Lookup(flag.Name).Value.Set(value); err != nil { // on a copy: it may not apply
 		return BadInput("invalid value %q for %s: %v", redactArg(value), name, err)
 	}
 	// The ETCDCTL_ variables have rules for combining with other flags, so they carry the value.
-	if c.passesOn() && flag.Name != "password-file" || connectionFlags().Lookup(flag.Name) != nil {
+	if c.command.WrapsEtcdctl && flag.Name != "password-file" || connectionFlags().Lookup(flag.Name) != nil {
 		return c.setEtcdctl(flag, name, value)
 	}
-	if c.passesOn() && !c.given("user") && c.get("HOLDFAST_USER")+c.get("ETCDCTL_USER") == "" {
+	if c.command.WrapsEtcdctl && !c.isGiven("user") && c.get("HOLDFAST_USER")+c.get("ETCDCTL_USER") == "" {
 		c.warn("%s is ignored because no user is given", name)
 		return nil
 	}
@@ -191,14 +194,11 @@ func (c *call) apply(flag *pflag.Flag, name, value string) error {
 		return nil
 	}
 	for _, other := range needs.of(flag) {
-		if !c.given(other) && c.get(VariableName(ours, other)) == "" {
+		if !c.isGiven(other) && c.get(VariableName(ours, other)) == "" {
 			return nil
 		}
 	}
-	w := flagWord(flag, value)
-	w.variable = name
-	c.words = slices.Insert(c.words, 0, w)
-	return nil
+	return c.set(setting{flag: flag, value: value, variable: name})
 }
 
 // setEtcdctl sets etcdctl's variable for a flag to the value of ours.
@@ -213,7 +213,7 @@ func (c *call) setEtcdctl(flag *pflag.Flag, name, value string) error {
 
 func (c *call) setenv(name, value string) {
 	isOld := func(entry string) bool { return strings.HasPrefix(entry, name+"=") }
-	c.env = append(slices.DeleteFunc(slices.Clone(c.env), isOld), name+"="+value)
+	c.Env = append(slices.DeleteFunc(slices.Clone(c.Env), isOld), name+"="+value)
 }
 
 // nameVariables adds to an error the variables of the flags that it mentions.
@@ -222,9 +222,9 @@ func (c *call) nameVariables(err error) error {
 		return nil
 	}
 	text := err.Error()
-	for _, w := range c.words {
-		if w.variable != "" && regexp.MustCompile(`--`+w.flag.Name+`([^\w-]|$)`).MatchString(text) {
-			err = fmt.Errorf("%w; --%s comes from %s", err, w.flag.Name, w.variable)
+	for _, s := range c.given {
+		if s.variable != "" && regexp.MustCompile(`--`+s.flag.Name+`([^\w-]|$)`).MatchString(text) {
+			err = fmt.Errorf("%w; --%s comes from %s", err, s.flag.Name, s.variable)
 		}
 	}
 	return err

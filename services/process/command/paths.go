@@ -1,4 +1,4 @@
-package cmdline
+package command
 
 import (
 	"os"
@@ -26,13 +26,13 @@ func LooksLikeURL(path string) bool {
 
 // checkPaths returns an error if the command would create a file or directory whose path looks like a URL.
 func (c *call) checkPaths() error {
-	for _, w := range c.words {
-		if w.flag == nil || LocalPath.of(w.flag) == nil {
+	for _, s := range c.given {
+		if LocalPath.of(s.flag) == nil {
 			continue
 		}
-		if _, err := os.Stat(w.value); err != nil && LooksLikeURL(w.value) {
+		if _, err := os.Stat(s.value); err != nil && LooksLikeURL(s.value) {
 			return BadInput("--%s looks like a URL, but must be a local path; start the path with ./ if it is one",
-				w.flag.Name)
+				s.flag.Name)
 		}
 	}
 	return nil
