@@ -309,7 +309,11 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 	for {
 		topology, err := stream.Recv()
 		require.NoError(t, err)
+		if topology.GetUnchanged() {
+			continue
+		}
 		require.NotZero(t, topology.GetClusterId())
+		require.Equal(t, version.Holdfast, topology.GetRelease())
 		if len(topology.GetServices()) > 0 && topology.GetLeader() != 0 && len(topology.GetMembers()) == 1 {
 			break
 		}
@@ -335,7 +339,7 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 		before := time.Now()
 		topology, err := observer.Recv()
 		require.NoError(t, err)
-		require.NotZero(t, topology.GetClusterId())
+		require.NotEqual(t, topology.GetUnchanged(), topology.GetClusterId() != 0, "a topology or its confirmation")
 		if n > 1 { // skip a message in flight and the partial period after it
 			require.Less(t, time.Since(before), 3*time.Second)
 		}
