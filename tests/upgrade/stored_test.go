@@ -72,8 +72,9 @@ func TestStoredData(t *testing.T) {
 	} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
-			if *record && commit == framework.ReleasedCommit() {
-				writeArchive(t, filepath.Join("testdata", commit+".zip"), recordData(t))
+			file := filepath.Join("testdata", commit+".zip")
+			if _, err := os.Stat(file); err != nil && *record && commit == framework.ReleasedCommit() {
+				writeArchive(t, file, recordData(t))
 			}
 			storedDataOpens(t, unpack(t, commit, "."), recorded(t, commit, "."))
 		})
