@@ -23,7 +23,7 @@ type program struct {
 // programs returns every program that the suites start.
 func programs() map[string]program {
 	return map[string]program{
-		"holdfast":       {module: "deploy", pkg: "./standalone"},
+		"holdfast":       {module: "deploy", pkg: "./holdfast"},
 		"proxy":          {module: "proxy", pkg: "./cmd/proxy"},
 		"cluster":        {module: "deploy", pkg: "./cluster"},
 		"certs":          {module: "deploy", pkg: "./certs"},
