@@ -227,7 +227,8 @@ func (c config) allows(kind, scenario string) bool {
 	case "enable-auth": // it ends all tokens
 		return c.on("auth") && c.on("tls") && (c.voters() != 2 || words[1] == "healthy")
 	case "rolling-upgrade": // the latest release refuses compressed data, loses far leases, and promotes an operator's learner by itself
-		return !c.on("simulated") && !c.on("compression") && c["distance"] != "far" && (!c.on("auto-membership") || !c.on("learner"))
+		return !c.on("simulated") && !c.on("compression") && c["distance"] != "far" &&
+			(!c.on("auto-membership") || !c.on("learner"))
 	case "slow-readers": // its values would fill a small quota, and its lists a thin link
 		return checked && !c.on("small-quota") && !c.on("thin-links")
 	case "rotate":

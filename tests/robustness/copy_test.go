@@ -118,7 +118,8 @@ func startCopies(t *testing.T, x *trial, args []string) {
 	c := clones[0]
 	c.process.Kill()
 	c.dir, list = filepath.Join(t.TempDir(), "restored"), c.name+"="+c.peer
-	execute(t, framework.Program(t, "holdfast"), "snapshot", "restore", advice.FindStringSubmatch(c.process.Output())[1], "--skip-hash-check",
+	execute(t, framework.Program(t, "holdfast"), "snapshot", "restore",
+		advice.FindStringSubmatch(c.process.Output())[1], "--skip-hash-check",
 		"--data-dir", c.dir, "--name", c.name, "--initial-advertise-peer-urls", c.peer, "--initial-cluster", list, "--initial-cluster-token", "staging")
 	c.start(t, x, list, "staging")
 	defer c.process.Kill()

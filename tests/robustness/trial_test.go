@@ -66,7 +66,8 @@ func startTrial(t *testing.T, kind string, c config, seed uint64) *trial {
 	if c.on("balancer") {
 		s.startBalancer(t)
 	}
-	x.outage, x.web, x.backup = &outage{system: s}, s.webClient(t), startBackup(t, s, framework.Program(t, "holdfast"), c.on("backup"))
+	x.outage, x.web = &outage{system: s}, s.webClient(t)
+	x.backup = startBackup(t, s, framework.Program(t, "holdfast"), c.on("backup"))
 	x.startClients(t)
 	t.Cleanup(func() {
 		x.outage.heal()

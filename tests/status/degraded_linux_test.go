@@ -132,6 +132,7 @@ func TestASlowLeaderGivesWayToReleasedMembers(t *testing.T) {
 	slow := impairedDisk(t, c, "s1")
 	leadUnderLoad(t, c, "s1", slow)
 	slow(slowSync)
-	harness.AwaitMetrics(t, c, "s1", `holdfast_member_degraded{cause="disk"} 1`, "etcd_server_is_leader 0", "holdfast_raft_has_leader 1")
+	harness.AwaitMetrics(t, c, "s1",
+		`holdfast_member_degraded{cause="disk"} 1`, "etcd_server_is_leader 0", "holdfast_raft_has_leader 1")
 	requireProbesPass(t, c, c.ClientURL("s1"))
 }

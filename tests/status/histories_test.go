@@ -71,7 +71,8 @@ func TestEndpointsOfTwoForcedClusters(t *testing.T) {
 		}
 		c.Launch(t, "s1")
 		c.Launch(t, "s2")
-		awaitSides(t, c.Endpoints(), side(t, c.ClientURL("s1"), `.*voters s1 \(leader\)`), side(t, c.ClientURL("s2"), `.*voters s2 \(leader\)`))
+		awaitSides(t, c.Endpoints(),
+			side(t, c.ClientURL("s1"), `.*voters s1 \(leader\)`), side(t, c.ClientURL("s2"), `.*voters s2 \(leader\)`))
 	})
 }
 

@@ -130,7 +130,8 @@ func requireNotes(t *testing.T, bucket string) {
 func TestAutomaticMembersAreUpgradedAndRolledBack(t *testing.T) {
 	t.Parallel()
 	old, current, bucket := framework.Released(t, "holdfast"), framework.Program(t, "holdfast"), t.TempDir()
-	c := framework.Standalone(t, framework.Options{Build: framework.Released, Args: []string{"--auto-membership", "--bcrypt-cost=4"}})
+	args := []string{"--auto-membership", "--bcrypt-cost=4"}
+	c := framework.Standalone(t, framework.Options{Build: framework.Released, Args: args})
 	client := c.Client(t)
 	fill(t, client)
 	growAutomatically(t, c, client)

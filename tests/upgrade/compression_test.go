@@ -72,7 +72,8 @@ func TestCompressionInARunningCluster(t *testing.T) {
 	restartWithFlag(t, c, "s2", compressFlag)
 	require.Greater(t, defragment(t, c), plainSize/2, "one member does not have the flag")
 	restartWithFlag(t, c, "s3", compressFlag)
-	require.Eventually(t, func() bool { return strings.Count(c.Output(t), "values are compressed") >= 3 }, time.Minute, poll)
+	allCompress := func() bool { return strings.Count(c.Output(t), "values are compressed") >= 3 }
+	require.Eventually(t, allCompress, time.Minute, poll)
 	require.Less(t, defragment(t, c), plainSize/5)
 	require.Equal(t, want, read(t, c, compacted))
 	awaitStatus(t, c, `Compression stores \S+ kB in \S+ kB \(ratio [1-9]`)

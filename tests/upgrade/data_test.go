@@ -111,7 +111,9 @@ func TestReleasedDataDirectoryOpensAfterKill(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released, Args: append(args, "--strict-reconfig-check=false")})
+			c := framework.StandaloneCluster(t, framework.Options{
+				Build: framework.Released, Args: append(args, "--strict-reconfig-check=false"),
+			})
 			ctx, client := bounded(t), c.ClientAt(t, c.ClientURL("s1"))
 			added, err := client.MemberAddAsLearner(ctx, []string{c.Reserve(t, "gone")})
 			require.NoError(t, err)

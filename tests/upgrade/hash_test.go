@@ -15,7 +15,9 @@ import (
 // Each build leads in turn, and compares the hashes from before a compaction.
 func TestCompactionRaisesNoAlarmInAMixedCluster(t *testing.T) {
 	t.Parallel()
-	c := framework.StandaloneCluster(t, framework.Options{Args: []string{"--corrupt-check-time=100ms", "--log-level=debug"}})
+	c := framework.StandaloneCluster(t, framework.Options{
+		Args: []string{"--corrupt-check-time=100ms", "--log-level=debug"},
+	})
 	restartWith(t, c, "s1", framework.Released)
 	client := c.Client(t)
 	for _, name := range []string{"s1", "s2"} {

@@ -111,7 +111,9 @@ func storedDataOpens(t *testing.T, dir string, want stored) {
 // recordData runs the latest release until it is killed, and returns the directory of all that it has written.
 func recordData(t *testing.T) (dir string) {
 	dir = t.TempDir()
-	c := framework.Standalone(t, framework.Options{Build: framework.Released, Data: dir, Args: []string{"--bcrypt-cost=4"}})
+	c := framework.Standalone(t, framework.Options{
+		Build: framework.Released, Data: dir, Args: []string{"--bcrypt-cost=4"},
+	})
 	want := stored{Compacted: fill(t, c.Client(t))}
 	c.Kill(t, "s1", syscall.SIGTERM)
 	c.Wait(t, "s1")
