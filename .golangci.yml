@@ -178,12 +178,12 @@ linters:
               desc: only deploy embeds a server
         telemetry:
           list-mode: lax
-          files: ["**/*.go", "!${config-path}/services/telemetry/**", "!${config-path}/tests/**"]
+          files: ["**/*.go", "!${config-path}/services/observe/telemetry/**", "!${config-path}/tests/**"]
           deny:
             - pkg: go.opentelemetry.io/otel/sdk
-              desc: the SDK is set up in services/telemetry; others use the API
+              desc: the SDK is set up in services/observe/telemetry; others use the API
             - pkg: go.opentelemetry.io/otel/exporters
-              desc: the SDK is set up in services/telemetry; others use the API
+              desc: the SDK is set up in services/observe/telemetry; others use the API
     errcheck:
       exclude-functions:
         # The caller could not recover anything after these errors.

@@ -1,14 +1,14 @@
 # How Holdfast is built, run and checked. `make help` lists the targets.
 
 # The modules of go.work, in dependency order.
-MODULES := proto services internal proxy consensus-node watch-hub lease-service cli deploy tests
+MODULES := proto services proxy consensus-node watch-hub lease-service cli deploy tests
 # The modules that contain Go files.
 PACKAGED = $(foreach m,$(MODULES),$(if $(shell find $(m) -name '*.go' -print -quit),$(m)))
 PATTERNS = $(foreach m,$(PACKAGED),./$(m)/...)
 
 # The version comes from the commit's git tag. Without a tag, the build uses the version in the source.
 VERSION ?= $(shell git describe --tags --exact-match --match 'v*' 2>/dev/null)
-VERSION_PACKAGE := github.com/holdfastdb/holdfast/services/version
+VERSION_PACKAGE := github.com/holdfastdb/holdfast/services/base/version
 LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD 2>/dev/null) \
 	$(if $(VERSION),-X $(VERSION_PACKAGE).Holdfast=$(VERSION))
 # Builds, linters and tests use the same flags, so that they share one compilation of each package, and with

@@ -7,7 +7,6 @@ require (
 	github.com/aymanbagabas/go-udiff v0.4.2
 	github.com/bgentry/speakeasy v0.2.0
 	github.com/dustin/go-humanize v1.1.0
-	github.com/holdfastdb/holdfast/internal v0.0.0
 	github.com/holdfastdb/holdfast/proto v0.0.0
 	github.com/holdfastdb/holdfast/services v0.0.0
 	github.com/klauspost/compress v1.21.1
@@ -92,7 +91,6 @@ require (
 )
 
 replace (
-	github.com/holdfastdb/holdfast/internal => ../internal
 	github.com/holdfastdb/holdfast/proto => ../proto
 	github.com/holdfastdb/holdfast/services => ../services
 )

@@ -6,7 +6,6 @@ require (
 	github.com/cockroachdb/datadriven v1.0.3
 	github.com/dustin/go-humanize v1.1.0
 	github.com/golang-jwt/jwt/v5 v5.5.0
-	github.com/holdfastdb/holdfast/internal v0.0.0
 	github.com/holdfastdb/holdfast/proto v0.0.0
 	github.com/holdfastdb/holdfast/services v0.0.0
 	github.com/klauspost/compress v1.21.1
@@ -75,7 +74,6 @@ require (
 )
 
 replace (
-	github.com/holdfastdb/holdfast/internal => ../internal
 	github.com/holdfastdb/holdfast/proto => ../proto
 	github.com/holdfastdb/holdfast/services => ../services
 )

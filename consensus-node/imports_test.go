@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/deptest"
+	"github.com/holdfastdb/holdfast/services/testutil/deptest"
 )
 
 const internal = "github.com/holdfastdb/holdfast/consensus-node/internal/"
@@ -40,7 +40,7 @@ func TestImports(t *testing.T) {
 			Because: "services meet in the contracts of proto and never import each other",
 		},
 		{Import: "github.com/nats-io", Because: "the bus is behind services/bus"},
-		{Import: "go.opentelemetry.io/otel/sdk", Because: "services/telemetry alone knows the SDK"},
+		{Import: "go.opentelemetry.io/otel/sdk", Because: "services/observe/telemetry alone knows the SDK"},
 		{Import: "go.etcd.io/bbolt", Allowed: []string{"internal/storage/store", "internal/storage/boltfile"}, TestsMay: true, Because: "the store alone knows what the database is"},
 		{
 			Import: "go.etcd.io/raft/v3", Except: []string{"go.etcd.io/raft/v3/raftpb"},

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The backup must know every bucket, so a new one has to be added to services/schema.
+// The backup must know every bucket, so a new one has to be added to services/data/schema.
 func TestBucketsAreNamedInTheSchema(t *testing.T) {
 	literal := regexp.MustCompile(`(?im)^.*(bucket\w* *(:?=|:) *|bucket\(\[\]byte\()"\w+".*$`)
 	source := os.DirFS("internal")

@@ -5,7 +5,6 @@ go 1.27.0
 require (
 	github.com/holdfastdb/holdfast/cli v0.0.0
 	github.com/holdfastdb/holdfast/consensus-node v0.0.0
-	github.com/holdfastdb/holdfast/internal v0.0.0
 	github.com/holdfastdb/holdfast/lease-service v0.0.0
 	github.com/holdfastdb/holdfast/proto v0.0.0
 	github.com/holdfastdb/holdfast/proxy v0.0.0
@@ -117,7 +116,6 @@ require (
 replace (
 	github.com/holdfastdb/holdfast/cli => ../cli
 	github.com/holdfastdb/holdfast/consensus-node => ../consensus-node
-	github.com/holdfastdb/holdfast/internal => ../internal
 	github.com/holdfastdb/holdfast/lease-service => ../lease-service
 	github.com/holdfastdb/holdfast/proto => ../proto
 	github.com/holdfastdb/holdfast/proxy => ../proxy

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/deptest"
+	"github.com/holdfastdb/holdfast/services/testutil/deptest"
 )
 
 // layers lists the directories of internal/ from top to bottom, as ARCHITECTURE.md does.
@@ -49,7 +49,7 @@ func TestImports(t *testing.T) {
 			Because: "services meet in the contracts of proto and never import each other",
 		},
 		{Import: "github.com/nats-io", Because: "the bus is behind services/bus"},
-		{Import: "go.opentelemetry.io/otel/sdk", Because: "services/telemetry alone knows the SDK"},
+		{Import: "go.opentelemetry.io/otel/sdk", Because: "services/observe/telemetry alone knows the SDK"},
 		{Import: "os", Allowed: []string{"cmd"}, TestsMay: true, Because: "a proxy keeps nothing on disk"},
 	}
 	for _, banned := range []string{"net", "os", "context", "log/slog", "sync", "math/rand/v2"} {

@@ -3,7 +3,7 @@ package services_test
 import (
 	"testing"
 
-	"github.com/holdfastdb/holdfast/services/deptest"
+	"github.com/holdfastdb/holdfast/services/testutil/deptest"
 )
 
 func TestImports(t *testing.T) {

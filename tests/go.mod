@@ -68,7 +68,6 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/grpc-ecosystem/grpc-gateway/v2 v2.35.0 // indirect
 	github.com/holdfastdb/holdfast/cli v0.0.0 // indirect
-	github.com/holdfastdb/holdfast/internal v0.0.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/klauspost/cpuid/v2 v2.4.2 // indirect
@@ -116,7 +115,6 @@ replace (
 	github.com/holdfastdb/holdfast/cli => ../cli
 	github.com/holdfastdb/holdfast/consensus-node => ../consensus-node
 	github.com/holdfastdb/holdfast/deploy => ../deploy
-	github.com/holdfastdb/holdfast/internal => ../internal
 	github.com/holdfastdb/holdfast/lease-service => ../lease-service
 	github.com/holdfastdb/holdfast/proto => ../proto
 	github.com/holdfastdb/holdfast/proxy => ../proxy

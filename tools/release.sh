@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 version=v${1#v}
 shift
 repository=github.com/holdfastdb/holdfast
-version_file=services/version/version.go
+version_file=services/base/version/version.go
 chart=deploy/helm/holdfast/Chart.yaml
 manual=(README.md docs/*.md)
 

@@ -4,7 +4,6 @@ go 1.27.0
 
 require (
 	github.com/cockroachdb/datadriven v1.0.3
-	github.com/holdfastdb/holdfast/internal v0.0.0
 	github.com/holdfastdb/holdfast/proto v0.0.0
 	github.com/holdfastdb/holdfast/services v0.0.0
 	github.com/prometheus/client_golang v1.25.0
@@ -63,7 +62,6 @@ require (
 )
 
 replace (
-	github.com/holdfastdb/holdfast/internal => ../internal
 	github.com/holdfastdb/holdfast/proto => ../proto
 	github.com/holdfastdb/holdfast/services => ../services
 )

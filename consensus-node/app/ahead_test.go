@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // A serializable read at a revision that the caller has from another member finds it, though followers hear of commits a little later. What no

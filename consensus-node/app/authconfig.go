@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/jwtauth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // AuthConfig holds etcd's settings for tokens and passwords. All members need the same ones.

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // RejoinAfter reports whether a run that ended with err should be followed by another in the same process,

@@ -35,12 +35,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/host"
-	"github.com/holdfastdb/holdfast/services/slowlog"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Open locks the data directory and builds the node. It does not listen. The caller runs the node's

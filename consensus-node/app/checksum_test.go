@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/network/direct"
 )
 
 func TestNoHistoryComesFromAnUncheckedOrDamagedDatabase(t *testing.T) {

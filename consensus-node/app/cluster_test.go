@@ -25,11 +25,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/leaks"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
+	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func TestMain(m *testing.M) {

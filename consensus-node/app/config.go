@@ -16,11 +16,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/internal/advertise"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/config/advertise"
 	"github.com/holdfastdb/holdfast/services/process"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Config configures a consensus node. Flags that etcd also has use etcd's names and defaults.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // falsify changes the value of a key in the database of a stopped node, as valid bbolt pages.

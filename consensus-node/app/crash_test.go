@@ -23,7 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 var durationFlag = flag.Duration("duration", 0, "how long random tests go on after their usual rounds")

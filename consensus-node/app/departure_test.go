@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // An instance that resumes heartbeats while its removal is uncommitted is not confirmed under the

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // askLeader makes a call at the current leader, and retries it while the answer says that it was not proposed.

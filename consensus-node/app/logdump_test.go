@@ -13,8 +13,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // dump runs "log dump" and gives its lines.

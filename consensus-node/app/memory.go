@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 )
 
 // Deletions that need more than 1/deletionShare of the memory limit are committed one at a time.

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 func discarding() Dependencies {

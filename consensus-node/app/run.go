@@ -13,15 +13,15 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/cli"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
-	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/process/command"
-	"github.com/holdfastdb/holdfast/services/telemetry"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // Program is the name of the process and of its traces.

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/network/direct"
 )
 
 // historyOf reads a whole history and checks that its intervals are contiguous.

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // SpaceConfig holds etcd's flags for the storage quota and for compaction.

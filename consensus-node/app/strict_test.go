@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // A change that would put the quorum at risk is refused: while a member is down, and when too many were added that never started. A member

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/liveness"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // A lease-service that ended with the leader, as in a standalone process, is removed after the removal time: the next leader does not begin

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 // There are three CAs, because a certificate opens every port that trusts its CA. With a single

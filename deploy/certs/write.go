@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/certs/issue"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 const caValidity = 10 * 365 * 24 * time.Hour

@@ -28,7 +28,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Config describes a member. Only DataDir is required.

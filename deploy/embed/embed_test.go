@@ -22,7 +22,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/embed"
 	"github.com/holdfastdb/holdfast/deploy/embed/embedtest"
-	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

@@ -8,8 +8,8 @@ import (
 	"errors"
 	"os"
 
-	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 func main() {

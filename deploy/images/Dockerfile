@@ -13,7 +13,6 @@ ENV CGO_ENABLED=0 GOWORK=off GOFLAGS="-buildvcs=false -trimpath -ldflags=-s -gcf
 WORKDIR /src/deploy
 COPY proto/go.mod /src/proto/
 COPY services/go.mod /src/services/
-COPY internal/go.mod /src/internal/
 COPY consensus-node/go.mod /src/consensus-node/
 COPY watch-hub/go.mod /src/watch-hub/
 COPY lease-service/go.mod /src/lease-service/
@@ -22,7 +21,7 @@ COPY cli/go.mod /src/cli/
 COPY deploy/go.mod deploy/go.sum /src/deploy/
 # In a release, go.mod requires the published modules. Its copy always uses the directories beside it.
 RUN cp go.mod /src/image.mod && cp go.sum /src/image.sum && \
-    for module in proto services internal consensus-node watch-hub lease-service proxy cli; do \
+    for module in proto services consensus-node watch-hub lease-service proxy cli; do \
     go mod edit -replace github.com/holdfastdb/holdfast/$module=/src/$module || exit; done
 ARG GOPROXY
 RUN go mod download
@@ -41,7 +40,6 @@ RUN xargs go build </imports
 COPY proto /src/proto
 RUN go build github.com/holdfastdb/holdfast/proto/...
 COPY services /src/services
-COPY internal /src/internal
 COPY consensus-node /src/consensus-node
 RUN go build -o /out/ ../consensus-node/cmd/consensus-node
 COPY watch-hub /src/watch-hub

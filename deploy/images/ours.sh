@@ -5,7 +5,7 @@
 # is needed. The name etcd stands for the image that takes the place of etcd's.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
-version=${VERSION:-$(sed -n 's/^[[:space:]]*Holdfast = "\(.*\)"$/\1/p' services/version/version.go)}
+version=${VERSION:-$(sed -n 's/^[[:space:]]*Holdfast = "\(.*\)"$/\1/p' services/base/version/version.go)}
 revision=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
 
 # licenses PACKAGE...: prints the licences of the modules that the packages link in an image.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 )
 
 // Without a majority, keepalives of unknown leases wait. A small budget holds few of them, and the others are sent back.

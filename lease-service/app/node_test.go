@@ -14,9 +14,9 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 )
 
 const (

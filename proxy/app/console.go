@@ -10,9 +10,9 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/console"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 )
 
 // consoleConfig configures the web console. The zero value turns it off.

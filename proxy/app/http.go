@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 )
 
 // HTTPConfig configures HTTP for clients.

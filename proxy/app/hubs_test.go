@@ -15,7 +15,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
+	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 )
 
 // A new hub takes its share of the watches that are there, and none of them misses or repeats anything.

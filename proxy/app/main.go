@@ -4,12 +4,12 @@ import (
 	"context"
 	"io"
 
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process"
-	"github.com/holdfastdb/holdfast/services/telemetry"
 )
 
 // Program is the name of the process and of its traces.

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 func TestChecksReportAFaultOfTheOwnMember(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/internal/await"
-	"github.com/holdfastdb/holdfast/internal/proxied"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/network/proxied"
 )
 
 // proxyProtocolConfig configures the ports for load balancers that send the PROXY protocol. The zero value has none.

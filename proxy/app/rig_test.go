@@ -21,12 +21,12 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
-	"github.com/holdfastdb/holdfast/services/leaks"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/grpcclient"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

@@ -16,7 +16,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/app"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // A client that does not read costs bounded memory: its watch leaves the hub, and loses nothing when it reads on.

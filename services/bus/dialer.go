@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // dialer connects to NATS from a host. Like the dialer of nats.go, it tries the addresses of a name in

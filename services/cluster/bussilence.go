@@ -5,7 +5,7 @@ import (
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // busSilenceMax is how long a service may get none of a leader's heartbeats over NATS.

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/lineage"
 )
 
 // undecidedError is the state of an endpoint that has answered before the service has chosen its cluster.

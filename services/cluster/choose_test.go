@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/lineage"
 )
 
 func TestChoice(t *testing.T) {

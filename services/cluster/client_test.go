@@ -22,10 +22,10 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/simtime"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
+	"github.com/holdfastdb/holdfast/services/base/version"
+	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // fakeNode reports every second and after each announcement, like a real node.

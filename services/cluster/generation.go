@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/lineage"
 )
 
 // errPending is reported for a node whose generation has no number yet. A service must remember

@@ -9,8 +9,8 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/lineage"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func inGeneration(cluster, generation uint64, report *consensusv1.Topology) *consensusv1.Topology {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/version"
 )
 
 // CheckRelease returns the error of [version.CheckPeer] for the consensus node behind conn. announced is the version

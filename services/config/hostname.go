@@ -4,8 +4,8 @@ import (
 	"net"
 	"strings"
 
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // HostName returns the host name, as the default for the named flag. The error names the flag and

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfastdb/holdfast/services/certs"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // addressCheck is etcd's rule that a caller's certificate must name the address it calls from.

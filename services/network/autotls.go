@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/certs"
-	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/network/certs"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 // selfSignedYearsMax keeps a validity within the range of time.Duration.

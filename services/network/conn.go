@@ -5,7 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 
-	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // tlsListener accepts TLS connections. It does not wait for their handshakes.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/certs/issue"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 func TestWarningAboutAnExpiringCertificate(t *testing.T) {

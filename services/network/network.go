@@ -14,11 +14,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/grpcclient"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/network/grpcclient"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 )
 
 // Network holds the listeners of one process, the limit on their connections, and its TLS

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // openHops tracks the inner hops of a process (its peer URLs and its connections to NATS) that let callers

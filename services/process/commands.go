@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/services/certs"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/health"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/services/process/command"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // AsPeer completes a command that takes the server's settings and calls the members. run gets the parsed flags and a

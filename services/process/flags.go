@@ -3,8 +3,8 @@ package process
 import (
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/services/audit"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
 
 // Flags points to the settings that all programs share. They stay in each program's own Config.

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/grpclog"
 
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // newGRPCLogger returns a logger that writes gRPC's errors to w.

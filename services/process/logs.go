@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/pflag"
 	"gopkg.in/natefinch/lumberjack.v2"
 
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/internal/logfile"
+	"github.com/holdfastdb/holdfast/services/observe/logfile"
 )
 
 // The targets of --log-outputs that are not files.

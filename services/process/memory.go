@@ -3,7 +3,7 @@ package process
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 )
 
 // memoryMetrics reports the size of a budget and who holds it.

@@ -14,16 +14,16 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfastdb/holdfast/services/audit"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
+	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/internal/cgroup"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/telemetry"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/observe/audit"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
+	"github.com/holdfastdb/holdfast/services/process/cgroup"
 )
 
 // Process holds what the parts of a running program share. Everything that it opens is closed after

@@ -34,7 +34,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/bus/bustest"
-	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 

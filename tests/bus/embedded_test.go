@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 

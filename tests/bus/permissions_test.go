@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 

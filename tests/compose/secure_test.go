@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // TestSecureSystem starts docker-compose.secure.yml and uses every hop. The client's certificate

@@ -10,7 +10,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/network/credit"
 )
 
 func leaseServerSuites() map[string]suite {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/deptest"
-	build "github.com/holdfastdb/holdfast/services/version"
+	build "github.com/holdfastdb/holdfast/services/base/version"
+	"github.com/holdfastdb/holdfast/services/testutil/deptest"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -127,10 +127,10 @@ func TestLibraries(t *testing.T) {
 			only([]string{"deploy", "tests/internal/sim"}, deptest.Rule{
 				Import: "github.com/nats-io/nats-server", Because: "a service is a client of the bus; only what deploys Holdfast starts servers",
 			})
-			only([]string{"services/telemetry", "tests/trace/example"}, deptest.Rule{
+			only([]string{"services/observe/telemetry", "tests/trace/example"}, deptest.Rule{
 				Import: "go.opentelemetry.io/otel/sdk", TestsMay: true, Because: "code makes spans through the API, so that tracing is free when it is off",
 			})
-			only([]string{"services/telemetry", "tests/trace/example"}, deptest.Rule{
+			only([]string{"services/observe/telemetry", "tests/trace/example"}, deptest.Rule{
 				Import: "go.opentelemetry.io/otel/exporters", Because: "where traces go is decided in one place",
 			})
 			only([]string{"consensus-node"}, deptest.Rule{

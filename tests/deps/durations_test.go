@@ -57,7 +57,7 @@ func programFiles(t *testing.T) (paths []string) {
 	t.Helper()
 	testSupport := []string{"sim", "simtime", "bustest", "leaks", "testdata"}
 	for _, dir := range []string{
-		"services", "internal", "proxy", "consensus-node", "watch-hub", "lease-service",
+		"services", "proxy", "consensus-node", "watch-hub", "lease-service",
 		"cli", "deploy/internal",
 	} {
 		require.NoError(t, fs.WalkDir(os.DirFS(root(t)), dir, func(path string, entry fs.DirEntry, err error) error {

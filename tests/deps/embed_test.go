@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/deptest"
+	"github.com/holdfastdb/holdfast/services/testutil/deptest"
 )
 
 func TestEmbedLinksNoSubcommand(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// machineUses matches the names with which code would reach the machine without services/host.
+// machineUses matches the names with which code would reach the machine without services/base/host.
 var machineUses = regexp.MustCompile(`^(net\.(Dial\w*|Listen(|TCP|UDP|Unix|Packet)|Lookup\w+|Resolve\w+|DefaultResolver)|tls\.(Dial\w*|Listen)|` +
 	`http\.(Get|Head|Post\w*|DefaultClient|DefaultTransport|ListenAndServe\w*)|grpc\.(NewClient|Dial|DialContext)|clientv3\.New|` +
 	`unix\.(ClockGettime|Getrusage|Statfs)|os\.Hostname|procfs\.NewDefaultFS|\.DialContext\(\))$`)
@@ -22,11 +22,11 @@ var machineUses = regexp.MustCompile(`^(net\.(Dial\w*|Listen(|TCP|UDP|Unix|Packe
 // dateUse is the finding for a file that calls time.Now and also turns a time into a date or a number.
 const dateUse = "time.Now as a date"
 
-// hostExceptions returns the uses that need not go through services/host, by path prefix.
+// hostExceptions returns the uses that need not go through services/base/host, by path prefix.
 func hostExceptions() map[string]string {
 	return map[string]string{
 		// It passes a dialer from the host.
-		"services/grpcclient/grpcclient.go": "grpc.NewClient",
+		"services/network/grpcclient/grpcclient.go": "grpc.NewClient",
 		// A discovery service is another etcd, which cannot run in a simulation.
 		"consensus-node/internal/peers/initialcluster/service.go": "clientv3.New",
 		// It is part of etcdctl, whose commands all connect in this way and cannot run in a simulation.
@@ -40,18 +40,18 @@ func hostExceptions() map[string]string {
 	}
 }
 
-// Simulated tests replace services/host. A program that went around it would use the real machine there.
+// Simulated tests replace services/base/host. A program that went around it would use the real machine there.
 func TestProgramsUseTheHost(t *testing.T) {
 	exceptions, used := hostExceptions(), map[string]string{}
 	for _, path := range programFiles(t) {
 		for _, use := range hostBypasses(t, filepath.Join(root(t), path), nil) {
-			allowed := strings.HasPrefix(path, "services/host/")
+			allowed := strings.HasPrefix(path, "services/base/host/")
 			for prefix, name := range exceptions {
 				if strings.HasPrefix(path, prefix) && name == use {
 					allowed, used[prefix] = true, name
 				}
 			}
-			assert.True(t, allowed, "%s uses %s: use services/host instead", path, use)
+			assert.True(t, allowed, "%s uses %s: use services/base/host instead", path, use)
 		}
 	}
 	assert.Equal(t, exceptions, used, "delete the exceptions that are not needed")

@@ -3,7 +3,7 @@ package framework
 import (
 	"testing"
 
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // Seed returns and logs the seed of a randomized test: given if it is not 0, or else that of [testseed.For].

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )

@@ -45,5 +45,5 @@ func TestEmbeddingFromAClone(t *testing.T) {
 	}
 	sources := run(t, user, "go", "list", "-mod=readonly", "-deps", "-test", "-f", "{{.Dir}}", ".")
 	require.Contains(t, sources, filepath.Join("holdfast", "deploy", "embed"))
-	require.Contains(t, sources, filepath.Join("holdfast", "internal")+"/")
+	require.Contains(t, sources, filepath.Join("holdfast", "services")+"/")
 }

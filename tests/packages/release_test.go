@@ -104,9 +104,9 @@ func install(t *testing.T, version string) string {
 func checkNextVersion(t *testing.T, dir, next string) {
 	t.Helper()
 	for file := range strings.FieldsSeq(run(t, dir, "git", "diff", "--name-only", "HEAD~2")) {
-		require.Regexp(t, `\.md$|/Chart\.yaml$|^services/version/version\.go$`, file)
+		require.Regexp(t, `\.md$|/Chart\.yaml$|^services/base/version/version\.go$`, file)
 	}
-	require.Contains(t, read(t, dir, "services/version/version.go"), `Holdfast = "`+next+`-dev"`)
+	require.Contains(t, read(t, dir, "services/base/version/version.go"), `Holdfast = "`+next+`-dev"`)
 	require.Contains(t, read(t, dir, "deploy/helm/holdfast/Chart.yaml"), "\nversion: "+next+"\n")
 	require.Contains(t, matches(t, `imageTag: (\S+)`, manual(t, dir)), next+"-dev")
 	require.Empty(t, deniesTags.FindAllString(manual(t, dir), -1))
@@ -137,7 +137,7 @@ func checkModules(t *testing.T, tagged, version string) {
 func checkSourceBuilds(t *testing.T, tagged string) {
 	t.Helper()
 	const list = "go list -deps -f {{.Dir}} ../proxy/cmd/proxy"
-	deploy, own := filepath.Join(tagged, "deploy"), filepath.Join(tagged, "services/version")+"\n"
+	deploy, own := filepath.Join(tagged, "deploy"), filepath.Join(tagged, "services/base/version")+"\n"
 	require.Contains(t, run(t, deploy, "sh", "-c", list), own)
 
 	dockerfile := strings.ReplaceAll(read(t, deploy, "images/Dockerfile"), "\\\n", "")

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"

@@ -20,7 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )

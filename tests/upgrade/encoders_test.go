@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/bbolt"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	rows "github.com/holdfastdb/holdfast/services/schema/compressed"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	rows "github.com/holdfastdb/holdfast/services/data/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 

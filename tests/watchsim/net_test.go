@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/network/direct"
 )
 
 // network joins processes by name; its lines can be held, as by a network that drops packets, and processes be gone.

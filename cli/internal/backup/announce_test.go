@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // farCluster takes longer than announceInterval to accept a report.

@@ -16,15 +16,15 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/export"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/internal/scratch"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/health"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process/command"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // runFlags are the flags of "backup run".

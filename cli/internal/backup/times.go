@@ -3,7 +3,7 @@ package backup
 import (
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // longDuration is a flag value that also accepts days and weeks, as in 7d.

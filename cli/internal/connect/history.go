@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // History returns the client's cluster for package history. timeout limits the wait for each

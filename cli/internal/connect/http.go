@@ -6,8 +6,8 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Get sends an HTTP/1.1 request for path to an endpoint, which need not be one of the client's. It

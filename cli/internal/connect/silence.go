@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // silenceMax is the default of --dial-timeout: how long an endpoint has to accept a connection, and then to send its

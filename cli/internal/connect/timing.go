@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // tripsMax is the number of recent round trips of which the fastest counts, so that load does not pass for distance.

@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/pkg/v3/cobrautl"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // defrag is etcdctl's defrag command, with the same flags and output, but without a limit on the defragmentation.

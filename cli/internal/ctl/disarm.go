@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/internal/fenceid"
+	"github.com/holdfastdb/holdfast/services/api/fenceid"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 

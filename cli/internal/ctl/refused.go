@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // Row is a key and a value in a database bucket.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // changelogInterval is the time between reads of the changelog. Revisions wait for the next read.

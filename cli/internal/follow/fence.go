@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/internal/fenceid"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // Fenced reports whether a promotion or a migration has stopped the source's writes. Holdfast says so in its changelog.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfastdb/holdfast/internal/highest"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/highest"
 )
 
 var (

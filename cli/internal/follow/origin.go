@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/internal/ancestry"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/ancestry"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // Origin is what a source knows about where its history comes from.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/internal/scratch"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // Source is a cluster to follow. Its methods retry until they succeed, fail for good, or their

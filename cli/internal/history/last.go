@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/holdfastdb/holdfast/internal/history"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // choose is session.find, except that after an unfinished undo of the same keys, "last" still means the

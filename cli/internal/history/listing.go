@@ -9,7 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
-	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // listing writes a page of changes as they arrive. Its writer keeps the error of finish.

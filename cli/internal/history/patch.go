@@ -13,9 +13,9 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/internal/escape"
-	"github.com/holdfastdb/holdfast/internal/history"
-	"github.com/holdfastdb/holdfast/services/kubernetes"
+	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/data/kubernetes"
+	"github.com/holdfastdb/holdfast/services/observe/escape"
 )
 
 // patchWriter writes the differences between the states at two revisions as a unified diff.

@@ -11,9 +11,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/data/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // exitSkipped is the exit code of an undo that left keys out. Codes 2 and 3 have other meanings in all programs.

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfastdb/holdfast/internal/history"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // planRevert plans the undo of a revision or, for 0, of the last change.

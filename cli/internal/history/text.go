@@ -11,7 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/holdfastdb/holdfast/internal/history"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // showKey returns a key as it is if it is one printable word, and otherwise as a quoted Go string.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/internal/history"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // This file decides whether the source's history continues the one that the target has copied. Each check

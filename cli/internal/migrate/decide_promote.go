@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/internal/history"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 var errIncomplete = errors.New(`the standby has only a part of a snapshot, so it cannot be promoted: ` +

@@ -9,8 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/internal/fenceid"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/api/fenceid"
 )
 
 // fence is the member ID of a CORRUPT alarm on the source. Under that alarm etcd refuses puts, deletes,

@@ -15,11 +15,11 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // migrator holds what the commands share.

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	changelogv1 "github.com/holdfastdb/holdfast/proto/holdfast/changelog/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // partBytes is the target's limit for one part of a message.

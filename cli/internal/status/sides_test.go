@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // script is a proxy that returns its overviews in turn after the delay, and then repeats the last.

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/observe/escape"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/status"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

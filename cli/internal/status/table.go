@@ -10,8 +10,8 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
-	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/observe/escape"
 )
 
 // screen describes the output. The zero value is a file or a pipe, whose lines are neither wrapped nor coloured.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/holdfastdb/holdfast/internal/escape"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/observe/escape"
 )
 
 // report is the command's output. Control characters in its strings are already escaped.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/term"
 
-	"github.com/holdfastdb/holdfast/internal/escape"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/observe/escape"
 )
 
 // refresh redraws the screen until ctx ends or the user quits. After the first success, it shows errors

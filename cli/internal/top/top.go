@@ -17,7 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

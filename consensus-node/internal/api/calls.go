@@ -16,11 +16,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/compression"
-	"github.com/holdfastdb/holdfast/services/credit"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/methods"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/data/compression"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/network/credit"
 )
 
 // ProtocolVersion is this node's version of the Calls protocol.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/credit"
-	"github.com/holdfastdb/holdfast/services/leaks"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

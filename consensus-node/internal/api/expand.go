@@ -2,7 +2,7 @@ package api
 
 import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/data/compression"
 )
 
 // expandRequests moves the compressed requests of a batch back into its calls. It must see every batch of the

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/data/compression"
 )
 
 func TestExpandRequests(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcddir"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

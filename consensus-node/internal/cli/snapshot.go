@@ -21,9 +21,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

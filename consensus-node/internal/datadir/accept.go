@@ -3,7 +3,7 @@ package datadir
 import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // prepareAccept makes a database whose changed content the operator accepts the only source of the data. Other members

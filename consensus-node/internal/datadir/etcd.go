@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 const migrateHint = `stop etcd, run "holdfast migrate data-dir --from %s --data-dir %s" ` +

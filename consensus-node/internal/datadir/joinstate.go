@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // JoinState records how a directory became a member's under --auto-membership; see package

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // errRejected marks data that is intact, but that the cluster must not use.

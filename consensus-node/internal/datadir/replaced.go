@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // watchInterval bounds how long a member goes on writing to files that its paths no longer lead to.

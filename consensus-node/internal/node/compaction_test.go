@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // A compaction changes no key, and followers hear of it all the same.

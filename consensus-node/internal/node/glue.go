@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // loader reads a store for apply.Restore.

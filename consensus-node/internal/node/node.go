@@ -18,11 +18,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
-	"github.com/holdfastdb/holdfast/internal/await"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/host"
-	"github.com/holdfastdb/holdfast/services/slowlog"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/observe/slowlog"
 )
 
 // Waiting tracks the callers that wait for command outcomes on this node.

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Views holds the latest read snapshot (View) that a Node has published. It is separate from the Node so that

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // DescribeConflict returns what an operator needs to choose between this member's generation and that of the member at url.

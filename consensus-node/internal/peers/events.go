@@ -1,6 +1,6 @@
 package peers
 
-import "github.com/holdfastdb/holdfast/internal/await"
+import "github.com/holdfastdb/holdfast/services/base/await"
 
 // Events notifies a Tracker of changes of the membership. Its methods do not block and are safe for concurrent use.
 type Events struct {

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/runninghash"
-	"github.com/holdfastdb/holdfast/internal/await"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // askedMax limits the indexes that one request may ask for.

@@ -14,10 +14,10 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
-	"github.com/holdfastdb/holdfast/services/logging"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // reconcileTimeout limits a request to the leader, which may inspect the members once for each of several changes.

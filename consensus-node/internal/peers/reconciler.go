@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/services/cluster/lineage"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/lineage"
 )
 
 // Self is what this member says about itself to other processes: its addresses and its generation.

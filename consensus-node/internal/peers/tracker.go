@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // Tracker keeps the transport's peers equal to the member list, publishes this member's name and

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // diskFaults are the ways in which a disk can fail without an error.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 // Credentials are the certificates of a cluster with mutual TLS on every port but those for metrics. Clients

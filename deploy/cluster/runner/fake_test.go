@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 )
 
 // fakeEnv makes the test binary play a service instead of running tests; its value

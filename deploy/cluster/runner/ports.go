@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Ports are the TCP ports of one process. Unused ports are 0.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // pollEvery is the interval between readiness checks.

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // requestWait is the timeout for reading a request.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/internal/control"
-	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

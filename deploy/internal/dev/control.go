@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/deploy/internal/control"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 const verbKill, verbStart = "kill", "start"

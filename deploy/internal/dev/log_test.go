@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 func TestWarningsAreFoundInEachFormat(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
 	"github.com/holdfastdb/holdfast/deploy/internal/dev"
 	"github.com/holdfastdb/holdfast/deploy/internal/standalone"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/services/process"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )

@@ -12,12 +12,12 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/certs"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/logging"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 	"github.com/holdfastdb/holdfast/services/network"
+	"github.com/holdfastdb/holdfast/services/network/certs"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // processBus carries the node's applied changes to the other services of a standalone process. It is in

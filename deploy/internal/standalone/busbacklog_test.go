@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 )
 
 func TestSubscribersThatStopReadingStayWithinTheBudget(t *testing.T) {

@@ -6,11 +6,11 @@ import (
 	"go.etcd.io/etcd/pkg/v3/netutil"
 
 	consensus "github.com/holdfastdb/holdfast/consensus-node/app"
-	"github.com/holdfastdb/holdfast/internal/advertise"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/config/advertise"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 

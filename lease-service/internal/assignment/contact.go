@@ -3,7 +3,7 @@ package assignment
 import (
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 const (

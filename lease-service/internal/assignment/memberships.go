@@ -5,7 +5,7 @@ import (
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 )
 
 // stepsMax limits the number of remembered views. With more changes than this within one removal

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // Drift limits the difference between clock rates, in percent: while any clock in the cluster

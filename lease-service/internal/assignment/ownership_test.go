@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // A right lasts for the removal time less what the setting gives up of it.

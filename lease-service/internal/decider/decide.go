@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 const (

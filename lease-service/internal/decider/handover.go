@@ -7,8 +7,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 )
 
 // JoinDelay is the longest that keepalives are delayed for an instance that is about to join. It is less than

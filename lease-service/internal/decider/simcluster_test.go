@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 )
 
 const (

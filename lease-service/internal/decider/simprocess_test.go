@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // process is a named instance across its restarts.

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // TestTranscripts runs the cores of instances a, b and c, each in its first incarnation by default.

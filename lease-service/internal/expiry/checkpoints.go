@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 const (

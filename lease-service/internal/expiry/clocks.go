@@ -5,7 +5,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // State is the expiry state of a lease.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // ErrNoNode is returned when no consensus node is known or none can be dialled.

@@ -3,7 +3,7 @@ package nodeclient
 import (
 	"context"
 
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 func granted(sequence uint64, id, ttl int64) *feedv1.LeaseChange {

@@ -6,7 +6,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // eventVersion is the format version of the events.

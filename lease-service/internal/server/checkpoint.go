@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // checkpointEvery is the longest interval between two checkpoints of a lease that is not renewed. It equals

@@ -17,9 +17,9 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/telemetry"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // consensusClient builds this instance's requests to the consensus tier and makes the unary calls,

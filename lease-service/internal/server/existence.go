@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 const (

@@ -9,11 +9,11 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 
-	"github.com/holdfastdb/holdfast/internal/spanattr"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/observe/spanattr"
 )
 
 // expiryTracer starts the traces of expiries. The Service's lock guards it.

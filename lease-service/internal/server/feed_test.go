@@ -12,9 +12,9 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/nodeclient"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 )
 
 // overtaking is a clock behind each reading of which something else happens first.

@@ -11,13 +11,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/internal/await"
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/credit"
-	"github.com/holdfastdb/holdfast/services/telemetry"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 const (

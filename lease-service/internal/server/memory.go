@@ -3,7 +3,7 @@ package server
 import (
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 )
 
 const (

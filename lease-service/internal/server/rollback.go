@@ -1,6 +1,6 @@
 package server
 
-import "github.com/holdfastdb/holdfast/internal/rollback"
+import "github.com/holdfastdb/holdfast/services/cluster/rollback"
 
 // Seen returns how far the cluster's history is known to reach. If the cluster lost a part of that, the service would
 // take new lease changes for repeated ones, and so never expire those leases.

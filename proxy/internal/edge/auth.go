@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
 )
 
 // credentialsOf returns the credentials of a client's call. conn may be nil.

@@ -8,11 +8,11 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
-	"github.com/holdfastdb/holdfast/internal/highest"
-	"github.com/holdfastdb/holdfast/internal/proxied"
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/network/proxied"
 )
 
 // connection is the proxy's state for one client connection. It poses as the connection's local address,

@@ -12,9 +12,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/internal/highest"
-	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
@@ -27,11 +24,14 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/audit"
-	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/methods"
-	"github.com/holdfastdb/holdfast/services/slowlog"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/observe/audit"
+	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Config holds the dependencies of an Edge.

@@ -8,10 +8,10 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/holdfastdb/holdfast/internal/spanattr"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // A stream that had a trace within lateRepeat may not use the last lateReserve traces of the limit, so that one

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // MovableConn returns the connection of a stream whose client would resume it. It returns nil for other clients,

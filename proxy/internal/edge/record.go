@@ -11,13 +11,13 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
-	"github.com/holdfastdb/holdfast/services/keys"
-	"github.com/holdfastdb/holdfast/services/methods"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // operation is a kind of call that has a record.

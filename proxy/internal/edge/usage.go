@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/api/keys"
 )
 
 // keyBytesMax limits the bytes of a key that a load sample copies. usage.Recorder keeps fewer.

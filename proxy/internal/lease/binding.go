@@ -5,7 +5,7 @@ import (
 	"time"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // keepBinding converts batches to Keeper.KeepAlives messages, which do not support cancellation.

@@ -10,8 +10,8 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/leaks"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

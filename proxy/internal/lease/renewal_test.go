@@ -15,8 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // silent is a connection whose calls and streams get no response.

@@ -5,11 +5,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/transit"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
 )
 
 const (

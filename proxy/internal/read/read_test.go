@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // newReader returns the Reader of a process with a memory limit of 80 MiB. It cannot identify clients.

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
 )
 
 // Rights says what the client of a stream may watch. It is immutable; nil permits everything.

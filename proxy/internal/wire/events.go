@@ -9,7 +9,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/api/protofield"
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // Field numbers of mvccpb.Event and of the events field of etcdserverpb.WatchResponse.

@@ -24,8 +24,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // Command is a subcommand of a [Program]. It has one of Declare, RunWithSettings and Commands.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/version"
 )
 
 func main() {

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/holdfastdb/holdfast/services/certs"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
 )
 

@@ -14,8 +14,8 @@ import (
 	holdfast "github.com/holdfastdb/holdfast/deploy/app"
 	lease "github.com/holdfastdb/holdfast/lease-service/app"
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
 )

@@ -9,7 +9,7 @@
 //		})
 //	}
 //
-// Clients must connect through package framework, or else with services/host. ../world/DESIGN.md
+// Clients must connect through package framework, or else with services/base/host. ../world/DESIGN.md
 // says what the world does not simulate.
 package sim
 
@@ -30,7 +30,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 

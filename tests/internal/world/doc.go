@@ -1,5 +1,5 @@
 // Package world simulates the machines of a cluster, and the network between them, inside one
-// testing/synctest bubble. The programs that run in it are the real ones: only services/host is
+// testing/synctest bubble. The programs that run in it are the real ones: only services/base/host is
 // replaced. Package sim creates a world for a test, and DESIGN.md has the reasons and the limits.
 //
 // A [Machine] has a name, an IP address, a wall clock and a disk. A [Process] is one run of a program

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Process is one run of a program. It implements runner.Child.

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Program is the main function of a simulated process. ctx ends at SIGTERM. It returns the exit code.

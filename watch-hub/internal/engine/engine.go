@@ -11,13 +11,13 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/internal/await"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"

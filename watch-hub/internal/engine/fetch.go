@@ -8,7 +8,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/window"

@@ -7,10 +7,10 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 )
 

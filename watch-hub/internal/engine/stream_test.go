@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
 

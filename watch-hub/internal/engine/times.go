@@ -3,9 +3,9 @@ package engine
 import (
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // stalledAfter is how long the engine may go without a tick at which it keeps up, before it counts as stalled.

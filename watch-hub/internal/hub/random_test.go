@@ -14,7 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 )
 

@@ -2,7 +2,7 @@ package match
 
 import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // Range is a key range in etcd's encoding: the single key Key if End is empty, all keys from Key on

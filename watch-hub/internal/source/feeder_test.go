@@ -16,8 +16,8 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/direct"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // publisher is a node whose feed sends one message with its head revision, or nothing.

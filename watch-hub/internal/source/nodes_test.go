@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // What one node no longer has another may still hold, which cannot be reached at the moment. It is waited for, but not for ever.

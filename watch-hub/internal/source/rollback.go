@@ -3,7 +3,7 @@ package source
 import (
 	"context"
 
-	"github.com/holdfastdb/holdfast/internal/rollback"
+	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 )
 
 // CheckRollbacks returns an error if the cluster has lost changes that the hub has seen, and nil when ctx is done.

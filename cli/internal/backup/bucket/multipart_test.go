@@ -14,8 +14,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // multipartBytes is enough for two parts.

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // pagedBucket lists sorted names in pages, each of which is a request that takes some time.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 const (

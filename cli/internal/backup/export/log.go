@@ -11,8 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // A full copy of the leases and users is stored again after this many segments or bytes of changes. That

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/internal/scratch"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
 )
 
 // Comparison is a comparison of a timeline with a snapshot of its source.

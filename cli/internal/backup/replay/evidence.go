@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/internal/scratch"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
 )
 
 // Takeover describes a cluster that wants to begin a timeline.

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // racingBucket calls race before the first read of an object with the prefix.

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/internal/scratch"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
 )
 
 // Result describes a restored state.

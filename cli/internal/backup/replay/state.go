@@ -10,9 +10,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/internal/history"
-	"github.com/holdfastdb/holdfast/internal/scratch"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // State is a range of keys in a restored database. It implements history.State.

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/internal/scratch"
+	"github.com/holdfastdb/holdfast/services/base/scratch"
 )
 
 // Verified is the result of replaying from one snapshot as far as possible.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 )
 
 // Register adds the services to a server. With certAuth, a client's verified certificate names its user. If

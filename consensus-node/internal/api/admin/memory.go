@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/services/base/invariants"
-	"github.com/holdfastdb/holdfast/services/codec"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 )
 
 const (

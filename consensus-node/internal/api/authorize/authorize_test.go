@@ -21,9 +21,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/methods"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func change(t *testing.T, table *auth.Table, requests ...*pb.InternalRaftRequest) *apply.View {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/unmarshal"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 )
 
 // rule returns nil if the caller may make the call's request.
@@ -53,7 +53,7 @@ var rules = map[consensusv1.Method]rule{
 	}),
 }
 
-// permit checks the caller against the method's Access class in services/methods. A method that is not listed
+// permit checks the caller against the method's Access class in services/api/methods. A method that is not listed
 // there, or is of class ByRequest and has no entry in rules, needs root.
 func permit(c auth.Caller, state *apply.View, call *consensusv1.Call) error {
 	if call.GetMethod() == consensusv1.Method_METHOD_AUTHORIZE {

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // The first auth change of a cluster waits up to levelWait for all members to connect, because scripts

@@ -22,12 +22,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/audit"
-	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/slowlog"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/observe/audit"
+	"github.com/holdfastdb/holdfast/services/observe/slowlog"
 )
 
 // Limits are a node's request limits and timeouts. Most correspond to flags of etcd.

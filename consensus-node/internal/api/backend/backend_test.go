@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // Errors of a node that ends are etcd's, not internal ones; waits end with etcd's texts.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 )
 
 // SendFunc sends one message of a streamed response and does not retain it. revision is the revision that the

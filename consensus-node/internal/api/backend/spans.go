@@ -9,9 +9,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // StartSpan starts a child of the call's span at the time when the call arrived. It returns nil,

@@ -17,10 +17,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // History streams past changes. It finds the changes of a few keys through the key index. Others come from

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // found is so many revisions with an event of 100 bytes each.

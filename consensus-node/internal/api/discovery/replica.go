@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // A replica is current while its last barriersNeeded read barriers each took less than barrierTimeout.

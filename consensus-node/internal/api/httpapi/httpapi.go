@@ -13,8 +13,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	"github.com/holdfastdb/holdfast/services/health"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/version"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // Healthy returns why the member is not healthy, or nil. It waits for a linearizable read until ctx ends.

@@ -2,8 +2,8 @@ package leaseowner
 
 import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
-	"github.com/holdfastdb/holdfast/internal/spanattr"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/observe/spanattr"
 )
 
 // tracedKeys returns the keys of the leases whose expiry the lease-service traces.

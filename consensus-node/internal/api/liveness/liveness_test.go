@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/liveness"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // TestTranscripts plays leaderships, heartbeats and decisions at given instants; each decision is applied.

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/health"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/version"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // Service implements the methods of etcd's Maintenance service, except Alarm.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // Change is a requested change of the member list.

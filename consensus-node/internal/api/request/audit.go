@@ -6,10 +6,10 @@ import (
 	"google.golang.org/grpc/peer"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/audit"
-	"github.com/holdfastdb/holdfast/services/methods"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
 
 // Audit prepares the audit log's line for a call on the admin port, which no proxy sees. Call Audit before

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 )
 
 // verdict is the outcome of a permission check.

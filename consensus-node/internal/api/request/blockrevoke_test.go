@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // This node has no log, so it would panic if it proposed anything.

@@ -7,7 +7,7 @@
 // go to the packer, which batches them into Raft entries. For a read, waitFor decides what it must wait for. It
 // then waits, alone or in a round with others, and runs on a read snapshot (node.View).
 //
-// To add an RPC, add a row to services/methods and an entry to Dispatcher.newHandlers.
+// To add an RPC, add a row to services/api/methods and an entry to Dispatcher.newHandlers.
 package request
 
 import (
@@ -29,11 +29,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/internal/fit"
-	"github.com/holdfastdb/holdfast/internal/highest"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
+	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/memory/fit"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Config holds the dependencies of a Dispatcher.

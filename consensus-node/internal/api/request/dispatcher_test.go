@@ -22,9 +22,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/leaks"
-	"github.com/holdfastdb/holdfast/services/methods"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // A read is long, and gets its own goroutine, if it visits manyKeys keys or needs another value after reading

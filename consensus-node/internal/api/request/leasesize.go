@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/internal/fit"
 	"github.com/holdfastdb/holdfast/services/base/invariants"
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/memory/fit"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // endingBytes returns the memory of a lease's keys while it ends: that of their deletion, and of their

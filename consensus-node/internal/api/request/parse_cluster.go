@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 )
 
 // barrier parses the read barrier that a proxy uses for watches: a read that returns only the current

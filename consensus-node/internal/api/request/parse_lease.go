@@ -15,8 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (work, error) {

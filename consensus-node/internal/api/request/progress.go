@@ -12,10 +12,10 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // progress is the record of one call in this node, and its context. The steps that every read or write

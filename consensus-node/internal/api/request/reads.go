@@ -10,8 +10,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // read is one call that is answered from a read snapshot (node.View).

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/api/keys"
 )
 
 // The index has no sizes, and reading every value would read the whole database. So sizes are sampled: the

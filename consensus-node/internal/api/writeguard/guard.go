@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/methods"
 )
 
 // Guard checks writes before they are proposed. It is safe for concurrent use.

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 var errNotCompared = errors.New(health.EditedDatabase + ", so it serves no keys until it has compared the content with another member")

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // FreeStartMemory returns the memory used to load the log and the database to the operating system.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // Pacing of the scrub. A pass over 8 GiB takes a little over two hours.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 func memberDirOf(dir string) string { return filepath.Join(dir, "member") }

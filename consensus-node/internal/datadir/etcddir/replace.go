@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // ErrConverted is returned by Replace for a directory that already belongs to Holdfast.

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // replay carries the entries that etcd's database lacks into the new database or the new log.

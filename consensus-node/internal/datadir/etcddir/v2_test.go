@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal/etcdwaltest"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // oldDatabase returns a directory of a cluster version whose database lists the members 1 to n, and

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/failure"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // exportedVersion is the storage version of an exported snapshot. etcd refuses a later version than its own, and

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // checkLogDir rejects a Plan.LogDir that holds more than a freshly formatted volume does.

@@ -6,9 +6,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/internal/ancestry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/ancestry"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // predecessorKey is the row of feature.Bucket that holds the generation of the snapshot from which the database

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // Status summarizes a snapshot file. Its fields are named and computed as in etcdutl.

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // sampleInterval is how often CPU usage is sampled.

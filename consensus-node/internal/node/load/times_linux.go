@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // OfAllowed returns the times of the CPUs in this process's affinity mask from /proc/stat, or zero

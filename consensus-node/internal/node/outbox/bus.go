@@ -11,7 +11,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // BusPublisher publishes a Ring's changes on the bus. A full or disconnected bus loses messages;

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // Publish passes the cursor's messages to send until ctx ends. It sends changes as they arrive, batched while

@@ -5,9 +5,9 @@ import (
 	"sync"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
-	"github.com/holdfastdb/holdfast/internal/stage"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/invariants"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // State is how far the publishing node has applied, which every message carries in addition to its changes.

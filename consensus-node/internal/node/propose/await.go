@@ -3,7 +3,7 @@ package propose
 import (
 	"context"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Await submits a write and waits for its outcome. It replaces w.Done. If ctx ends first, Await

@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // crowd is a packer on saturated CPUs whose last writers were all just answered.

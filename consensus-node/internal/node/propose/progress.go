@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
-	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Progress connects a write with the call that waits for it. It is safe for concurrent use once the

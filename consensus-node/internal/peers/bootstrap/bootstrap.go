@@ -46,8 +46,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/initialcluster"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/failure"
 )
 
 // Flag defaults, the same as etcd's.

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
-	"github.com/holdfastdb/holdfast/services/failure"
+	"github.com/holdfastdb/holdfast/services/base/failure"
 )
 
 // Standing decides whether a started member has finished joining, and whether it should join again

@@ -4,7 +4,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/internal/ancestry"
+	"github.com/holdfastdb/holdfast/services/data/ancestry"
 )
 
 // stored is what the database says about its cluster.

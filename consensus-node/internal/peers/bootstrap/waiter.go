@@ -14,11 +14,11 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/grpcserver"
-	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // quietPeriod exceeds the longest pause between a member's attempts to connect to another, plus one attempt.

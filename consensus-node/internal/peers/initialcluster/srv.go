@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/host"
 )
 
 // FromDNS returns the members in the SRV records, in the syntax of --initial-cluster. Records that match

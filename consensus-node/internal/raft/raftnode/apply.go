@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
-	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // applyWork is a MsgStorageApply or a snapshot to install.

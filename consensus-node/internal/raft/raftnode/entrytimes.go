@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
-	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // timedEntries holds the times of this node's proposals until their entries are passed to apply. The

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/successor"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // transfers tracks the leadership transfer in progress. The loop owns it.

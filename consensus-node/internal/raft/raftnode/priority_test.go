@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // withPriorities runs the test on three members that take writes. Their priorities are their IDs, and member 3 leads.

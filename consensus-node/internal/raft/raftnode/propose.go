@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/entrytimes"
-	"github.com/holdfastdb/holdfast/internal/stage"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Position locates a proposal in the log of the leader that accepted it. If an entry of another

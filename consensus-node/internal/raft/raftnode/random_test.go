@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // history records the writes acknowledged to clients.

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/outlier"
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // readIDBytes is the length of an attempt ID: the member ID, a per-start nonce and a counter.

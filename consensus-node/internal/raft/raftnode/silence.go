@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // ErrOtherTerm means that the node is not in the requested term.

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // snapshotSendersMax limits the snapshots open for sending, because each one prevents reuse of

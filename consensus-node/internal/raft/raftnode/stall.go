@@ -3,7 +3,7 @@ package raftnode
 import (
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // stalledAfter is how long a leader's commit index must stand still for a stall.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // withFarVoter returns a cluster whose leader is the member with the highest ID, and in which member 1, which wins all ties,

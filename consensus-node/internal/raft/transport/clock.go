@@ -3,7 +3,7 @@ package transport
 import (
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/host"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // clockOffsetMax is the largest difference between two wall clocks that is not logged.

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/data/compression"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // A receiver offers encodingZstd under batchEncodingKey in the header of a Messages stream. The sender may then

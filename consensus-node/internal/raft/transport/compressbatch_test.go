@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/data/compression"
 )
 
 // appendOf returns an append with one entry, which is committed if commit is at least index.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/timing"
-	"github.com/holdfastdb/holdfast/services/version"
 )
 
 // Version is the peer protocol version that this package implements.

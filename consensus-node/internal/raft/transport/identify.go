@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 	nodes "github.com/holdfastdb/holdfast/services/cluster"
 )
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/codec"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 func messages() []*raftpb.Message {

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/logging"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/version"
 )
 
 // stranger is a peer that behaves as its fields say.

@@ -5,7 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // sendQueue is the bounded send queue of one stream. It is closed while the member is disconnected.

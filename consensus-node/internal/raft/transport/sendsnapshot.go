@@ -20,7 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // SendSnapshot implements raftnode.Transport. It uses a dedicated connection, so that messages do

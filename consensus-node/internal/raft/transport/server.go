@@ -15,10 +15,10 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/compression"
-	"github.com/holdfastdb/holdfast/services/host"
-	"github.com/holdfastdb/holdfast/services/logging"
-	"github.com/holdfastdb/holdfast/services/version"
+	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/base/version"
+	"github.com/holdfastdb/holdfast/services/data/compression"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Server is the receiving side of the transport. Register it on the gRPC server for the peer URLs;

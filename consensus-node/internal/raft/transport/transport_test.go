@@ -21,7 +21,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }

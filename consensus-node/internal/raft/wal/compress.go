@@ -3,7 +3,7 @@ package wal
 import (
 	"errors"
 
-	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/data/compression"
 )
 
 // A recordCompressed starts with one byte, which is 1 if it starts a new frame, and the size of the records that it holds.

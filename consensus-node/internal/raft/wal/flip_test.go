@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // closedLog fills a log of several segments, with marks, releases and replaced entries, and closes it, so that all of it is

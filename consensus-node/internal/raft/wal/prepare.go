@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // Wanted returns a channel that is signaled when the current segment is half full and there is no

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/services/compression"
+	"github.com/holdfastdb/holdfast/services/data/compression"
 )
 
 // segmentInfo is the in-memory summary of a segment.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 var roundsFlag = flag.Int("rounds", 80, "logs that TestCrash lives through")

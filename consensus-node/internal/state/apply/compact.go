@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // compactRow encodes a compact revision in etcd's format.

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // allowedDuringImport reports whether a command leaves the imported keys, leases, users and roles alone.

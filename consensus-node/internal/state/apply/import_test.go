@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 func wire(t *testing.T, m proto.Message) []byte {

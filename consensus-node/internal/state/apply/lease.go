@@ -7,11 +7,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
-	"github.com/holdfastdb/holdfast/internal/ancestry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/ancestry"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 func (s *step) changed(change *feedv1.LeaseChange) {

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 func (s *step) putMember(mb member.Member) {

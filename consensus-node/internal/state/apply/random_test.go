@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // node is a machine with its database.

@@ -6,8 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // Caller is the verified identity behind a request, with its permissions in one snapshot of the auth state.

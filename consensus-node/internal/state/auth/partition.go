@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/buffers"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // Restricted reports whether auth is enabled and a user lacks the role root. Only then does the cluster have data, if only

@@ -4,7 +4,7 @@ import (
 	"github.com/tidwall/btree"
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
 )
 
 // Stored is the part of a View that etcd's buckets hold. It has no tokens and no merged permissions, so a copy

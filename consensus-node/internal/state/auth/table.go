@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // NameBytesMax limits the name of a user or role, which is a key in the database.

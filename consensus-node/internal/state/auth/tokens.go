@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
 )
 
 // Root is the name of the user that must exist while auth is enabled, and of the role that may do

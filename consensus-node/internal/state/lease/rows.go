@@ -7,9 +7,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/internal/ancestry"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/ancestry"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // The rows of schema.OwnLease, which hold the lease sequence and the lease-service membership.

@@ -7,7 +7,7 @@ import (
 	"github.com/tidwall/btree"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/rendezvous"
+	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 )
 
 // View is a snapshot of the lease table as of one sequence number and one state of the key space.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // formerPrefix precedes the RowKey of each member of [List.Former] in schema.OwnMeta. The hash of the database leaves

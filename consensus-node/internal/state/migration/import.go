@@ -21,7 +21,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // The rows of schema.OwnImport.

@@ -3,7 +3,7 @@ package mvcc
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // estimateRange returns the approximate size of the key-values that a plain range of many keys returns. It

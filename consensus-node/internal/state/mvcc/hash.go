@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // KVHash is the result of HashKV.

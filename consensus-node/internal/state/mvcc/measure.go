@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // Size is an upper limit on what a request reads. Unlike an estimate, it visits every key, so a few large

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 // chance makes random requests over few keys, so that they meet.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 func shape(e *feedv1.Event) packed.Event {

@@ -13,9 +13,9 @@ import (
 	"encoding/binary"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/internal/undolabel"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/api/undolabel"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 const (

@@ -3,7 +3,7 @@ package delta
 import (
 	"github.com/tidwall/btree"
 
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 const (

@@ -2,7 +2,7 @@
 // as its difference from one earlier row with a similar key, which is called the row's base.
 //
 // This package decides which base a row gets. The format of the resulting rows is defined in
-// services/schema/compressed. DESIGN.md gives the reasons for the design.
+// services/data/schema/compressed. DESIGN.md gives the reasons for the design.
 package delta
 
 import (
@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/services/compression"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/compression"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 const (

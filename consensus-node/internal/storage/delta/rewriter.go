@@ -3,7 +3,7 @@ package delta
 import (
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // familiesMin is the least number of recently used families that a Rewriter remembers. An Encoder has no more bases

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // A copy of the database reserves 1/copyMarginShare of the volume's Reserve on top of its estimated size.

@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
-	"github.com/holdfastdb/holdfast/internal/await"
-	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // ErrLow is wrapped by State.Err.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 func benchOptions() Options { return Options{MapBytes: 8 << 30} }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // finder looks up the bases of compressed rows. It is not safe for concurrent use.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 func randomText(rng *rand.Rand, size int) string {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // encoder is a delta.Encoder that follows the permissions in a database. The size of a compressed row says how much its

@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // users changes the auth state of a history.

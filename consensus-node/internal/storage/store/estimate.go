@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // An estimate reads sampleRuns runs of consecutive rows, each of up to sampleRunBytes in plain form.

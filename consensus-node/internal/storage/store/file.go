@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/base/invariants"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // file is an open database file. The Store and every shared read transaction (base) hold a reference.

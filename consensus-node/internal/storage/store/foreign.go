@@ -11,7 +11,7 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // ErrUnreadable is wrapped by errors for a file that is not an intact database.

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // A row that cannot be read when the import is committed ends it with an error: the transaction under way holds up nobody.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 func TestAuthenticationIsStoredOnlyAboveTheBaseLevel(t *testing.T) {

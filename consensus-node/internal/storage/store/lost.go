@@ -9,7 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // LostValue is a compressed value that cannot be expanded, because its row or its base has changed on disk.

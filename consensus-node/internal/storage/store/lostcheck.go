@@ -7,7 +7,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // LostRemedy is the advice for the operator of a member that has lost values.

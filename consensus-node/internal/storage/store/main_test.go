@@ -14,8 +14,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/leaks"
-	"github.com/holdfastdb/holdfast/services/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil/testseed"
 )
 
 func TestMain(m *testing.M) {

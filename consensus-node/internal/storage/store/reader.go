@@ -12,8 +12,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // view is the immutable state that a Reader sees: the committed data (base), the changes being

@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // savedKey is the row of bucketBaseUses that holds by how many bytes compression has shrunk the rows.

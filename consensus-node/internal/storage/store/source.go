@@ -5,8 +5,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // sourceRows reads the revisions of a database that a defragmentation or an import copies. It is not safe for

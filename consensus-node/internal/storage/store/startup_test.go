@@ -18,7 +18,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // indexed is a Store with the key index that a node would hold beside it.

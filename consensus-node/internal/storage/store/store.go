@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/internal/await"
+	"github.com/holdfastdb/holdfast/services/base/await"
 )
 
 // Store is an open database. Apply and Install must be called from one goroutine at a time. All

@@ -17,8 +17,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // hold keeps the committer from finishing: bbolt has one writer at a time.

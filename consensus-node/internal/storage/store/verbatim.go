@@ -6,8 +6,8 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/holdfastdb/holdfast/services/schema"
-	"github.com/holdfastdb/holdfast/services/schema/compressed"
+	"github.com/holdfastdb/holdfast/services/data/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 // An import encodes each value again, under the present permissions. Those may forbid the bases that the

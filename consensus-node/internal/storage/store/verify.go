@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
-	"github.com/holdfastdb/holdfast/services/schema"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // Rows calls fn for each row of a bucket in key order. A missing bucket has no rows. The key and

@@ -20,9 +20,9 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // The kinds of streams, which are balanced separately. Proxies exchange these names.

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // cancelsWait is how long cancelled IDs wait for an outgoing batch before they are sent on their

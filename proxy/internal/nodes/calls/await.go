@@ -11,8 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/access"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // ask makes one attempt, which starts at the candidate.

@@ -10,8 +10,8 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/codec"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // answering is a stream that one batch of answers comes over, decoded as it is from a network.

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Do performs the call, retrying where that is safe. The error is a gRPC status with etcd's text,

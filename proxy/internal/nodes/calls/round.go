@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // flightsMax limits the flights of one attempt whose results may still arrive, including abandoned ones.

@@ -3,8 +3,8 @@ package topology
 import (
 	"context"
 
-	"github.com/holdfastdb/holdfast/internal/rollback"
-	"github.com/holdfastdb/holdfast/services/lifecycle"
+	"github.com/holdfastdb/holdfast/services/base/lifecycle"
+	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 )
 
 // Position is how far the cluster's history is known to reach. No later linearizable read can return less.

@@ -14,10 +14,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/internal/transit"
-	"github.com/holdfastdb/holdfast/services/buffers"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // MediumBytesMax is the size up to which responses have the first of three queues, so that values and short lists never

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/grpc/mem"
 
-	"github.com/holdfastdb/holdfast/internal/transit"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
 )
 
 // delivery is the sending of one message to one caller. It implements transit.Owner.

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/timing"
 )
 
 // relayTimeout is how long a member has to record a backup's report.

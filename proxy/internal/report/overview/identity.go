@@ -5,7 +5,7 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/lineage"
 )
 
 // identify sets the fields by which a caller decides whether two overviews describe the same cluster.

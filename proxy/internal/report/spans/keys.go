@@ -3,7 +3,7 @@ package spans
 import (
 	"go.opentelemetry.io/otel/attribute"
 
-	"github.com/holdfastdb/holdfast/internal/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/spanattr"
 )
 
 // Keys describes messages, and shows as much of their keys as the embedded setting says.

@@ -6,11 +6,11 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/holdfastdb/holdfast/internal/spanattr"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/keys"
-	"github.com/holdfastdb/holdfast/services/methods"
+	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/observe/spanattr"
 )
 
 // field is an integer or Boolean field of an encoded message that becomes an attribute. Messages are not

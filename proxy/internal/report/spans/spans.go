@@ -13,9 +13,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/internal/spanattr"
-	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/services/telemetry"
+	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
+	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
 // spanLeast is the least duration of a stage that gets a span. A shorter one, and one that the call

@@ -7,7 +7,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/api/keys"
 )
 
 // The field numbers of TxnRequest, TxnResponse and ResponseOp.

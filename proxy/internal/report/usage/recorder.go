@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/api/keys"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/keys"
+	"github.com/holdfastdb/holdfast/services/api/keys"
 )
 
 // watchGroupsMax is the number of groups of watches in a report.

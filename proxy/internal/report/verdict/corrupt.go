@@ -3,8 +3,8 @@ package verdict
 import (
 	"slices"
 
-	"github.com/holdfastdb/holdfast/internal/fenceid"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/api/fenceid"
 )
 
 // corruptAlarm explains the CORRUPT alarms with these member IDs. A migration's fence takes

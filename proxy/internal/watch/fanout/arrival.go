@@ -3,9 +3,9 @@ package fanout
 import (
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // clockWindow to twice as long is how far back a hubClock looks, so that it follows a clock that drifts.

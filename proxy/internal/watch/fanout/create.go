@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/clock"
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // createEarly answers a create request without waiting for a barrier, and reports whether that was possible.

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/fair"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
 )
 
 // reclaimInterval is the interval at which slow streams are asked for their memory while others wait for it.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
 )
 
 const (

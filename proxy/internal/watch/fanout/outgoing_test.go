@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/internal/transit"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/fair"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 // gRPC holds a response that a client does not read. It leaves the queue if it can, and otherwise its

@@ -13,8 +13,8 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/codec"
-	"github.com/holdfastdb/holdfast/services/simtime"
+	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func filledRevision(filler byte, size int) []*feedv1.Revision {

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/credit"
+	"github.com/holdfastdb/holdfast/services/network/credit"
 )
 
 // manyPieces is so many registrations that a goroutine that waits for a lock gets it long before all are processed.

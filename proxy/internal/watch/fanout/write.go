@@ -3,9 +3,9 @@ package fanout
 import (
 	"slices"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // copiedMax is the largest event payload, in bytes, that is copied into the header's buffer. Up to

@@ -13,7 +13,7 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // overviewTimeout limits an overview request, so that the page keeps updating while members hang.

@@ -24,7 +24,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 //go:embed static

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/kubernetes"
+	"github.com/holdfastdb/holdfast/services/data/kubernetes"
 )
 
 // download sends the bytes that the parameter revision wrote to a key, as a file that no browser displays.

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/internal/history"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
-	"github.com/holdfastdb/holdfast/services/kubernetes"
+	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/data/kubernetes"
 )
 
 // draft is the current value of a key, as the editor opens it.

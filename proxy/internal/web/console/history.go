@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/clock"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 const (

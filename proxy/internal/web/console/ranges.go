@@ -3,8 +3,8 @@ package console
 import (
 	"bytes"
 
-	"github.com/holdfastdb/holdfast/internal/history"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // openEnd is the end of a range that includes all later keys.

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/kubernetes"
+	"github.com/holdfastdb/holdfast/services/data/kubernetes"
 )
 
 // shown is a key or value as the page shows it.

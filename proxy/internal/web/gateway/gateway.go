@@ -25,8 +25,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/internal/stage"
-	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Config configures the gateway.

@@ -11,16 +11,16 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/internal/await"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
-	"github.com/holdfastdb/holdfast/services/access"
+	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/health"
-	"github.com/holdfastdb/holdfast/services/timing"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // describeTimeout bounds the call for alarms to a member that has just answered.

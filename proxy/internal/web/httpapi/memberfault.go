@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/services/health"
+	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 // ownFault returns the storage fault in the Status of the member in this process, or "". A proxy

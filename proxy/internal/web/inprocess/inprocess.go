@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/direct"
+	"github.com/holdfastdb/holdfast/services/network/direct"
 )
 
 // Conn is a grpc.ServiceRegistrar and a grpc.ClientConnInterface for the services registered on it.

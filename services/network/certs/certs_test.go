@@ -1,0 +1,171 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/pem"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+)
+
+var discard = slog.New(slog.DiscardHandler)
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// write writes a file whose last change is long enough ago for a reload.
+func write(t *testing.T, path string, data []byte) string {
+	t.Helper()
+	require.NoError(t, os.WriteFile(path, data, 0o600))
+	require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Minute)))
+	return path
+}
+
+func temp(t *testing.T, name string, data []byte) string {
+	t.Helper()
+	return write(t, filepath.Join(t.TempDir(), name), data)
+}
+
+// next returns the value of w once its check interval has passed.
+func next[T any](w *Watched[T]) T {
+	w.due.Store(0)
+	return w.Get()
+}
+
+func TestWatchedKeepsTheLastValidValue(t *testing.T) {
+	var log bytes.Buffer
+	path := temp(t, "value", []byte("one."))
+	w, err := Watch(slog.New(slog.NewTextHandler(&log, nil)), func(contents [][]byte) (string, error) {
+		if !bytes.HasSuffix(contents[0], []byte(".")) {
+			return "", errors.New("no full stop")
+		}
+		return string(contents[0]), nil
+	}, path)
+	require.NoError(t, err)
+	require.Equal(t, "one.", next(w))
+	require.Empty(t, log.String())
+
+	write(t, path, []byte("tw"))
+	require.Equal(t, "one.", next(w))
+	require.Equal(t, "one.", next(w))
+	require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
+	require.Contains(t, log.String(), path+": no full stop")
+
+	require.NoError(t, os.Remove(path))
+	require.Equal(t, "one.", next(w))
+	require.Contains(t, log.String(), "no such file")
+
+	write(t, path, []byte("two."))
+	require.Equal(t, "two.", next(w))
+}
+
+func TestTruncatedBundleIsRejected(t *testing.T) {
+	first, second := must(issue.SelfSigned(issue.Request{})).Cert, must(issue.SelfSigned(issue.Request{})).Cert
+	whole := slices.Concat([]byte("# comment\n"), first, second)
+	boundary := len(whole) - len(second)
+	for length := range len(whole) - 1 {
+		_, err := parseBundle([][]byte{whole[:length]})
+		require.Equal(t, length == boundary || length == boundary-1, err == nil, "length %d: %v", length, err)
+	}
+	require.Len(t, must(parseBundle([][]byte{whole})).certificates, 2)
+}
+
+func TestFilesAsWindowsSavesThem(t *testing.T) {
+	saved := func(data []byte) []byte { return []byte("\ufeff" + strings.ReplaceAll(string(data), "\n", " \r\n")) }
+	first, second := must(issue.SelfSigned(issue.Request{})), must(issue.SelfSigned(issue.Request{}))
+	must(parseKeyPair([][]byte{saved(first.Cert), saved(first.Key)}))
+	joined := slices.Concat(saved(first.Cert), saved(second.Cert))
+	require.Len(t, must(parseBundle([][]byte{joined})).certificates, 2)
+}
+
+func TestLoadNamesTheFileAndCause(t *testing.T) {
+	good, other := must(issue.SelfSigned(issue.Request{})), must(issue.SelfSigned(issue.Request{}))
+	expired := must(issue.SelfSigned(issue.Request{Validity: -time.Hour}))
+	cert, key := temp(t, "good.crt", good.Cert), temp(t, "good.key", good.Key)
+	for want, config := range map[string]Config{
+		"none.crt: no such file":                     {CertFile: filepath.Join(t.TempDir(), "none.crt"), KeyFile: key},
+		"other.key: tls: private key does not match": {CertFile: cert, KeyFile: temp(t, "other.key", other.Key)},
+		"old.key: the certificate expired at":        {ClientCertFile: temp(t, "old.crt", expired.Cert), ClientKeyFile: temp(t, "old.key", expired.Key)},
+		"good.crt is given without its key":          {CertFile: cert},
+		"good.key: found no PEM block":               {CAFile: key},
+		"bad.crl: not a certificate revocation list": {CRLFile: temp(t, "bad.crl", nil)},
+	} {
+		_, err := Load(config, discard)
+		require.ErrorContains(t, err, want)
+		require.True(t, failure.Is(err, failure.Config))
+	}
+}
+
+// connect runs a handshake and returns the errors of both sides.
+func connect(t *testing.T, server, client *tls.Config) error {
+	t.Helper()
+	l := must(tls.Listen("tcp", "127.0.0.1:0", server))
+	defer l.Close()
+	served := make(chan error, 1)
+	go func() {
+		conn := must(l.Accept())
+		defer conn.Close()
+		served <- conn.(*tls.Conn).Handshake()
+	}()
+	conn, err := tls.Dial("tcp", l.Addr().String(), client)
+	if err == nil {
+		defer conn.Close()
+	}
+	return errors.Join(err, <-served)
+}
+
+func TestStoreFollowsItsFiles(t *testing.T) {
+	request := issue.Request{CommonName: "member", Hosts: []string{"127.0.0.1"}}
+	oldCA, newCA := must(issue.NewAuthority(issue.Request{CommonName: "old"})), must(issue.NewAuthority(issue.Request{CommonName: "new"}))
+	oldPair, newPair := must(oldCA.Issue(request)), must(newCA.Issue(request))
+	config := Config{
+		CertFile: temp(t, "crt", oldPair.Cert), KeyFile: temp(t, "key", oldPair.Key), CAFile: temp(t, "ca", oldCA.Pair().Cert),
+		CRLFile: temp(t, "crl", must(oldCA.CRL())), RequireClientCert: true,
+	}
+	s := must(Load(config, discard))
+	server := s.ServerConfig()
+	require.NoError(t, connect(t, server, s.ClientConfig()))
+
+	write(t, config.CertFile, newPair.Cert)
+	require.Equal(t, "old", next(s.server).chain[0].Issuer.CommonName, "the key does not match yet")
+	write(t, config.KeyFile, newPair.Key)
+	next(s.server)
+	require.ErrorContains(t, connect(t, server, s.ClientConfig()), "unknown authority")
+
+	write(t, config.CAFile, newCA.Pair().Cert)
+	next(s.trusted)
+	require.NoError(t, connect(t, server, s.ClientConfig()))
+
+	write(t, config.CRLFile, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: must(newCA.CRL(newPair))}))
+	next(s.revoked)
+	require.ErrorContains(t, connect(t, server, s.ClientConfig()), "is revoked by "+config.CRLFile)
+}
+
+// GHSA-5x4g-q5rc-36jp.
+func TestNoWeakCipherSuiteByDefault(t *testing.T) {
+	certificate := must(must(issue.SelfSigned(issue.Request{})).TLS())
+	server := must(Load(Config{Certificate: &certificate}, discard)).ServerConfig()
+	client := &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}
+	require.NoError(t, connect(t, server, client))
+	for _, suite := range tls.InsecureCipherSuites() {
+		client.CipherSuites = append(client.CipherSuites, suite.ID)
+	}
+	require.ErrorContains(t, connect(t, server, client), "no cipher suite supported")
+	client = &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}
+	require.ErrorContains(t, connect(t, server, client), "unsupported versions")
+}
