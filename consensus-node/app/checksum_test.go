@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 )
 
 func TestNoHistoryComesFromAnUncheckedOrDamagedDatabase(t *testing.T) {
@@ -20,7 +20,7 @@ func TestNoHistoryComesFromAnUncheckedOrDamagedDatabase(t *testing.T) {
 	n, err := Open(damagedWhileStopped(t), discarding())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Close()) }()
-	conn := direct.New(Program)
+	conn := inprocess.New(Program)
 	defer conn.Close()
 	n.RegisterConsensus(conn)
 	client := consensusv1.NewConsensusClient(conn)

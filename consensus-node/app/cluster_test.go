@@ -26,8 +26,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
-	"github.com/holdfastdb/holdfast/services/network/direct"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
@@ -51,7 +51,7 @@ type member3 struct {
 	firewall firewall
 
 	node    *Node
-	calls   *direct.Conn
+	calls   *inprocess.Conn
 	cancel  context.CancelFunc
 	done    chan error
 	running bool
@@ -111,7 +111,7 @@ func (m *member3) start(listener net.Listener) {
 	logger := slog.New(slog.DiscardHandler)
 	node, err := Open(m.cfg, discarding())
 	require.NoError(m.t, err)
-	m.node, m.calls, m.running = node, direct.New(Program), true
+	m.node, m.calls, m.running = node, inprocess.New(Program), true
 	node.RegisterConsensus(m.calls)
 	server := grpcserver.New(grpcserver.Config{
 		Logger: logger, Internal: true, RecvBytesMax: PeerBytesMax, GraceMax: 10 * time.Millisecond,

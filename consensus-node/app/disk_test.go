@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -44,7 +44,7 @@ func diskChild(how string) int {
 		if err != nil {
 			return err
 		}
-		conn := direct.New(Program)
+		conn := inprocess.New(Program)
 		n.RegisterConsensus(conn)
 		ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // it must not get that far: then the exit code is 0
 		defer cancel()
@@ -86,7 +86,7 @@ func breakDisk(disk *faultfs.FS, how string) {
 }
 
 // keepWriting writes, one call after the other, until the context or the node ends.
-func keepWriting(ctx context.Context, conn *direct.Conn) {
+func keepWriting(ctx context.Context, conn *inprocess.Conn) {
 	stream, err := consensusv1.NewConsensusClient(conn).Calls(ctx)
 	if err != nil {
 		return

@@ -17,7 +17,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -403,7 +403,7 @@ func TestANewVoterServesNothingBeforeItIsAMember(t *testing.T) {
 		require.NoError(t, Join(t.Context(), m.cfg, Dependencies{Logger: slog.New(slog.DiscardHandler)}))
 		n, err := Open(m.cfg, discarding())
 		require.NoError(t, err)
-		inProcess := direct.New(Program)
+		inProcess := inprocess.New(Program)
 		n.RegisterConsensus(inProcess)
 		answer := newCaller(t, inProcess).do(call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte("a"), Serializable: true}))[0]
 		require.True(t, answer.GetNotProposed())

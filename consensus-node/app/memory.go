@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // Deletions that need more than 1/deletionShare of the memory limit are committed one at a time.
@@ -32,14 +32,14 @@ func (n *Node) feedBufferBytes() int {
 }
 
 // logBytesKept returns how many bytes of entries the log may keep in memory for members that lag.
-func logBytesKept(memory *fair.Budget) uint64 {
+func logBytesKept(memory *memory.Budget) uint64 {
 	return uint64(memory.Scale(raftnode.DefaultLogBytesKept))
 }
 
 // logBytesMax returns how many bytes of entries the log may keep in memory for a member that is receiving a
 // snapshot. If the member needs a second snapshot, the log may keep four times as much, which is half of the
 // budget. A result of 0 selects the log's default.
-func logBytesMax(memory *fair.Budget) uint64 {
+func logBytesMax(memory *memory.Budget) uint64 {
 	const share, most = 8, 256 << 20
 	if memory.Limit() == math.MaxInt64 {
 		return 0

@@ -38,8 +38,8 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
@@ -64,7 +64,7 @@ type Dependencies struct {
 	// Network dials the other members; nil means the defaults.
 	Network *network.Network
 	// Memory is the budget of the process. It may be nil.
-	Memory *fair.Budget
+	Memory *memory.Budget
 	// Audit, if not nil, receives lease expiries, the steps of --auto-membership and the calls on the admin port.
 	Audit *audit.Log
 }
@@ -213,7 +213,7 @@ func (n *Node) forward(ctx context.Context, leader uint64, call *consensusv1.Cal
 // ServerOptions returns the options with which the server of the peer URLs accepts the largest requests, and
 // refuses callers that belong to another generation of the cluster.
 func (n *Node) ServerOptions() []grpc.ServerOption {
-	options := lineage.ServerOptions(n.self.Lineage)
+	options := generation.ServerOptions(n.self.Lineage)
 	return append(options, grpc.MaxRecvMsgSize(transport.ServerMessageBytes(requestBytesMost)))
 }
 

@@ -21,9 +21,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/direct"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -54,7 +54,7 @@ func runNode(t *testing.T, cfg *Config) *running {
 	t.Helper()
 	n, err := Open(cfg, Dependencies{Logger: slog.New(slog.DiscardHandler), Tracers: noop.NewTracerProvider()})
 	require.NoError(t, err)
-	inProcess := direct.New(Program)
+	inProcess := inprocess.New(Program)
 	n.RegisterConsensus(inProcess)
 	listener := listen(t, "127.0.0.1:0")
 	server := grpcserver.New(grpcserver.Config{Logger: slog.New(slog.DiscardHandler), Internal: true, GraceMax: 10 * time.Millisecond}, listener)

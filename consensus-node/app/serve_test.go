@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 )
 
 // historyOf reads a whole history and checks that its intervals are contiguous.
@@ -210,7 +210,7 @@ func TestEveryCallOfABatchIsAnswered(t *testing.T) {
 func TestMemberServices(t *testing.T) {
 	t.Parallel()
 	node := runNode(t, testConfig(t, t.TempDir()))
-	conn := direct.New("admin")
+	conn := inprocess.New("admin")
 	defer conn.Close()
 	node.RegisterAdmin(conn)
 	put, err := pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: []byte("v")})

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/cluster/rollback"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process/health"
@@ -47,7 +47,7 @@ type Dependencies struct {
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
 	// Memory is the budget of the process. It may be nil.
-	Memory *fair.Budget
+	Memory *memory.Budget
 	// Address returns the config.DialAddress at which proxies currently reach the instance; nil uses
 	// the configured one.
 	Address func() string

@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // Without a majority, keepalives of unknown leases wait. A small budget holds few of them, and the others are sent back.
 func TestWaitingKeepAlivesAndTimersAreInTheBudget(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
-		r.memory = fair.NewBudget(64 << 20)
+		r.memory = memory.NewBudget(64 << 20)
 		r.node.grant(1, 60)
 		i := r.start("a")
 		holds := func(holder string) func() bool { return func() bool { return r.memory.Held()[holder] > 0 } }

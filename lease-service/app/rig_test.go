@@ -22,8 +22,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -39,18 +39,18 @@ func (c bubbleClock) Now() time.Duration { return time.Hour + time.Since(c.start
 type rig struct {
 	t      *testing.T
 	node   *node
-	direct *direct.Conn
+	direct *inprocess.Conn
 	bus    *bus.Memory
 	starts uint64
-	memory *fair.Budget // of the next instance; may be nil
-	served sync.Map     // the newest start of each instance, by address
+	memory *memory.Budget // of the next instance; may be nil
+	served sync.Map       // the newest start of each instance, by address
 }
 
 // inBubble runs a test with a rig; withBus says whether there is a bus.
 func inBubble(t *testing.T, withBus bool, test func(t *testing.T, r *rig)) {
 	t.Helper()
 	simtime.Test(t, func(t *testing.T) {
-		r := &rig{t: t, node: newNode(), direct: direct.New("node")}
+		r := &rig{t: t, node: newNode(), direct: inprocess.New("node")}
 		r.bus = bus.NewMemory(bus.Limits{})
 		connection := r.bus.Connect()
 		if withBus {
@@ -73,7 +73,7 @@ func inBubble(t *testing.T, withBus bool, test func(t *testing.T, r *rig)) {
 
 // link is an instance's connection to the node, which can be cut.
 type link struct {
-	*direct.Conn
+	*inprocess.Conn
 	cut *atomic.Bool
 	// still, if set, has calls wait for their end, as at a process that was stopped; it counts those that do.
 	still *still
@@ -149,7 +149,7 @@ func (r *rig) launch(name string, cut bool) *instance {
 				return link{Conn: r.direct, cut: &i.cut, still: &i.second}, nil
 			}
 			if served, ok := r.served.Load(address); ok {
-				return link{Conn: served.(*direct.Conn), cut: new(atomic.Bool)}, nil
+				return link{Conn: served.(*inprocess.Conn), cut: new(atomic.Bool)}, nil
 			}
 			return nil, errors.New("nobody is there")
 		},
@@ -162,7 +162,7 @@ func (r *rig) launch(name string, cut bool) *instance {
 	var err error
 	i.instance, err = app.New(config, deps)
 	require.NoError(r.t, err)
-	served := direct.New(fmt.Sprintf("%s-%d", name, r.starts))
+	served := inprocess.New(fmt.Sprintf("%s-%d", name, r.starts))
 	i.instance.Register(served)
 	i.client = leasev1.NewKeeperClient(served)
 	r.served.Store(name+":1", served)

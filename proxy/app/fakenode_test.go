@@ -14,7 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/base/version"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 // node is one fake consensus node.
@@ -98,7 +98,7 @@ func (n *node) Calls(stream consensusv1.Consensus_CallsServer) error {
 	if err := stream.Send(&consensusv1.AnswerBatch{Hello: hello}); err != nil {
 		return err
 	}
-	lane := credit.NewLane(credit.Limits{QueueItems: 1e5, QueueBytes: 1 << 30, BatchItems: 100, BatchBytes: 1 << 20},
+	lane := flowcontrol.NewLane(flowcontrol.Limits{QueueItems: 1e5, QueueBytes: 1 << 30, BatchItems: 100, BatchBytes: 1 << 20},
 		func(a *consensusv1.Answer) int { return len(a.GetResponse()) })
 	go func() {
 		for {

@@ -31,22 +31,22 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/spread"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
+	"github.com/holdfastdb/holdfast/proxy/internal/fetch"
+	"github.com/holdfastdb/holdfast/proxy/internal/fetch/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
-	"github.com/holdfastdb/holdfast/proxy/internal/read/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/overview"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/apiclient"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/httpapi"
-	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/host"
@@ -54,7 +54,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
@@ -88,7 +88,7 @@ type Dependencies struct {
 	// Dial's connections allocate from. If nil, they are left to the garbage collector.
 	Buffers *buffers.Pool
 	// Memory is the budget of the process. It may be nil.
-	Memory *fair.Budget
+	Memory *memory.Budget
 	// Audit, if not nil, is the audit log for client calls.
 	Audit *audit.Log
 	// Run identifies this start of the process. If 0, the current time is used.
@@ -114,7 +114,7 @@ type Proxy struct {
 	metrics  *edge.Metrics
 	http     *httpapi.API
 	server   *grpcserver.Server
-	local    *inprocess.Conn
+	local    *apiclient.Conn
 	ready    chan struct{}
 	hasNode  chan struct{} // see awaitNode
 	// httpServer is nil unless HTTP has its own URLs.
@@ -150,7 +150,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	p.wire(deps, listeners) //nolint:contextcheck // each stream has its own context
 	sent, received := p.metrics.Bytes()
 	codec, requestBytesMax := wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received), int(config.RequestBytesMax)+requestOverhead
-	p.local = inprocess.New(codec, requestBytesMax)
+	p.local = apiclient.New(codec, requestBytesMax)
 	handler, err := p.serveHTTP(ctx, deps, requestBytesMax)
 	if err != nil {
 		return nil, err
@@ -254,9 +254,9 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
 	p.edge = edge.New(edge.Config{
-		Writes: writes, Reads: read.New(read.Config{
+		Writes: writes, Reads: fetch.New(fetch.Config{
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
-			ClientOf: func(ctx context.Context) fair.Client { return p.edge.ClientOf(ctx) },
+			ClientOf: func(ctx context.Context) memory.Client { return p.edge.ClientOf(ctx) },
 		}),
 		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders, Stream: movableKeepAlives,
 		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),

@@ -14,14 +14,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/proxied"
+	"github.com/holdfastdb/holdfast/services/network/proxyprotocol"
 )
 
 // proxyProtocolConfig configures the ports for load balancers that send the PROXY protocol. The zero value has none.
 type proxyProtocolConfig struct {
 	clientURLs, consoleURLs *config.URLs
 	from                    string
-	senders                 *proxied.Senders // nil without such a port
+	senders                 *proxyprotocol.Senders // nil without such a port
 }
 
 func (c *proxyProtocolConfig) declare(f *pflag.FlagSet) {
@@ -49,7 +49,7 @@ func (c *proxyProtocolConfig) finish() (err error) {
 			return failure.New(failure.Config, fmt.Sprintf("the PROXY protocol needs an http or https URL, not %s", &u))
 		}
 	}
-	if c.senders, err = proxied.ParseSenders(c.from); err != nil {
+	if c.senders, err = proxyprotocol.ParseSenders(c.from); err != nil {
 		return failure.Wrap(failure.Config,
 			"--proxy-protocol-from must list the addresses, CIDR networks or host names of the load balancers", err)
 	}
@@ -74,7 +74,7 @@ func (p *Proxy) listenProxied(
 			"urls", secure)
 		urls = config.NewURLs(config.Listen, strings.Split(secure, ",")...)
 	}
-	listeners := proxied.Config{Logger: p.log, Senders: p.config.proxyProtocol.senders, Ready: p.hasNode}
+	listeners := proxyprotocol.Config{Logger: p.log, Senders: p.config.proxyProtocol.senders, Ready: p.hasNode}
 	return deps.Network.ListenWith(ctx, urls, listeners.Listen)
 }
 

@@ -23,8 +23,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 )
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 // directly serves in this process; addresses are names.
 type directly struct {
 	mu    sync.Mutex
-	conns map[string]*direct.Conn
+	conns map[string]*inprocess.Conn
 }
 
 func (d *directly) serve(t *testing.T, register func(grpc.ServiceRegistrar)) (string, func()) {
@@ -42,7 +42,7 @@ func (d *directly) serve(t *testing.T, register func(grpc.ServiceRegistrar)) (st
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	address := fmt.Sprintf("direct-%d:1", len(d.conns))
-	conn := direct.New(address)
+	conn := inprocess.New(address)
 	register(conn)
 	d.conns[address] = conn
 	t.Cleanup(conn.Close)
@@ -50,7 +50,7 @@ func (d *directly) serve(t *testing.T, register func(grpc.ServiceRegistrar)) (st
 }
 
 // borrowed is a direct connection that its user does not own.
-type borrowed struct{ *direct.Conn }
+type borrowed struct{ *inprocess.Conn }
 
 func (borrowed) Close() error { return nil }
 
@@ -89,7 +89,7 @@ func eachBinding(t *testing.T, test func(t *testing.T, r *rig)) {
 	})
 	t.Run("direct", func(t *testing.T) {
 		t.Parallel()
-		d := &directly{conns: map[string]*direct.Conn{}}
+		d := &directly{conns: map[string]*inprocess.Conn{}}
 		test(t, &rig{t: t, world: newWorld(), binding: d, dial: d.dial})
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
 // undecidedError is the state of an endpoint that has answered before the service has chosen its cluster.
@@ -38,7 +38,7 @@ func (c *Client) choose(ctx context.Context) {
 		s.announcer, s.accept = newAnnouncer(nil), (*State).answered
 		sessions.Go(func() { s.run(asking) })
 	}
-	var chosen lineage.ID
+	var chosen generation.ID
 	c.await(ctx, func(state *State) bool {
 		chosen = state.choice()
 		return chosen.Cluster != 0
@@ -72,7 +72,7 @@ func reportIn(err error) *consensusv1.Topology {
 
 // choice returns the latest generation of the cluster that most endpoints belong to, or the zero ID if that is
 // not known yet.
-func (s *State) choice() (chosen lineage.ID) {
+func (s *State) choice() (chosen generation.ID) {
 	for _, err := range s.failures {
 		if id := generationOf(reportIn(err)); id.Cluster != 0 && s.hasMost(id.Cluster) && (chosen.Cluster == 0 || id.Generation > chosen.Generation) {
 			chosen = id

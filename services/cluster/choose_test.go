@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
 func TestChoice(t *testing.T) {
@@ -18,16 +18,16 @@ func TestChoice(t *testing.T) {
 	type answers = map[string]*consensusv1.Topology
 	for name, c := range map[string]struct {
 		answers answers
-		want    lineage.ID
+		want    generation.ID
 	}{
-		"a majority does not wait":        {answers{"a:1": ours, "b:1": ours}, lineage.ID{Cluster: 9, Generation: 5}},
-		"one waits for the others":        {answers{"a:1": ours, "b:1": nil}, lineage.ID{}},
-		"one that lists the others":       {answers{"a:1": ours, "b:1": nil, "c:1": nil}, lineage.ID{Cluster: 9, Generation: 5}},
-		"one beside a stranger":           {answers{"a:1": ours, "b:1": nil, "c:1": stranger}, lineage.ID{Cluster: 9, Generation: 5}},
-		"only the stranger":               {answers{"a:1": nil, "b:1": nil, "c:1": stranger}, lineage.ID{}},
-		"one that lists no other":         {answers{"a:1": alone, "b:1": nil, "c:1": nil}, lineage.ID{}},
-		"one that once listed the others": {answers{"a:1": forced, "b:1": nil, "c:1": nil}, lineage.ID{Cluster: 9, Generation: 6}},
-		"the later generation":            {answers{"a:1": alone, "b:1": ours}, lineage.ID{Cluster: 9, Generation: 6}},
+		"a majority does not wait":        {answers{"a:1": ours, "b:1": ours}, generation.ID{Cluster: 9, Generation: 5}},
+		"one waits for the others":        {answers{"a:1": ours, "b:1": nil}, generation.ID{}},
+		"one that lists the others":       {answers{"a:1": ours, "b:1": nil, "c:1": nil}, generation.ID{Cluster: 9, Generation: 5}},
+		"one beside a stranger":           {answers{"a:1": ours, "b:1": nil, "c:1": stranger}, generation.ID{Cluster: 9, Generation: 5}},
+		"only the stranger":               {answers{"a:1": nil, "b:1": nil, "c:1": stranger}, generation.ID{}},
+		"one that lists no other":         {answers{"a:1": alone, "b:1": nil, "c:1": nil}, generation.ID{}},
+		"one that once listed the others": {answers{"a:1": forced, "b:1": nil, "c:1": nil}, generation.ID{Cluster: 9, Generation: 6}},
+		"the later generation":            {answers{"a:1": alone, "b:1": ours}, generation.ID{Cluster: 9, Generation: 6}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := track(t, "", "a:1", "b:1", "c:1")

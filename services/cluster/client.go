@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
@@ -108,14 +108,14 @@ func (c *Client) Drain() {
 	c.announcer.update(func(a *consensusv1.Announcement) { a.Draining = true })
 }
 
-// Parts returns the parts that run the Client. They fail with lineage.ErrClusterRecreated if
+// Parts returns the parts that run the Client. They fail with generation.ErrClusterRecreated if
 // another generation replaces the service's, and announce a clean shutdown when they stop.
 func (c *Client) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
 		{Name: "lineage", Run: func(ctx context.Context) error {
 			select {
 			case <-c.replaced:
-				return lineage.ErrClusterRecreated
+				return generation.ErrClusterRecreated
 			case <-ctx.Done():
 				return nil
 			}

@@ -24,7 +24,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/version"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -102,7 +102,7 @@ func (n *fakeNode) last() *consensusv1.Announcement {
 	return n.announced
 }
 
-type directConn struct{ *direct.Conn }
+type directConn struct{ *inprocess.Conn }
 
 func (c directConn) Close() error { c.Conn.Close(); return nil }
 
@@ -120,7 +120,7 @@ func (f *fakeNodes) dial(address string) (Conn, error) {
 	if !ok {
 		return nil, errors.New("connection refused")
 	}
-	conn := direct.New(address)
+	conn := inprocess.New(address)
 	consensusv1.RegisterConsensusServer(conn, node.(*fakeNode))
 	statusv1.RegisterNodeServer(conn, node.(*fakeNode))
 	return directConn{conn}, nil

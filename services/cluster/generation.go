@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
 // errPending is reported for a node whose generation has no number yet. A service must remember
@@ -21,16 +21,16 @@ var errPending = errors.New("waiting for the first leader of a new or restored c
 
 // generationOf returns the generation of the node that sent a report. It is unknown for a node that reports
 // no members, which has just joined and may be replaying the log of earlier generations.
-func generationOf(report *consensusv1.Topology) lineage.ID {
+func generationOf(report *consensusv1.Topology) generation.ID {
 	if len(report.GetMembers()) == 0 || report.GetLineagePending() {
-		return lineage.ID{}
+		return generation.ID{}
 	}
-	return lineage.ID{Cluster: report.GetClusterId(), Generation: report.GetLeaseMembership().GetLineage()}
+	return generation.ID{Cluster: report.GetClusterId(), Generation: report.GetLeaseMembership().GetLineage()}
 }
 
 // otherGenerationError rejects a node of another cluster, or of another generation of the same cluster.
 type otherGenerationError struct {
-	theirs, ours lineage.ID
+	theirs, ours generation.ID
 	report       *consensusv1.Topology
 	standalone   bool
 }
@@ -53,7 +53,7 @@ func (e *otherGenerationError) Error() string {
 // admit returns an error if the service must not use the node at address. The node in the service's own
 // process is always right.
 func (s *State) admit(address string, report *consensusv1.Topology) error {
-	theirs, unknown := generationOf(report), lineage.ID{}
+	theirs, unknown := generationOf(report), generation.ID{}
 	switch {
 	case s.own != "" && address == s.own:
 		return nil
@@ -61,8 +61,8 @@ func (s *State) admit(address string, report *consensusv1.Topology) error {
 		return errPending
 	case s.ClusterID != 0 && report.GetClusterId() != s.ClusterID, s.History != unknown && theirs != unknown && theirs != s.History:
 		return &otherGenerationError{
-			theirs: lineage.ID{Cluster: report.GetClusterId(), Generation: theirs.Generation},
-			ours:   lineage.ID{Cluster: s.ClusterID, Generation: s.History.Generation},
+			theirs: generation.ID{Cluster: report.GetClusterId(), Generation: theirs.Generation},
+			ours:   generation.ID{Cluster: s.ClusterID, Generation: s.History.Generation},
 			report: report, standalone: s.own != "",
 		}
 	}
@@ -96,7 +96,7 @@ func (s *State) Conflict() error {
 	if s.own != "" {
 		return s.secondCluster()
 	}
-	endpoints := map[lineage.ID]int{}
+	endpoints := map[generation.ID]int{}
 	for e, other := range s.strangers {
 		if endpoints[other.theirs]++; 2*endpoints[other.theirs] >= len(s.configured) {
 			return fmt.Errorf("--consensus-endpoints belong to different clusters: %s: %w", e.Address, other)
@@ -129,10 +129,10 @@ func (s *State) strangers(yield func(Endpoint, *otherGenerationError) bool) {
 
 // ServerOptions returns the options with which the service's own server refuses callers of another generation.
 func (c *Client) ServerOptions() []grpc.ServerOption {
-	return lineage.ServerOptions(func() (lineage.ID, bool) { return c.generation(), true })
+	return generation.ServerOptions(func() (generation.ID, bool) { return c.generation(), true })
 }
 
-func (c *Client) generation() lineage.ID {
+func (c *Client) generation() generation.ID {
 	state, _ := c.State()
 	return state.History
 }

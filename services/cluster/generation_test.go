@@ -9,7 +9,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -48,7 +48,7 @@ func TestOtherGeneration(t *testing.T) {
 				_, err := s.Joined("b:1", inGeneration(c.cluster, c.generation, report(2, c.leader, 7, 9, "b")))
 				require.Error(t, err)
 				after := s.failed("b:1", err)
-				require.Equal(t, lineage.ID{Cluster: 9, Generation: 5}, after.History)
+				require.Equal(t, generation.ID{Cluster: 9, Generation: 5}, after.History)
 				require.Equal(t, c.replaced && own == "", after.replaced(err, c.wasOurs))
 				require.Equal(t, c.conflict && own == "", after.Conflict() != nil)
 			}
@@ -70,7 +70,7 @@ func TestJoiningMemberHasNoGeneration(t *testing.T) {
 	require.Zero(t, s.History)
 	s.joined("a:1", inGeneration(9, 5, report(1, 1, 1, 2, "a", "b")))
 	s.joined("b:1", inGeneration(9, 4, report(2, 1, 2, 0)))
-	require.Equal(t, lineage.ID{Cluster: 9, Generation: 5}, s.History)
+	require.Equal(t, generation.ID{Cluster: 9, Generation: 5}, s.History)
 }
 
 // A member that the restore left out answers, while the restored node a has had no leader yet.
@@ -95,7 +95,7 @@ func TestPendingGenerationIsAwaited(t *testing.T) {
 			a.mu.Unlock()
 			synctest.Sleep(2 * time.Second)
 			state, _ = c.State()
-			require.Equal(t, lineage.ID{Cluster: 9, Generation: 5}, state.History)
+			require.Equal(t, generation.ID{Cluster: 9, Generation: 5}, state.History)
 			require.EqualValues(t, 2, state.Term)
 		})
 	}

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
 var (
@@ -33,7 +33,7 @@ func (p *Pool) Check(address string, err error) {
 func wrongProcess(err error) bool {
 	_, otherGeneration := errors.AsType[*otherGenerationError](err)
 	return otherGeneration || errors.Is(err, errNoNode) || errors.Is(err, errOtherMember) ||
-		errors.Is(err, lineage.ErrOtherGeneration) || status.Code(err) == codes.Unimplemented
+		errors.Is(err, generation.ErrOtherGeneration) || status.Code(err) == codes.Unimplemented
 }
 
 // identify returns errOtherMember if both the known member list and the report's own assign the address to

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -27,7 +27,7 @@ func TestConnectionToAnotherProcessIsReplaced(t *testing.T) {
 				}
 				c, _, _ := start(t, Config{Endpoints: []string{"a:1"}, Dial: func(address string) (Conn, error) {
 					if _, ok := nodes.Load(address); !ok {
-						return directConn{direct.New(address)}, nil
+						return directConn{inprocess.New(address)}, nil
 					}
 					return nodes.dial(address)
 				}})

@@ -11,7 +11,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
 // errConnecting is reported for an endpoint whose first connection attempt is still in progress.
@@ -23,7 +23,7 @@ type State struct {
 	// ClusterID is 0 until the service has chosen its cluster.
 	ClusterID uint64
 	// History is the generation of the node in this process, or else the one that the service chose when it started.
-	History lineage.ID
+	History generation.ID
 	// Term is the highest term ever reported, unless no reachable node has it and a majority follows a leader
 	// in a lower one. Leader is the member that a reachable node reports as the leader of that term, or 0.
 	Term, Leader uint64

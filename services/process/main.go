@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 	"github.com/holdfastdb/holdfast/services/process/collector"
 	"github.com/holdfastdb/holdfast/services/process/command"
@@ -148,7 +148,7 @@ func (prog Program) serve(ctx context.Context, set *config.Set, common *commonSe
 	}
 	logs.formatGiven = outcome.Has("log-format")
 	memoryLimit := cmp.Or(src.MemoryLimit, debug.SetMemoryLimit(-1))
-	p := &Process{program: prog, flags: set, tracing: tracing, Memory: fair.NewBudget(memoryLimit)}
+	p := &Process{program: prog, flags: set, tracing: tracing, Memory: memory.NewBudget(memoryLimit)}
 	if err := p.open(logs, stdout, stderr); err != nil {
 		return p.close(ctx, err)
 	}

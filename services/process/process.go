@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
@@ -33,7 +33,7 @@ type Process struct {
 	Metrics *prometheus.Registry
 	Network *network.Network
 	// Memory is the budget that all services of the process share.
-	Memory *fair.Budget
+	Memory *memory.Budget
 	// Stdout is where the program prints that it is ready to serve. Writes never block.
 	Stdout io.Writer
 	// Audit is nil unless the program is Audited and --audit-log is set.

@@ -12,7 +12,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 func hubSuites() map[string]suite {
@@ -98,7 +98,7 @@ func hubCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	one := w.register(1, key(t, "k"), head+1)
 	w.sees(one, head) // or the credit could be used up before the hub has marked this request
 	w.silent = true
-	spent := w.taken + credit.Window
+	spent := w.taken + flowcontrol.Window
 	var words []string
 	put := func(i int) int64 {
 		revision := c.put(key(t, "k"), fmt.Sprint(i))
@@ -115,7 +115,7 @@ func hubCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInterface) {
 	for i := range 5 {
 		last = put(i)
 		// A window of requests is acknowledged without credit, and behind whatever was sent before.
-		for range credit.Window {
+		for range flowcontrol.Window {
 			w.unregister(100)
 		}
 		r := w.next()

@@ -10,7 +10,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 func leaseServerSuites() map[string]suite {
@@ -190,16 +190,16 @@ func leaseServerCreditSuite(t *testing.T, _ *services, conn grpc.ClientConnInter
 		k.sent++
 		require.NoError(t, k.stream.Send(&leasev1.KeepAliveBatch{Taken: before, KeepAlives: []*leasev1.KeepAlive{{Id: k.id, Lease: lease}}}))
 	}
-	for k.taken < before+credit.Window {
+	for k.taken < before+flowcontrol.Window {
 		silent()
 		for was := k.taken; k.taken == was; {
 			k.next()
 		}
 	}
 	first := k.id + 1
-	const waiting = 3 * credit.Window
-	for range waiting / credit.Window {
-		for range credit.Window {
+	const waiting = 3 * flowcontrol.Window
+	for range waiting / flowcontrol.Window {
+		for range flowcontrol.Window {
 			silent()
 		}
 		// A window of batches is acknowledged without credit, and behind whatever was sent before.

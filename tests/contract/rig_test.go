@@ -19,9 +19,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/direct"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
@@ -63,7 +63,7 @@ type services struct {
 	lease *lease.Instance
 
 	memory   *bus.Memory
-	direct   *direct.Conn
+	direct   *inprocess.Conn
 	server   *grpcserver.Server
 	address  string
 	bindings []binding
@@ -76,13 +76,13 @@ type binding struct {
 }
 
 // local is the direct binding for a service that may close its connections.
-type local struct{ *direct.Conn }
+type local struct{ *inprocess.Conn }
 
 func (local) Close() error { return nil }
 
 // oneByOne is the direct binding with a node that takes calls without batches.
 type oneByOne struct {
-	*direct.Conn
+	*inprocess.Conn
 	taker
 }
 
@@ -94,7 +94,7 @@ func start(t *testing.T) *services {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s := &services{memory: bus.NewMemory(bus.Limits{}), direct: direct.New("services"), address: listener.Addr().String()}
+	s := &services{memory: bus.NewMemory(bus.Limits{}), direct: inprocess.New("services"), address: listener.Addr().String()}
 	cfg := nodeConfig(t, t.TempDir(), s.address)
 	writeOld(t, cfg)
 
@@ -199,7 +199,7 @@ func writeOld(t *testing.T, cfg *consensus.Config) {
 	t.Helper()
 	node, err := consensus.Open(cfg, consensus.Dependencies{Logger: discarded(), Tracers: noop.NewTracerProvider()})
 	require.NoError(t, err)
-	conn := direct.New("old")
+	conn := inprocess.New("old")
 	node.RegisterConsensus(conn)
 	stop := run(t, node.Parts())
 	require.NoError(t, node.Healthy(bounded(t)))

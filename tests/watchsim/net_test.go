@@ -10,19 +10,19 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 )
 
 // network joins processes by name; its lines can be held, as by a network that drops packets, and processes be gone.
 type network struct {
 	mu      sync.Mutex
 	changed chan struct{}
-	conns   map[string]*direct.Conn // by address
-	held    map[[2]string]bool      // by from and address; an empty address: all
+	conns   map[string]*inprocess.Conn // by address
+	held    map[[2]string]bool         // by from and address; an empty address: all
 }
 
 func newNetwork() *network {
-	return &network{changed: make(chan struct{}), conns: map[string]*direct.Conn{}, held: map[[2]string]bool{}}
+	return &network{changed: make(chan struct{}), conns: map[string]*inprocess.Conn{}, held: map[[2]string]bool{}}
 }
 
 func (n *network) do(change func()) {
@@ -35,14 +35,14 @@ func (n *network) do(change func()) {
 
 // serve makes an address answer.
 func (n *network) serve(address string, register func(grpc.ServiceRegistrar)) {
-	conn := direct.New(address)
+	conn := inprocess.New(address)
 	register(conn)
 	n.do(func() { n.conns[address] = conn })
 }
 
 // gone breaks all that is joined with an address, and lets nobody reach it any more.
 func (n *network) gone(address string) {
-	var conn *direct.Conn
+	var conn *inprocess.Conn
 	n.do(func() { conn = n.conns[address]; delete(n.conns, address) })
 	if conn != nil {
 		conn.Close()
@@ -91,7 +91,7 @@ type line struct {
 // Close is of Conn: lines are not owned by who uses them.
 func (l *line) Close() error { return nil }
 
-func (l *line) conn(ctx context.Context) (*direct.Conn, error) {
+func (l *line) conn(ctx context.Context) (*inprocess.Conn, error) {
 	if err := l.network.pass(ctx, l); err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 // ringRevisions is what a node keeps in memory across compaction.
@@ -258,7 +258,7 @@ func (n *node) Calls(stream consensusv1.Consensus_CallsServer) error {
 	if err := stream.Send(&consensusv1.AnswerBatch{Hello: hello}); err != nil {
 		return err
 	}
-	lane := credit.NewLane(credit.Limits{QueueItems: 1e5, QueueBytes: 1 << 30, BatchItems: 100, BatchBytes: 1 << 20},
+	lane := flowcontrol.NewLane(flowcontrol.Limits{QueueItems: 1e5, QueueBytes: 1 << 30, BatchItems: 100, BatchBytes: 1 << 20},
 		func(a *consensusv1.Answer) int { return len(a.GetResponse()) })
 	defer lane.Close()
 	go func() {

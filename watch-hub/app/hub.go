@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process/health"
@@ -46,7 +46,7 @@ type Dependencies struct {
 	// Network dials if Dial is nil; nil uses the defaults.
 	Network *network.Network
 	// Memory is the budget of the process. It may be nil.
-	Memory *fair.Budget
+	Memory *memory.Budget
 	// Prefer is the address of the node to ask first for missed changes. If empty, any node is
 	// used.
 	Prefer string

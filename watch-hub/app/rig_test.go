@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 	"github.com/holdfastdb/holdfast/watch-hub/app"
 )
@@ -30,8 +30,8 @@ type rig struct {
 	t      *testing.T
 	world  *world
 	memory *bus.Memory
-	nodes  map[uint64]*direct.Conn
-	hub    *direct.Conn
+	nodes  map[uint64]*inprocess.Conn
+	hub    *inprocess.Conn
 	reg    *prometheus.Registry
 	stop   context.CancelFunc
 	ended  chan error
@@ -41,7 +41,7 @@ type rig struct {
 
 // wire is a direct connection whose owner closes it.
 type wire struct {
-	*direct.Conn
+	*inprocess.Conn
 	open *atomic.Int64
 }
 
@@ -65,7 +65,7 @@ func inBubbleTraced(t *testing.T, tracers trace.TracerProvider, test func(*rig))
 func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare func(*world), test func(*rig)) {
 	t.Helper()
 	simtime.Test(t, func(t *testing.T) {
-		r := &rig{t: t, memory: bus.NewMemory(bus.Limits{}), nodes: map[uint64]*direct.Conn{}, hub: direct.New("hub"), reg: prometheus.NewRegistry()}
+		r := &rig{t: t, memory: bus.NewMemory(bus.Limits{}), nodes: map[uint64]*inprocess.Conn{}, hub: inprocess.New("hub"), reg: prometheus.NewRegistry()}
 		deps := app.Dependencies{Logger: slog.New(slog.DiscardHandler), Metrics: r.reg, Dial: r.dial, Tracers: tracers}
 		var publisher bus.Bus
 		if withBus {
@@ -73,7 +73,7 @@ func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare fu
 		}
 		r.world = newWorld(publisher)
 		for id := uint64(1); id <= 2; id++ {
-			r.nodes[id] = direct.New(address(id))
+			r.nodes[id] = inprocess.New(address(id))
 			consensusv1.RegisterConsensusServer(r.nodes[id], &node{world: r.world, id: id})
 		}
 		if prepare != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/api/methods"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/data/compression"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 // ProtocolVersion is this node's version of the Calls protocol.
@@ -31,7 +31,7 @@ const ProtocolVersion = 1
 // such as those to writes, do not wait behind them. If nothing leaves the queue for stallTimeout and no large
 // answer is in transit, the proxy has stopped reading. Its stream then ends, and it has to ask again to learn
 // the outcome of its calls.
-var answerLimits = credit.Limits{QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20}
+var answerLimits = flowcontrol.Limits{QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20}
 
 const (
 	stallTimeout = 10 * timing.T
@@ -84,15 +84,15 @@ func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 func (s *Server) AnswerBytes() int64 {
 	bytes := s.deferredBytes.Load()
 	for queue := range s.answerQueues.Range {
-		bytes += int64(queue.(*credit.Lane[*consensusv1.Answer]).QueuedBytes()) //nolint:forcetypeassert // Calls stores nothing else
+		bytes += int64(queue.(*flowcontrol.Lane[*consensusv1.Answer]).QueuedBytes()) //nolint:forcetypeassert // Calls stores nothing else
 	}
 	return bytes
 }
 
-func newAnswerQueue(memory *fair.Budget) *credit.Lane[*consensusv1.Answer] {
+func newAnswerQueue(memory *memory.Budget) *flowcontrol.Lane[*consensusv1.Answer] {
 	limits := answerLimits
 	limits.QueueBytes = memory.Scale(limits.QueueBytes)
-	return credit.NewLane(limits, func(a *consensusv1.Answer) int { return len(a.GetResponse()) + len(a.GetMessage()) + 32 })
+	return flowcontrol.NewLane(limits, func(a *consensusv1.Answer) int { return len(a.GetResponse()) + len(a.GetMessage()) + 32 })
 }
 
 func (s *Server) checkHello(hello *consensusv1.Hello) error {
@@ -112,7 +112,7 @@ type callStream struct {
 	ctx       context.Context //nolint:containedctx // the stream's context
 	server    *Server
 	stream    consensusv1.Consensus_CallsServer
-	queue     *credit.Lane[*consensusv1.Answer]
+	queue     *flowcontrol.Lane[*consensusv1.Answer]
 	inFlight  *inFlight
 	cancels   request.Cancels
 	postponed postponed
@@ -221,7 +221,7 @@ func (c *callStream) enqueue(call *consensusv1.Call, answer *consensusv1.Answer)
 	if len(answer.GetResponse()) > answerBytesMax { // sending it would break the stream for all calls
 		answer = withheld(call, "the response exceeds the maximum message size")
 	}
-	if err := c.queue.Put(answer); !errors.Is(err, credit.ErrFull) {
+	if err := c.queue.Put(answer); !errors.Is(err, flowcontrol.ErrFull) {
 		return
 	}
 	bytes := int64(len(answer.GetResponse()) + deferredOverhead)
@@ -230,7 +230,7 @@ func (c *callStream) enqueue(call *consensusv1.Call, answer *consensusv1.Answer)
 		if len(answer.GetResponse()) > answerLimits.SmallBytes {
 			answer = withheld(call, "too many large responses are waiting to be sent")
 		}
-		if err := c.queue.Put(answer); errors.Is(err, credit.ErrFull) { // full even for small answers
+		if err := c.queue.Put(answer); errors.Is(err, flowcontrol.ErrFull) { // full even for small answers
 			c.abort()
 		}
 		return
@@ -260,7 +260,7 @@ func wrote(call *consensusv1.Call) bool {
 func (c *callStream) deferAnswer(answer *consensusv1.Answer, bytes int64) {
 	defer c.server.deferredBytes.Add(-bytes)
 	for {
-		if err := c.queue.PutLater(c.ctx, c.server.backend.Limits.Timing.Of(stallTimeout), answer); !errors.Is(err, credit.ErrFull) {
+		if err := c.queue.PutLater(c.ctx, c.server.backend.Limits.Timing.Of(stallTimeout), answer); !errors.Is(err, flowcontrol.ErrFull) {
 			return
 		}
 		if deliveredBy := c.deliveredBy.Load(); c.ctx.Err() != nil || deliveredBy == nil || !time.Now().Before(*deliveredBy) {

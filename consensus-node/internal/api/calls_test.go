@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 	"github.com/holdfastdb/holdfast/services/testutil/leaks"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
@@ -78,7 +78,7 @@ func TestOverflowEndsASilentStream(t *testing.T) {
 func narrowStream(t *testing.T) (*callStream, <-chan error) {
 	t.Helper()
 	overflow := make(chan error, 1)
-	queue := credit.NewLane(credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}, func(*consensusv1.Answer) int { return 1 })
+	queue := flowcontrol.NewLane(flowcontrol.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}, func(*consensusv1.Answer) int { return 1 })
 	c := &callStream{ctx: t.Context(), server: &Server{backend: &backend.Backend{}}, queue: queue, inFlight: newInFlight(10, 10), overflow: overflow}
 	require.NoError(t, c.inFlight.begin(t.Context(), 3, 0))
 	return c, overflow

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -62,12 +62,12 @@ func (s *Self) Warnings(ctx context.Context) []string {
 }
 
 // Lineage returns the generation that callers must belong to, and whether it is known.
-func (s *Self) Lineage() (lineage.ID, bool) {
+func (s *Self) Lineage() (generation.ID, bool) {
 	state := s.ownState()
 	if state == nil || state.GenerationPending() { // a pending generation matches no caller's
-		return lineage.ID{}, state != nil
+		return generation.ID{}, state != nil
 	}
-	return lineage.ID{Cluster: s.ClusterID, Generation: state.Generation()}, true
+	return generation.ID{Cluster: s.ClusterID, Generation: state.Generation()}, true
 }
 
 // Generation implements transport.Config.Generation.

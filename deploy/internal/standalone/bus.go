@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
@@ -33,7 +33,7 @@ type processBus struct {
 }
 
 // newProcessBus starts the bus. Without --bus-listen, the bus is in memory and opens no port.
-func newProcessBus(s busSettings, n *network.Network, memory *fair.Budget, logger *slog.Logger) (*processBus, error) {
+func newProcessBus(s busSettings, n *network.Network, memory *memory.Budget, logger *slog.Logger) (*processBus, error) {
 	if s.listen == "" {
 		return &processBus{memory: bus.NewMemory(bus.Limits{}), logger: logger}, nil
 	}

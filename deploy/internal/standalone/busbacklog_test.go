@@ -11,12 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 func TestSubscribersThatStopReadingStayWithinTheBudget(t *testing.T) {
 	const stalled, messageBytes, timeout = 12, 128 << 10, 30 * time.Second
-	budget := fair.NewBudget(128 << 20)
+	budget := memory.NewBudget(128 << 20)
 	b, err := newProcessBus(busSettings{listen: "127.0.0.1:0"}, nil, budget, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer b.close()

@@ -23,9 +23,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config/advertise"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
-	"github.com/holdfastdb/holdfast/services/network/direct"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process"
 	hub "github.com/holdfastdb/holdfast/watch-hub/app"
@@ -50,7 +50,7 @@ func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc)
 	if s.node.FeedBufferBytes == feedBuffer { // the default shrinks with the budget
 		s.node.FeedBufferBytes = max(uint(p.Memory.Scale(feedBuffer)), hub.WatchBufferBytesMin)
 	}
-	a := &assembly{Process: p, settings: s, ready: ready, inProcess: direct.New(program), buffers: &buffers.Pool{}}
+	a := &assembly{Process: p, settings: s, ready: ready, inProcess: inprocess.New(program), buffers: &buffers.Pool{}}
 	parts, err := a.assemble(ctx)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ type assembly struct {
 	ready     readyFunc
 	bound     []string // the addresses of the client listeners
 	changes   *processBus
-	inProcess *direct.Conn
+	inProcess *inprocess.Conn
 	buffers   *buffers.Pool // for the node's large responses; the proxy returns them to the pool
 }
 
@@ -210,7 +210,7 @@ func component(logger *slog.Logger, name string) *slog.Logger { return logger.Wi
 // shared wraps the in-process connection so that one service can close it without affecting the others. Take
 // and Cancel pass the proxy's calls to the node one at a time instead of in batches.
 type shared struct {
-	*direct.Conn
+	*inprocess.Conn
 	node *consensus.Node
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/api/access"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
@@ -27,8 +27,8 @@ const (
 	answerBytes = 32
 )
 
-func sendQueueLimits() credit.Limits {
-	return credit.Limits{QueueItems: 1 << 16, QueueBytes: 4 << 20, BatchItems: 4096, BatchBytes: 256 << 10}
+func sendQueueLimits() flowcontrol.Limits {
+	return flowcontrol.Limits{QueueItems: 1 << 16, QueueBytes: 4 << 20, BatchItems: 4096, BatchBytes: 256 << 10}
 }
 
 // errSlow ends a stream whose proxy does not read its responses.
@@ -36,13 +36,13 @@ var errSlow = status.Error(codes.ResourceExhausted, "lease-service: too many unr
 
 // stream is one proxy's KeepAlives stream.
 type stream struct {
-	sendQueue *credit.Lane[*leasev1.KeepAliveAnswer]
+	sendQueue *flowcontrol.Lane[*leasev1.KeepAliveAnswer]
 	// fail ends the stream. It may be called more than once.
 	fail context.CancelCauseFunc
 }
 
 func (st *stream) put(answer *leasev1.KeepAliveAnswer) {
-	if err := st.sendQueue.Put(answer); errors.Is(err, credit.ErrFull) {
+	if err := st.sendQueue.Put(answer); errors.Is(err, flowcontrol.ErrFull) {
 		st.fail(errSlow)
 	}
 }
@@ -83,7 +83,7 @@ func (s *Service) serve(grpc batches, via path) error {
 	ctx, cancel := context.WithCancelCause(grpc.Context())
 	defer cancel(nil)
 	st := &stream{
-		sendQueue: credit.NewLane(sendQueueLimits(), func(*leasev1.KeepAliveAnswer) int { return answerBytes }),
+		sendQueue: flowcontrol.NewLane(sendQueueLimits(), func(*leasev1.KeepAliveAnswer) int { return answerBytes }),
 		fail:      cancel,
 	}
 	defer st.sendQueue.Close()
@@ -93,7 +93,7 @@ func (s *Service) serve(grpc batches, via path) error {
 	for {
 		batch, err := st.sendQueue.Next(ctx)
 		switch {
-		case errors.Is(err, credit.ErrClosed):
+		case errors.Is(err, flowcontrol.ErrClosed):
 			return nil
 		case err != nil:
 			if cause := context.Cause(ctx); errors.Is(cause, errSlow) || errors.Is(cause, errOtherProcess) {

@@ -3,7 +3,7 @@ package server
 import (
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 const (
@@ -21,7 +21,7 @@ type usage struct {
 	timers, keepAlives atomic.Int64
 }
 
-func (u *usage) track(budget *fair.Budget) {
+func (u *usage) track(budget *memory.Budget) {
 	budget.Track("lease_timers", u.timers.Load)
 	budget.Track("lease_keepalives", u.keepAlives.Load)
 }

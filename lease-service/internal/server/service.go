@@ -22,7 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // Config holds the dependencies of a Service.
@@ -42,7 +42,7 @@ type Config struct {
 	Tracer  trace.Tracer
 	Metrics *Metrics
 	// Memory is the budget of the process. It may be nil.
-	Memory *fair.Budget
+	Memory *memory.Budget
 }
 
 // Service implements the Keeper and Handover gRPC services. Create one with New.

@@ -31,7 +31,7 @@ func credentialsOf(ctx context.Context, conn *connection) *consensusv1.Credentia
 type credentialsKey struct{}
 
 // OnBehalf returns a context whose values make in-process calls run as the client of ctx; see
-// direct.WithValues. The credentials in it do not expire, because such a call may wait for hours.
+// inprocess.WithValues. The credentials in it do not expire, because such a call may wait for hours.
 func (e *Edge) OnBehalf(ctx context.Context) context.Context {
 	call := &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: credentialsOf(ctx, connectionOf(ctx))}
 	credentials, _ := e.config.Rights.Permit(ctx, call) // if they are invalid, the calls fail too

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/network/direct"
-	"github.com/holdfastdb/holdfast/services/network/proxied"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
+	"github.com/holdfastdb/holdfast/services/network/proxyprotocol"
 )
 
 // AsHTTPClient returns a function that derives a context from an HTTP request, so that in-process calls and
@@ -27,7 +27,7 @@ func AsHTTPClient(certAuth bool) func(context.Context, *http.Request) context.Co
 	return func(ctx context.Context, r *http.Request) context.Context {
 		conn := &connection{Addr: &net.UnixAddr{Net: "direct", Name: "http"}, remote: r.RemoteAddr, unrecorded: true}
 		local, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-		conn.proxied = proxied.Accepted(local)
+		conn.proxied = proxyprotocol.Accepted(local)
 		client := &peer.Peer{Addr: conn.Addr, LocalAddr: conn}
 		if r.TLS != nil {
 			client.AuthInfo = credentials.TLSInfo{State: *r.TLS}
@@ -40,7 +40,7 @@ func AsHTTPClient(certAuth bool) func(context.Context, *http.Request) context.Co
 			headers.Set(rpctypes.TokenFieldNameGRPC, token)
 		}
 		ctx = metadata.NewIncomingContext(peer.NewContext(ctx, client), headers)
-		return direct.WithValues(ctx, ctx)
+		return inprocess.WithValues(ctx, ctx)
 	}
 }
 

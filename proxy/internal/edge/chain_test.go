@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/web/inprocess"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/apiclient"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/api/methods"
 )
@@ -50,7 +50,7 @@ func TestEveryCallPassesTheInterceptors(t *testing.T) {
 		},
 	})
 	sent, received := metrics.Bytes()
-	conn := inprocess.New(wire.NewCodec(encoding.GetCodecV2("proto"), sent, received), 1<<10)
+	conn := apiclient.New(wire.NewCodec(encoding.GetCodecV2("proto"), sent, received), 1<<10)
 	defer conn.Close()
 	chain := e.Chain(conn)
 	e.Register(chain)

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/services/api/access"
 	"github.com/holdfastdb/holdfast/services/base/highest"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
-	"github.com/holdfastdb/holdfast/services/network/proxied"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
+	"github.com/holdfastdb/holdfast/services/network/proxyprotocol"
 )
 
 // connection is the proxy's state for one client connection. It poses as the connection's local address,
@@ -35,11 +35,11 @@ type connection struct {
 	// movable is nil unless the connection is that of a gRPC client.
 	movable *startgate.Conn
 	// reader follows the responses of a gRPC connection.
-	reader transit.Conn
+	reader unsent.Conn
 }
 
 // ReaderOf returns the connection or HTTP request on which the responses of a call are written.
-func ReaderOf(ctx context.Context) *transit.Conn {
+func ReaderOf(ctx context.Context) *unsent.Conn {
 	if x := exchangeOf(ctx); x != nil {
 		return x.Reader()
 	}
@@ -48,7 +48,7 @@ func ReaderOf(ctx context.Context) *transit.Conn {
 
 // Exchange is the HTTP request of a call through the JSON API.
 type Exchange interface {
-	Reader() *transit.Conn
+	Reader() *unsent.Conn
 	// WhenEncoded calls f when the JSON of the response begins, or the request has ended.
 	WhenEncoded(f func())
 }
@@ -106,7 +106,7 @@ func HTTPConnections() func(net.Conn) net.Addr {
 	group := &connection{}
 	return func(conn net.Conn) net.Addr {
 		return &connection{
-			Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}, group: group, proxied: proxied.Accepted(conn.LocalAddr()),
+			Addr: &net.UnixAddr{Net: "direct", Name: "proxy"}, group: group, proxied: proxyprotocol.Accepted(conn.LocalAddr()),
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 		return nil, nil, err
 	}
 	state := &connection{Addr: conn.LocalAddr(), remote: conn.RemoteAddr().String()}
-	state.proxied = proxied.Accepted(conn.LocalAddr())
+	state.proxied = proxyprotocol.Accepted(conn.LocalAddr())
 	state.reader.Socket = conn
 	state.reader.HangUp = conn.Close
 	if c.certAuth {

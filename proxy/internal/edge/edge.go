@@ -14,11 +14,11 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
+	"github.com/holdfastdb/holdfast/proxy/internal/fetch"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
@@ -26,8 +26,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/api/methods"
 	"github.com/holdfastdb/holdfast/services/base/highest"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 	"github.com/holdfastdb/holdfast/services/observe/slowlog"
@@ -37,7 +37,7 @@ import (
 // Config holds the dependencies of an Edge.
 type Config struct {
 	Calls    *calls.Client
-	Reads    *read.Reader
+	Reads    *fetch.Reader
 	Watches  *fanout.Server
 	Leases   *lease.Service
 	Rights   *rights.Authorizer
@@ -48,7 +48,7 @@ type Config struct {
 	// Freshness ends the watch streams that require a leader.
 	Freshness *freshness.Checker
 	// Writes admits writes of keys; its capacity should be WriteCapacity.
-	Writes *fair.Queue
+	Writes *memory.Queue
 	// Audit and Usage may be nil.
 	Audit *audit.Log
 	Usage *usage.Recorder
@@ -125,7 +125,7 @@ type Request struct {
 	wire.Frame
 	call calls.Call
 	// reply is the response. Its data is valid until the frame is sent.
-	reply read.Reply
+	reply fetch.Reply
 }
 
 // unary returns the handler of one method.
@@ -213,7 +213,7 @@ func (e *Edge) serve(stream grpc.ServerStream, serve func(grpc.ServerStream, <-c
 // watch serves a Watch stream. The revisions that it sends count as seen by this connection.
 func (e *Edge) watch(stream grpc.ServerStream, lost <-chan struct{}) (err error) {
 	ctx := stream.Context()
-	transit.Uncompressed(ctx)
+	unsent.Uncompressed(ctx)
 	if e.config.Tracer != nil && recordOf(ctx) == nil { // the watch of a lock is a stage of that call
 		creations := &watchCreations{ServerStream: stream, records: e.records}
 		defer func() { creations.end(err) }()

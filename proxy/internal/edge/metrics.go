@@ -29,7 +29,7 @@ type Metrics struct {
 	gotBytes  prometheus.Counter
 	hasLeader prometheus.Gauge
 
-	// SharedReads is for read.Config.
+	// SharedReads is for fetch.Config.
 	SharedReads             prometheus.Counter
 	unaryCalls, streamCalls *clientVersions
 }

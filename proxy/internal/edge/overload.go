@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -25,7 +25,7 @@ const (
 )
 
 // clientOf identifies the client of a call in fair queues: by its user or certificate, and by its connection.
-func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credentials) fair.Client {
+func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credentials) memory.Client {
 	hash := func(text string) uint64 {
 		h := fnv.New64a()
 		_, _ = h.Write([]byte(text)) // never fails
@@ -38,11 +38,11 @@ func (e *Edge) clientOf(ctx context.Context, credentials *consensusv1.Credential
 	if identity == "" {
 		identity = address
 	}
-	return fair.Client{Identity: hash(identity), Connection: hash(address)}
+	return memory.Client{Identity: hash(identity), Connection: hash(address)}
 }
 
 // ClientOf returns the client of a call in fair queues.
-func (e *Edge) ClientOf(ctx context.Context) fair.Client {
+func (e *Edge) ClientOf(ctx context.Context) memory.Client {
 	return e.clientOf(ctx, credentialsOf(ctx, connectionOf(ctx)))
 }
 
@@ -68,10 +68,10 @@ func (e *Edge) write(ctx context.Context, call *calls.Call) (*consensusv1.Answer
 }
 
 // awaitWrite waits in the queue of writes, for at most half of the client's deadline. Without a leader the
-// queue does not advance, so the request timeout applies too. It returns fair.ErrRefused at once if the
+// queue does not advance, so the request timeout applies too. It returns memory.ErrRefused at once if the
 // waiting writes hold too much memory.
 func (e *Edge) awaitWrite(ctx context.Context, call *calls.Call, cost int64) error {
-	claim := fair.Claim{
+	claim := memory.Claim{
 		Client: e.clientOf(ctx, call.Credentials), Cost: cost, HeldBytes: len(call.Request),
 		Timeout: calls.HalfDeadline(ctx),
 	}

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/proxy/internal/fetch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/read"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
@@ -62,18 +62,18 @@ func (e *Edge) readShared(ctx context.Context, x *Request, conn *connection) (er
 	case !hasToken && !e.config.Rights.Enabled():
 		call.Credentials = nil
 	}
-	return e.config.Reads.Shared(ctx, call, func(reply read.Reply) { x.respond(ctx, reply, conn, nil) })
+	return e.config.Reads.Shared(ctx, call, func(reply fetch.Reply) { x.respond(ctx, reply, conn, nil) })
 }
 
 // respond makes the reply the call's response. conn may be nil. pool receives its data once that is sent, so it must
 // be nil if other calls use the reply too.
-func (x *Request) respond(ctx context.Context, reply read.Reply, conn *connection, pool *buffers.Pool) {
+func (x *Request) respond(ctx context.Context, reply fetch.Reply, conn *connection, pool *buffers.Pool) {
 	if conn != nil {
 		conn.saw(reply.Revision)
 	}
 	x.reply, x.Frame = reply, wire.Frame{Data: reply.Data, Buffers: pool}
 	if reply.Charged != nil {
-		transit.Uncompressed(ctx)
+		unsent.Uncompressed(ctx)
 		x.Frame = wire.Frame{Pooled: reply.Charged.Send(ReaderOf(ctx))}
 	}
 }

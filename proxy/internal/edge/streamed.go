@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/api/methods"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
 
@@ -91,7 +91,7 @@ func (e *Edge) serveStreamed(stream grpc.ServerStream, id consensusv1.Method, de
 
 // sendPages serves a RangeStream.
 func (e *Edge) sendPages(ctx context.Context, stream grpc.ServerStream, conn *connection, call *calls.Call) error {
-	transit.Uncompressed(ctx)
+	unsent.Uncompressed(ctx)
 	return e.readAtLeast(ctx, call, e.catchUpTo(call, conn), func(ctx context.Context, begin func() bool) error {
 		return e.config.Reads.Pages(ctx, call, ReaderOf(ctx), func(frame *wire.Frame, revision int64) error {
 			if begin() {

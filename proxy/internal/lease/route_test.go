@@ -21,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -94,7 +94,7 @@ func (f forwarding) Remaining(ctx context.Context, r *leasev1.RemainingRequest) 
 
 // link is a connection on which the network may drop everything.
 type link struct {
-	*direct.Conn
+	*inprocess.Conn
 	drops atomic.Bool
 }
 
@@ -130,7 +130,7 @@ func (s linkStream) SendMsg(message any) error {
 
 func serve(t *testing.T, server leasev1.KeeperServer) *link {
 	t.Helper()
-	conn := direct.New("keeper")
+	conn := inprocess.New("keeper")
 	leasev1.RegisterKeeperServer(conn, server)
 	t.Cleanup(conn.Close)
 	return &link{Conn: conn}
@@ -171,7 +171,7 @@ func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
 // An owner that the proxy alone does not reach is reached through a node, until the direct path works again.
 func TestAnOwnerIsReachedThroughANode(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		owner, node := &owning{}, direct.New("node")
+		owner, node := &owning{}, inprocess.New("node")
 		defer node.Close()
 		consensusv1.RegisterConsensusServer(node, forwarding{})
 		leasev1.RegisterForwarderServer(node, forwarding{owner: owner})

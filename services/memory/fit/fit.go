@@ -12,14 +12,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // Largest returns the most bytes that one call may need, which is three quarters of the memory limit.
-func Largest(memory *fair.Budget) int64 { return memory.Limit() / 4 * 3 }
+func Largest(memory *memory.Budget) int64 { return memory.Limit() / 4 * 3 }
 
 // Ever returns ResourceExhausted if bytes exceed Largest. It suits a call that has yet to wait for its turn.
-func Ever(memory *fair.Budget, bytes int64) error {
+func Ever(memory *memory.Budget, bytes int64) error {
 	if bytes > Largest(memory) {
 		return refusal(bytes, ": request less data at a time")
 	}
@@ -32,7 +32,7 @@ const excessMax = 6 << 20
 
 // Now is like Ever for a call whose turn has come. It also refuses one that exceeds every queue and has
 // no room beside the live heap, of which the budget does not know the key index. It may collect garbage.
-func Now(memory *fair.Budget, bytes int64) error {
+func Now(memory *memory.Budget, bytes int64) error {
 	limit := memory.Limit()
 	ownsHeap := func() bool { return limit == debug.SetMemoryLimit(-1) } // an embedded member may not
 	if err := Ever(memory, bytes); err != nil || bytes <= limit/8 || !ownsHeap() {

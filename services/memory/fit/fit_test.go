@@ -7,13 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 func TestNowCountsTheLiveHeap(t *testing.T) {
 	const limit = 128 << 20
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
-	memory := fair.NewBudget(limit)
+	memory := memory.NewBudget(limit)
 	live := make([]byte, limit/2)
 	runtime.GC()
 	left := limit - usedBytes()

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // stagesMax limits the stages of a Record, and so the size of a trace. A further stage is added to
@@ -144,7 +144,7 @@ func (r *Record) end(of kind, start Time) {
 }
 
 // Acquire is queue.Acquire, and records a wait as a stage of the call of ctx.
-func Acquire(ctx context.Context, queue *fair.Queue, claim fair.Claim) error {
+func Acquire(ctx context.Context, queue *memory.Queue, claim memory.Claim) error {
 	if queue.TryAcquire(claim.Cost) {
 		return nil
 	}

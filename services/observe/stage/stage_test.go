@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -73,7 +73,7 @@ func TestServerFault(t *testing.T) {
 	} {
 		require.False(t, ServerFault(err), err)
 	}
-	for _, err := range []error{rpctypes.ErrGRPCTimeout, rpctypes.ErrNoLeader, rpctypes.ErrGRPCNoSpace, fair.ErrRefused} {
+	for _, err := range []error{rpctypes.ErrGRPCTimeout, rpctypes.ErrNoLeader, rpctypes.ErrGRPCNoSpace, memory.ErrRefused} {
 		require.True(t, ServerFault(err), err)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/source"
@@ -31,7 +31,7 @@ type Config struct {
 	Limits      hub.Limits
 	Egress      egress.Limits
 	// Memory, which may be nil, scales the bytes in Limits and Egress, and tracks what the hub holds.
-	Memory   *fair.Budget
+	Memory   *memory.Budget
 	Bus      bus.Bus // may be nil
 	Nodes    *source.Nodes
 	Own      string // see source.FeederConfig

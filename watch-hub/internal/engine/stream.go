@@ -16,7 +16,7 @@ import (
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/services/base/await"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
 
@@ -25,7 +25,7 @@ import (
 type stream struct {
 	id        uint64
 	queue     *egress.Queue
-	sendQueue *credit.Lane[sendToken]
+	sendQueue *flowcontrol.Lane[sendToken]
 	// spoke is true if a response was sent since the last heartbeat check.
 	spoke atomic.Bool
 	// lag measures how long the hub has lacked a revision that the proxy wants. Only the engine goroutine uses it.
@@ -51,8 +51,8 @@ type sendToken struct {
 
 func newStream(id uint64, limits egress.Limits) *stream {
 	// The queue needs to hold only one token, because Arm returns true once per Take.
-	tokens := credit.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: limits.ResponseBytes}
-	return &stream{id: id, queue: egress.New(limits), sendQueue: credit.NewLane(tokens, func(t sendToken) int { return t.backlogBytes })}
+	tokens := flowcontrol.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: limits.ResponseBytes}
+	return &stream{id: id, queue: egress.New(limits), sendQueue: flowcontrol.NewLane(tokens, func(t sendToken) int { return t.backlogBytes })}
 }
 
 // arm queues a token if there is something to send.

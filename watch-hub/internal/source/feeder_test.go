@@ -16,7 +16,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -40,7 +40,7 @@ func (s publisher) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus
 // A node that is cut off and says nothing, as the leader may be, is not asked again before the others.
 func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		nodes := map[string]*direct.Conn{"a:1": direct.New("a"), "b:1": direct.New("b")}
+		nodes := map[string]*inprocess.Conn{"a:1": inprocess.New("a"), "b:1": inprocess.New("b")}
 		consensusv1.RegisterConsensusServer(nodes["a:1"], publisher{silent: true})
 		consensusv1.RegisterConsensusServer(nodes["b:1"], publisher{head: 1})
 		log := slog.New(slog.DiscardHandler)
@@ -64,7 +64,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 // for a new revision would wait there until it timed out, and two such timeouts in a row end watches that require a leader.
 func TestALaggingNodeIsAskedLastForANewRevision(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		conns := map[string]*direct.Conn{"lags:1": direct.New("lags"), "current:1": direct.New("current")}
+		conns := map[string]*inprocess.Conn{"lags:1": inprocess.New("lags"), "current:1": inprocess.New("current")}
 		consensusv1.RegisterConsensusServer(conns["lags:1"], publisher{head: 5})
 		consensusv1.RegisterConsensusServer(conns["current:1"], publisher{head: 20})
 		log := slog.New(slog.DiscardHandler)

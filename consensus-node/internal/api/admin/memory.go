@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/holdfastdb/holdfast/services/base/invariants"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 )
@@ -28,13 +28,13 @@ const (
 // Memory charges the large responses of the admin port to the memory budget until gRPC has written them.
 // The server must have its ServerOptions.
 type Memory struct {
-	Queue       *fair.Queue
-	tracker     transit.Tracker
+	Queue       *memory.Queue
+	tracker     unsent.Tracker
 	connections atomic.Uint64
 }
 
 // NewMemory returns a Memory within budget.
-func NewMemory(budget *fair.Budget) *Memory {
+func NewMemory(budget *memory.Budget) *Memory {
 	return &Memory{Queue: budget.Queue("admin_responses", budget.Size()/budgetShare)}
 }
 
@@ -45,7 +45,7 @@ func (m *Memory) ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// reservation is the memory of one call's responses. It implements transit.Owner. A nil reservation is
+// reservation is the memory of one call's responses. It implements unsent.Owner. A nil reservation is
 // that of a call with small responses.
 type reservation struct {
 	memory *Memory
@@ -59,11 +59,11 @@ type reservation struct {
 func (m *Memory) reserve(ctx context.Context, bytes int64) (*reservation, error) {
 	client, _ := peer.FromContext(ctx)
 	r := &reservation{memory: m, conn: client.LocalAddr.(*connection), bytes: bytes}
-	if err := m.Queue.Acquire(ctx, fair.Claim{Client: r.conn.client, Cost: bytes}); err != nil {
+	if err := m.Queue.Acquire(ctx, memory.Claim{Client: r.conn.client, Cost: bytes}); err != nil {
 		return nil, err
 	}
 	r.users.Store(1)
-	transit.Uncompressed(ctx)
+	unsent.Uncompressed(ctx)
 	return r, nil
 }
 
@@ -85,10 +85,10 @@ func (r *reservation) release() {
 	}
 }
 
-// Written implements transit.Owner.
+// Written implements unsent.Owner.
 func (r *reservation) Written(int, int, bool) { r.release() }
 
-// Yield implements transit.Owner. A node has no queue for overdue responses.
+// Yield implements unsent.Owner. A node has no queue for overdue responses.
 func (r *reservation) Yield() (stuckBytes int64, awaited bool) {
 	return r.bytes, r.memory.Queue.OthersWait(r.conn.client)
 }
@@ -97,8 +97,8 @@ func (r *reservation) Yield() (stuckBytes int64, awaited bool) {
 type connection struct {
 	net.Conn
 	net.Addr
-	client fair.Client
-	reader transit.Conn
+	client memory.Client
+	reader unsent.Conn
 }
 
 // LocalAddr returns c.
@@ -123,7 +123,7 @@ func (h handshaker) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInf
 		return nil, nil, err
 	}
 	return &connection{
-		Conn: conn, Addr: conn.LocalAddr(), client: fair.Client{Connection: h.memory.connections.Add(1)},
-		reader: transit.Conn{Socket: conn, HangUp: conn.Close},
+		Conn: conn, Addr: conn.LocalAddr(), client: memory.Client{Connection: h.memory.connections.Add(1)},
+		reader: unsent.Conn{Socket: conn, HangUp: conn.Close},
 	}, info, nil
 }

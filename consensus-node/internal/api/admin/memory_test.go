@@ -10,14 +10,14 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 func TestMemoryReturnsWhenAResponseIsWrittenOrDropped(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
 		const bytes = 1 << 20
-		m := NewMemory(fair.NewBudget(budgetShare * bytes))
+		m := NewMemory(memory.NewBudget(budgetShare * bytes))
 		ctx := peer.NewContext(t.Context(), &peer.Peer{LocalAddr: &connection{}})
 		send := func(reserved *reservation) mem.BufferSlice {
 			defer reserved.release()

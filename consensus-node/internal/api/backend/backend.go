@@ -23,7 +23,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
@@ -69,7 +69,7 @@ type Backend struct {
 	// Buffers supplies the memory of large responses. The last reader of a response may return it.
 	Buffers *buffers.Pool
 	// Memory is the budget of the process. It may be nil.
-	Memory   *fair.Budget
+	Memory   *memory.Budget
 	Observer Observer
 	Slow     *slowlog.Log     // logs slow reads; may be nil
 	Audit    *audit.Log       // may be nil

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/base/invariants"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/memory/fit"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
@@ -38,9 +38,9 @@ const (
 // Scheduler admits and paces the long reads of one node. It is safe for concurrent use.
 type Scheduler struct {
 	// Memory and CPU are exported for their metrics.
-	Memory, CPU *fair.Queue
+	Memory, CPU *memory.Queue
 	otherWork   func() uint64 // nil if no pauses are needed
-	budget      *fair.Budget
+	budget      *memory.Budget
 	unqueued    atomic.Int64 // see TryHold
 
 	mu        sync.Mutex
@@ -50,9 +50,9 @@ type Scheduler struct {
 }
 
 // New returns a Scheduler. otherWork returns a number that changes whenever the node has done other work.
-func New(memory *fair.Budget, processors int, otherWork func() uint64) *Scheduler {
-	s := &Scheduler{Memory: memory.Queue("scan_memory", memory.Size()/memoryShare), CPU: fair.New("scan_cpu", int64(max(1, processors/2)))}
-	s.budget = memory
+func New(mem *memory.Budget, processors int, otherWork func() uint64) *Scheduler {
+	s := &Scheduler{Memory: mem.Queue("scan_memory", mem.Size()/memoryShare), CPU: memory.NewQueue("scan_cpu", int64(max(1, processors/2)))}
+	s.budget = mem
 	if processors == 1 {
 		s.otherWork = otherWork
 	}
@@ -74,7 +74,7 @@ func (s *Scheduler) TryHold(bytes int64) (release func()) {
 }
 
 // Hold is like TryHold, but waits. It returns the errors of Begin.
-func (s *Scheduler) Hold(ctx context.Context, claim fair.Claim) (release func(), _ error) {
+func (s *Scheduler) Hold(ctx context.Context, claim memory.Claim) (release func(), _ error) {
 	if release := s.TryHold(claim.Cost); release != nil {
 		return release, nil
 	}
@@ -84,7 +84,7 @@ func (s *Scheduler) Hold(ctx context.Context, claim fair.Claim) (release func(),
 	return func() { s.Memory.Release(claim.Cost) }, nil
 }
 
-func (s *Scheduler) acquire(ctx context.Context, claim fair.Claim) error {
+func (s *Scheduler) acquire(ctx context.Context, claim memory.Claim) error {
 	if err := fit.Ever(s.budget, claim.Cost); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (s *Scheduler) pauseAfter(took time.Duration) time.Duration {
 type Read struct {
 	scheduler *Scheduler
 	ctx       context.Context //nolint:containedctx // the read's context
-	client    fair.Client
+	client    memory.Client
 	reserved  int64
 	began     time.Time // when the current slice began; zero if the read holds no CPU
 	steps     int
@@ -131,8 +131,8 @@ type Read struct {
 }
 
 // Begin waits for the memory that claim.Cost states and for a first slice. It returns the errors of
-// fair.Queue.Acquire and fit.Now. Otherwise the caller must call End.
-func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) {
+// memory.Queue.Acquire and fit.Now. Otherwise the caller must call End.
+func (s *Scheduler) Begin(ctx context.Context, claim memory.Claim) (*Read, error) {
 	r := &Read{scheduler: s, ctx: ctx, client: claim.Client}
 	if claim.Cost > unreservedBytes {
 		if err := s.acquire(ctx, claim); err != nil {
@@ -148,7 +148,7 @@ func (s *Scheduler) Begin(ctx context.Context, claim fair.Claim) (*Read, error) 
 }
 
 func (r *Read) resume(heldBytes int) {
-	r.err = stage.Acquire(r.ctx, r.scheduler.CPU, fair.Claim{Client: r.client, Cost: 1, HeldBytes: heldBytes})
+	r.err = stage.Acquire(r.ctx, r.scheduler.CPU, memory.Claim{Client: r.client, Cost: 1, HeldBytes: heldBytes})
 	if r.err == nil {
 		r.began = time.Now()
 	}

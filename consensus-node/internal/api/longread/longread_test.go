@@ -10,11 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
-const memory = 10 << 20
+const budgetBytes = 10 << 20
 
 func idle() uint64 { return 0 }
 
@@ -22,7 +22,7 @@ func idle() uint64 { return 0 }
 func work(ctx context.Context, s *Scheduler, client uint64, cpu time.Duration) (time.Duration, error) {
 	const step = slice / clockEvery
 	began := time.Now()
-	r, err := s.Begin(ctx, fair.Claim{Identity: client, Connection: client})
+	r, err := s.Begin(ctx, memory.Claim{Identity: client, Connection: client})
 	if err != nil {
 		return 0, err
 	}
@@ -47,7 +47,7 @@ func TestOnlyABusySingleCPUPauses(t *testing.T) {
 		"busy, spare CPUs": {2, busy, time.Second},
 	} {
 		simtime.Test(t, func(t *testing.T) {
-			took, err := work(t.Context(), New(fair.NewBudget(2*memoryShare*memory), tc.processors, tc.otherWork), 1, time.Second)
+			took, err := work(t.Context(), New(memory.NewBudget(2*memoryShare*budgetBytes), tc.processors, tc.otherWork), 1, time.Second)
 			require.NoError(t, err)
 			require.Equal(t, tc.want, took, name)
 		})
@@ -56,7 +56,7 @@ func TestOnlyABusySingleCPUPauses(t *testing.T) {
 
 func TestAFloodDelaysAnotherClientByItsShare(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		s := New(fair.NewBudget(2*memoryShare*memory), 2, idle)
+		s := New(memory.NewBudget(2*memoryShare*budgetBytes), 2, idle)
 		flooding, stop := context.WithCancel(t.Context())
 		var flood sync.WaitGroup
 		for range 100 {
@@ -78,17 +78,17 @@ func TestAFloodDelaysAnotherClientByItsShare(t *testing.T) {
 
 func TestMemory(t *testing.T) {
 	simtime.Test(t, func(t *testing.T) {
-		s := New(fair.NewBudget(2*memoryShare*memory), 2, idle)
-		_, err := s.Begin(t.Context(), fair.Claim{Cost: 100 * memory})
-		require.ErrorContains(t, err, "does not fit into the server's memory limit")
-		huge, err := s.Begin(t.Context(), fair.Claim{Cost: 5 * memory}) // more than the queue and the budget
+		s := New(memory.NewBudget(2*memoryShare*budgetBytes), 2, idle)
+		_, err := s.Begin(t.Context(), memory.Claim{Cost: 100 * budgetBytes})
+		require.ErrorContains(t, err, "does not fit into the server's budgetBytes limit")
+		huge, err := s.Begin(t.Context(), memory.Claim{Cost: 5 * budgetBytes}) // more than the queue and the budget
 		require.NoError(t, err)
 		require.NoError(t, huge.Blocked(func() error {
-			page, err := s.Begin(t.Context(), fair.Claim{Cost: unreservedBytes, Timeout: time.Second})
-			require.NoError(t, err, "a page waits neither for memory nor for a blocked read's CPU")
+			page, err := s.Begin(t.Context(), memory.Claim{Cost: unreservedBytes, Timeout: time.Second})
+			require.NoError(t, err, "a page waits neither for budgetBytes nor for a blocked read's CPU")
 			page.End()
-			_, err = s.Begin(t.Context(), fair.Claim{Cost: unreservedBytes + 1, Timeout: time.Second})
-			require.Equal(t, fair.ErrRefused, err)
+			_, err = s.Begin(t.Context(), memory.Claim{Cost: unreservedBytes + 1, Timeout: time.Second})
+			require.Equal(t, memory.ErrRefused, err)
 			return nil
 		}))
 		huge.End()

@@ -32,7 +32,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -70,7 +70,7 @@ func (unobserved) Ops(mvcc.Ops)               {}
 func readKeys(ctx context.Context, d *Dispatcher, view *node.View, k keyRead, long bool) (err error) {
 	var turn *longread.Read
 	if long {
-		if turn, err = longread.New(nil, 2, nil).Begin(ctx, fair.Claim{}); err != nil {
+		if turn, err = longread.New(nil, 2, nil).Begin(ctx, memory.Claim{}); err != nil {
 			return err
 		}
 		defer turn.End()

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
@@ -56,9 +56,9 @@ func (d *Dispatcher) memoryBytes(ctx context.Context, call *consensusv1.Call, k 
 }
 
 // claimOf returns the claim of a call for the given memory.
-func claimOf(call *consensusv1.Call, bytes int64) fair.Claim {
-	client := fair.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()}
-	return fair.Claim{Client: client, Cost: bytes, HeldBytes: len(call.GetRequest())}
+func claimOf(call *consensusv1.Call, bytes int64) memory.Claim {
+	client := memory.Client{Identity: call.GetIdentity(), Connection: call.GetConnection()}
+	return memory.Claim{Client: client, Cost: bytes, HeldBytes: len(call.GetRequest())}
 }
 
 // whenAdmitted waits until a long read may run, and calls read with the current read snapshot. The caller must hold no

@@ -10,7 +10,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -28,15 +28,15 @@ const (
 // Intake admits the large requests of one proxy. It is safe for concurrent use.
 type Intake struct {
 	// Queue holds the requests from before they are received until their calls end.
-	Queue *fair.Queue
+	Queue *memory.Queue
 	// WindowBytes is the flow-control window that the server must give each stream.
 	WindowBytes int32
 
-	clientOf func(context.Context) fair.Client
+	clientOf func(context.Context) memory.Client
 }
 
 // New returns an Intake within memory. clientOf returns the client of a call.
-func New(memory *fair.Budget, clientOf func(context.Context) fair.Client) *Intake {
+func New(memory *memory.Budget, clientOf func(context.Context) memory.Client) *Intake {
 	return &Intake{
 		Queue: memory.Queue("large_requests", memory.Size()/queueShare), clientOf: clientOf,
 		WindowBytes: int32(min(max(memory.Limit()/windowShare, windowBytesLeast), windowBytesMax)),
@@ -45,7 +45,7 @@ func New(memory *fair.Budget, clientOf func(context.Context) fair.Client) *Intak
 
 // Admit waits until a request that needs at most bytesMax fits, and then calls receive, which returns what the request
 // really needs. The rest is returned at once. A request within the window has been sent already, and does not wait.
-// Admit returns the errors of fair.Queue.Acquire, or that of receive. The caller must call release when the call ends,
+// Admit returns the errors of memory.Queue.Acquire, or that of receive. The caller must call release when the call ends,
 // even after an error.
 //
 // A client that sends slowly, or has stopped, must not block the others. So a request that has not arrived after
@@ -56,7 +56,7 @@ func (in *Intake) Admit(ctx context.Context, bytesMax int64, receive func() (byt
 		return func() {}, err
 	}
 	if !in.Queue.TryAcquire(bytesMax) {
-		claim := fair.Claim{Client: in.clientOf(ctx), Cost: bytesMax, HeldBytes: int(in.WindowBytes)}
+		claim := memory.Claim{Client: in.clientOf(ctx), Cost: bytesMax, HeldBytes: int(in.WindowBytes)}
 		if err := stage.Acquire(ctx, in.Queue, claim); err != nil {
 			return func() {}, err
 		}

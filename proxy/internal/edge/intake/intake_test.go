@@ -22,14 +22,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
 const limit, requestBytesMax = 64 << 20, 2 << 20 // the queue holds 4 MiB
 
 func newIntake() *intake.Intake {
-	return intake.New(fair.NewBudget(limit), func(context.Context) fair.Client { return fair.Client{} })
+	return intake.New(memory.NewBudget(limit), func(context.Context) memory.Client { return memory.Client{} })
 }
 
 // store answers a put, with the size of its value as the revision, once proceed is closed.

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
 
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -72,11 +72,11 @@ type callerConn struct {
 // Invoke ignores cancellation: a lock or campaign can remove its key only if it learns that the key was
 // written. The proxy's request timeout still applies.
 func (c callerConn) Invoke(ctx context.Context, method string, request, response any, opts ...grpc.CallOption) error {
-	return c.conn.Invoke(direct.WithValues(context.WithoutCancel(ctx), c.values), method, request, response, opts...)
+	return c.conn.Invoke(inprocess.WithValues(context.WithoutCancel(ctx), c.values), method, request, response, opts...)
 }
 
 func (c callerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return c.conn.NewStream(direct.WithValues(ctx, c.values), desc, method, opts...)
+	return c.conn.NewStream(inprocess.WithValues(ctx, c.values), desc, method, opts...)
 }
 
 // unrenewed is the part of clientv3.Lease that a session uses, without keepalives: renewing the lease is the

@@ -1,5 +1,5 @@
 // Package batch multiplexes calls over one stream. It batches them using credit-based flow control
-// (see services/network/credit) and matches the responses, which may arrive in any order, to their callers.
+// (see services/network/flowcontrol) and matches the responses, which may arrive in any order, to their callers.
 //
 // Every call that Stream.Go accepts completes exactly once unless it is cancelled or withdrawn:
 // with its response, with ErrNotSent if it never left this process, or with ErrLost if the stream

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -57,7 +57,7 @@ type timedWaiter interface{ Departed(now stage.Time) }
 // SmallBytes are exempt. An overloaded peer stops accepting batches, so without this limit small
 // calls would queue behind large ones.
 type Limits struct {
-	credit.Limits
+	flowcontrol.Limits
 	// InFlight limits the number of unanswered calls, sent or not.
 	InFlight int
 }
@@ -74,7 +74,7 @@ func DefaultLimits() Limits {
 
 // Stream is one open stream. Create one with Open. All methods are safe for concurrent use.
 type Stream[Q any, A Answer] struct {
-	sendQueue *credit.Lane[*entry[Q, A]]
+	sendQueue *flowcontrol.Lane[*entry[Q, A]]
 	binding   Binding[Q, A]
 	limits    Limits
 	setID     func(Q, uint64)
@@ -106,7 +106,7 @@ func Open[Q any, A Answer](
 	binding Binding[Q, A], cancel context.CancelFunc, limits Limits, setID func(call Q, id uint64),
 ) *Stream[Q, A] {
 	s := &Stream[Q, A]{
-		sendQueue: credit.NewLane(limits.Limits, func(e *entry[Q, A]) int { return e.bytes }),
+		sendQueue: flowcontrol.NewLane(limits.Limits, func(e *entry[Q, A]) int { return e.bytes }),
 		binding:   binding, limits: limits, setID: setID, cancel: cancel,
 		done: make(chan struct{}), waiting: map[uint64]*entry[Q, A]{},
 	}
@@ -138,7 +138,7 @@ func (s *Stream[Q, A]) Go(call Q, bytes int, waiter Waiter[A]) (uint64, error) {
 	s.setID(call, e.id)
 	// Queue under the lock so that IDs are sent in increasing order.
 	if err := s.sendQueue.Put(e); err != nil {
-		if errors.Is(err, credit.ErrFull) {
+		if errors.Is(err, flowcontrol.ErrFull) {
 			return 0, ErrFull
 		}
 		return 0, fmt.Errorf("%w: %w", ErrNotSent, err)

@@ -14,7 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -84,7 +84,7 @@ func TestWritesWaitForCapacityInOrder(t *testing.T) {
 		require.NoError(t, <-d)
 		require.Equal(t, []string{"a", "b", "d"}, node.taken)
 		began := time.Now()
-		require.Equal(t, fair.ErrRefused, <-e)
+		require.Equal(t, memory.ErrRefused, <-e)
 		require.InDelta(t, c.timeout()/2, time.Since(began), float64(2*capacityPoll))
 	})
 }
@@ -138,7 +138,7 @@ func TestWritesWaitForCapacityInTheLeadersQueue(t *testing.T) {
 		require.Equal(t, []string{"a"}, node.taken)
 		node.refuses.Store(1000)
 		began := time.Now()
-		require.Equal(t, fair.ErrRefused, <-write(t.Context(), c, "b"))
+		require.Equal(t, memory.ErrRefused, <-write(t.Context(), c, "b"))
 		require.Equal(t, c.timeout()/2, time.Since(began))
 		require.Equal(t, []string{"a"}, node.taken)
 	})
@@ -187,7 +187,7 @@ func TestAdmissionQueueIsBounded(t *testing.T) {
 		synctest.Wait()
 		require.Len(t, ended, more)
 		for range more {
-			require.Equal(t, fair.ErrRefused, <-ended)
+			require.Equal(t, memory.ErrRefused, <-ended)
 		}
 		node.free(waits + 1)
 		for range waits {

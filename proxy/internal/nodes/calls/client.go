@@ -29,7 +29,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/api/access"
 	"github.com/holdfastdb/holdfast/services/api/methods"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // callOverhead is the size of a call on the wire and in memory, in bytes, excluding its request.
@@ -63,7 +63,7 @@ type Call struct {
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about. PrimaryCheck also sets it.
 	Checked consensusv1.Method
 	// Client, ResponseBytesMax, PageKeys and BlockedEpoch are the fields of consensusv1.Call.
-	Client           fair.Client
+	Client           memory.Client
 	ResponseBytesMax int64
 	PageKeys         int64
 	BlockedEpoch     uint64
@@ -94,7 +94,7 @@ func (c *Call) size() int { return len(c.Request) + len(c.Credentials.GetToken()
 
 // Config configures a Client.
 type Config struct {
-	Memory   *fair.Budget // may be nil
+	Memory   *memory.Budget // may be nil
 	Name     string
 	Pool     *cluster.Pool
 	Topology *topology.Follower

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -73,7 +73,7 @@ func (m *member) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensu
 	return 0, err
 }
 
-type directConn struct{ *direct.Conn }
+type directConn struct{ *inprocess.Conn }
 
 func (c directConn) Close() error { c.Conn.Close(); return nil }
 
@@ -84,7 +84,7 @@ func followed(t *testing.T) (c *Client, leader, follower *member) {
 	leader, follower = &member{id: 1}, &member{id: 2}
 	follower.leader.Store(1)
 	dial := func(endpoint string) (cluster.Conn, error) {
-		conn := direct.New(endpoint)
+		conn := inprocess.New(endpoint)
 		consensusv1.RegisterConsensusServer(conn, map[string]*member{"leader": leader, "follower": follower}[endpoint])
 		return directConn{conn}, nil
 	}

@@ -10,7 +10,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -33,7 +33,7 @@ func (c *Client) Ask(ctx context.Context, endpoint string, call *Call) (*consens
 	}, call.size(), &flight{done: done})
 	switch {
 	case errors.Is(err, batch.ErrFull):
-		return nil, fair.ErrRefused
+		return nil, memory.ErrRefused
 	case err != nil:
 		return nil, status.Errorf(codes.Unavailable, "holdfast: member at %s cannot be reached", endpoint)
 	}

@@ -15,7 +15,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -182,7 +182,7 @@ func (a *attempts) overtime(table *routing.Table) error {
 		return status.FromContextError(err).Err()
 	}
 	if a.admission.full {
-		return fair.ErrRefused
+		return memory.ErrRefused
 	}
 	if a.leader == 0 && proposed(a.call) {
 		return status.FromContextError(context.DeadlineExceeded).Err()

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -106,7 +106,7 @@ func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 	t.Helper()
 	voters = map[string]*voter{"old": newVoter(1), "new": newVoter(2)}
 	dial := func(endpoint string) (cluster.Conn, error) {
-		conn := direct.New(endpoint)
+		conn := inprocess.New(endpoint)
 		consensusv1.RegisterConsensusServer(conn, voters[endpoint])
 		return directConn{conn}, nil
 	}

@@ -5,13 +5,13 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/cluster/lineage"
+	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
 // identify sets the fields by which a caller decides whether two overviews describe the same cluster.
 func identify(overview *statusv1.OverviewResponse, state *cluster.State, members []member) {
 	overview.ClusterId = state.ClusterID
-	if state.History != (lineage.ID{}) {
+	if state.History != (generation.ID{}) {
 		overview.Generation = new(state.History.Generation)
 	}
 	for _, m := range members {

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/highest"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -46,7 +46,7 @@ type HubsConfig struct {
 	Pool     *cluster.Pool
 	Topology *topology.Follower
 	Metrics  prometheus.Registerer // may be nil
-	Memory   *fair.Budget          // may be nil
+	Memory   *memory.Budget        // may be nil
 	Log      *slog.Logger
 	// Written records when the proxy learns that a revision exists. It is nil while tracing is off.
 	Written *stage.Timeline

@@ -21,13 +21,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/network/codec"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 // linkLimits returns the limits of the send queue to one hub. When it is full, registrations wait
 // in Hubs. Cancellations are exempt from the limit, because each follows a larger registration.
-func linkLimits() credit.Limits {
-	return credit.Limits{
+func linkLimits() flowcontrol.Limits {
+	return flowcontrol.Limits{
 		QueueItems: math.MaxInt, QueueBytes: 256 << 20, SmallBytes: cancelBytes, BatchItems: 4 << 10, BatchBytes: 1 << 20,
 	}
 }
@@ -95,7 +95,7 @@ type link struct {
 	hubs      *Hubs
 	hub       routing.Hub
 	cancel    context.CancelFunc
-	sendQueue *credit.Lane[change]
+	sendQueue *flowcontrol.Lane[change]
 	began     time.Time
 	// leaving is set if the hub is draining.
 	leaving atomic.Bool
@@ -125,7 +125,7 @@ type link struct {
 func newLink(h *Hubs, hub routing.Hub, cancel context.CancelFunc) *link {
 	return &link{
 		hubs: h, hub: hub, cancel: cancel, began: time.Now(), regs: map[uint64]registration{},
-		sendQueue: credit.NewLane(linkLimits(), change.size),
+		sendQueue: flowcontrol.NewLane(linkLimits(), change.size),
 	}
 }
 

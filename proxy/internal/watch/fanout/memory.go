@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 )
 
 // reclaimInterval is the interval at which slow streams are asked for their memory while others wait for it.
@@ -18,20 +18,20 @@ const reclaimInterval = 250 * time.Millisecond
 type Memory struct {
 	// Live holds the events of watches that have caught up. No stream waits here, so that these events never queue
 	// behind a catch-up.
-	Live *fair.Queue
+	Live *memory.Queue
 	// Streams wait for their turns in the next three. FirstTurns serves a stream until its client has shown that it reads,
 	// and CatchUp from then on, so that clients that have never read delay none that does. Large holds the revisions that
 	// exceed Live's capacity, one at a time.
-	FirstTurns, CatchUp, Large *fair.Queue
+	FirstTurns, CatchUp, Large *memory.Queue
 	// Tracker follows the responses in transit.
-	Tracker *transit.Tracker
+	Tracker *unsent.Tracker
 	// ClientOf and ConnOf return the client of a stream and its connection.
-	ClientOf func(context.Context) fair.Client
-	ConnOf   func(context.Context) *transit.Conn
+	ClientOf func(context.Context) memory.Client
+	ConnOf   func(context.Context) *unsent.Conn
 }
 
 // NewMemory adds the queues for events to the budget of a process. The caller must set ClientOf and ConnOf.
-func NewMemory(budget *fair.Budget, tracker *transit.Tracker) *Memory {
+func NewMemory(budget *memory.Budget, tracker *unsent.Tracker) *Memory {
 	quarter := budget.Size() / 4
 	return &Memory{
 		Live: budget.Queue("watch_events", quarter), FirstTurns: budget.Queue("watch_first_turns", quarter/2).Alternate(),
@@ -57,11 +57,11 @@ type charge struct {
 	arrival *arrival
 
 	mu    sync.Mutex
-	queue *fair.Queue // nil before admission and after the last Release
+	queue *memory.Queue // nil before admission and after the last Release
 }
 
 // admit records that queue has been paid for the events.
-func (c *charge) admit(queue *fair.Queue) {
+func (c *charge) admit(queue *memory.Queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.queue, c.admitted = queue, true
@@ -87,7 +87,7 @@ func (c *charge) Release() {
 }
 
 // tryOverdue moves the charge to the overdue responses, and reports false if they have no room for it.
-func (c *charge) tryOverdue(tracker *transit.Tracker) bool {
+func (c *charge) tryOverdue(tracker *unsent.Tracker) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.queue != nil && tracker.Move(c.queue, c.bytes) {

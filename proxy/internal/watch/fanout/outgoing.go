@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 // outgoing holds the events of a stream's large responses while those are in transit.
 type outgoing struct {
 	memory *Memory
-	conn   *transit.Conn
+	conn   *unsent.Conn
 
 	mu           sync.Mutex
 	parcels      []*parcel
@@ -30,10 +30,10 @@ type outgoing struct {
 	blocked *task
 }
 
-// parcel is one response in transit. It implements transit.Owner.
+// parcel is one response in transit. It implements unsent.Owner.
 type parcel struct {
 	stream       *outgoing
-	message      *transit.Message
+	message      *unsent.Message
 	events       []*wire.Events
 	parts, bytes int
 	departure    *departure // may be nil
@@ -51,7 +51,7 @@ func (o *outgoing) wrap(frame *wire.Frame, events []*wire.Events, departure *dep
 	o.bytes += p.bytes
 }
 
-// Written implements transit.Owner.
+// Written implements unsent.Owner.
 func (p *parcel) Written(_, to int, abandoned bool) {
 	if to < p.parts {
 		return
@@ -73,7 +73,7 @@ func (p *parcel) Written(_, to int, abandoned bool) {
 	}
 }
 
-// Yield implements transit.Owner.
+// Yield implements unsent.Owner.
 func (p *parcel) Yield() (stuckBytes int64, awaited bool) {
 	memory := p.stream.memory
 	for _, e := range p.events {

@@ -22,8 +22,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -59,9 +59,9 @@ func (c *client) SendMsg(m any) error {
 
 // newServer returns a Server with a default budget. All its streams count as one client that cannot be disconnected.
 func newServer(config Config) *Server {
-	config.Memory = NewMemory(nil, &transit.Tracker{})
-	config.Memory.ClientOf = func(context.Context) fair.Client { return fair.Client{} }
-	config.Memory.ConnOf = func(context.Context) *transit.Conn { return &transit.Conn{} }
+	config.Memory = NewMemory(nil, &unsent.Tracker{})
+	config.Memory.ClientOf = func(context.Context) memory.Client { return memory.Client{} }
+	config.Memory.ConnOf = func(context.Context) *unsent.Conn { return &unsent.Conn{} }
 	return NewServer(config)
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/testutil/simtime"
 )
 
@@ -30,12 +30,12 @@ const transfer = 8 * time.Second
 // largeHub is a hub, and the connection to it, that answers each registration with a very large revision 10.
 type largeHub struct {
 	watchv1.UnimplementedHubServer
-	*direct.Conn
+	*inprocess.Conn
 	registered atomic.Int64
 }
 
 func newLargeHub() *largeHub {
-	h := &largeHub{Conn: direct.New("hub")}
+	h := &largeHub{Conn: inprocess.New("hub")}
 	watchv1.RegisterHubServer(h.Conn, h)
 	healthpb.RegisterHealthServer(h.Conn, health.NewServer())
 	return h

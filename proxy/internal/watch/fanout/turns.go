@@ -5,7 +5,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/memory/fair"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 type turns struct {
 	stream *clientStream
 	// queue has granted the current or last turn, whose size is granted. credit is its unused part.
-	queue           *fair.Queue
+	queue           *memory.Queue
 	granted, credit int64
 	// bytes is the size of the next turn, or 0 before the first. The turn is at least as large as largest, the largest
 	// delivery since the last one began. A revision that needs Memory.Large counts only if it was refused.
@@ -52,7 +52,7 @@ func (t *turns) Admit(events *wire.Events, need watch.Need) bool {
 }
 
 // pay takes memory for a delivery and returns its queue, or nil if there is none.
-func (t *turns) pay(bytes int64, need watch.Need) *fair.Queue {
+func (t *turns) pay(bytes int64, need watch.Need) *memory.Queue {
 	memory := t.stream.server.config.Memory
 	switch {
 	case int64(need.BufferedBytes)+bytes <= freeBytes:
@@ -84,7 +84,7 @@ func (t *turns) pay(bytes int64, need watch.Need) *fair.Queue {
 }
 
 // queueFor returns the queue in which the stream takes a turn of the given size.
-func (t *turns) queueFor(bytes int64) *fair.Queue {
+func (t *turns) queueFor(bytes int64) *memory.Queue {
 	switch memory := t.stream.server.config.Memory; {
 	case bytes > memory.Live.Capacity():
 		return memory.Large
@@ -122,13 +122,13 @@ func (t *turns) Turn(bufferedBytes int) bool {
 }
 
 // await waits for a turn and resumes the stream's watches in it.
-func (t *turns) await(ctx context.Context, queue *fair.Queue, cost int64) {
+func (t *turns) await(ctx context.Context, queue *memory.Queue, cost int64) {
 	cs := t.stream
 	client := cs.server.config.Memory.ClientOf(ctx)
 	cs.server.awaiting.Add(1)
 	defer cs.server.awaiting.Add(-1)
 	cs.server.reclaimSoon()
-	if queue.Acquire(ctx, fair.Claim{Client: client, Cost: cost, Throttled: true}) != nil {
+	if queue.Acquire(ctx, memory.Claim{Client: client, Cost: cost, Throttled: true}) != nil {
 		return
 	}
 	cs.mu.Lock()
@@ -143,7 +143,7 @@ func (t *turns) await(ctx context.Context, queue *fair.Queue, cost int64) {
 }
 
 // begin starts a turn that queue has granted.
-func (t *turns) begin(queue *fair.Queue, bytes int64) {
+func (t *turns) begin(queue *memory.Queue, bytes int64) {
 	t.queue, t.granted, t.credit, t.largest = queue, bytes, bytes, 0
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/network/credit"
+	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
 
 // manyPieces is so many registrations that a goroutine that waits for a lock gets it long before all are processed.
@@ -32,7 +32,7 @@ func (c *choices) waits(count int) {
 func (c *choices) meanwhile(hub routing.Hub) <-chan int {
 	l, had := c.links[hub], make(chan int, 1)
 	var first sync.Once
-	l.sendQueue = credit.NewLane(linkLimits(), func(ch change) int {
+	l.sendQueue = flowcontrol.NewLane(linkLimits(), func(ch change) int {
 		first.Do(func() {
 			asks := make(chan struct{})
 			go func() {

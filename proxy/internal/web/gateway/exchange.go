@@ -12,8 +12,8 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
-	"github.com/holdfastdb/holdfast/services/memory/transit"
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/memory/unsent"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 )
 
 // exchange is one HTTP request and the writer of its responses. It implements edge.Exchange.
@@ -22,7 +22,7 @@ import (
 // place of a large one, and when it writes that, the exchange writes the JSON of the real one in pieces.
 type exchange struct {
 	http.ResponseWriter
-	reader transit.Conn
+	reader unsent.Conn
 	// chunked is true if net/http sends a stream in HTTP/1.1's chunks.
 	chunked bool
 	// releaseRequest releases the memory of the request. It may be called more than once.
@@ -81,7 +81,7 @@ func newExchange(w http.ResponseWriter, r *http.Request, hangUp func() error) *e
 
 // attach returns a context whose calls respond to the exchange, and whose handlers see the given values.
 func (x *exchange) attach(ctx, values context.Context) context.Context {
-	return direct.WithValues(context.WithValue(ctx, exchangeKey{}, x), edge.WithExchange(values, x))
+	return inprocess.WithValues(context.WithValue(ctx, exchangeKey{}, x), edge.WithExchange(values, x))
 }
 
 // end releases the memory.
@@ -95,7 +95,7 @@ func (x *exchange) end() {
 }
 
 // Reader implements edge.Exchange.
-func (x *exchange) Reader() *transit.Conn { return &x.reader }
+func (x *exchange) Reader() *unsent.Conn { return &x.reader }
 
 // WhenEncoded implements edge.Exchange.
 func (x *exchange) WhenEncoded(f func()) {

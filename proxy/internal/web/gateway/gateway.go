@@ -25,7 +25,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/network/direct"
+	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -108,7 +108,7 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 		// This is for the audit log. The user comes from LocalAddr, which has none.
 		client.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 	}
-	r = r.WithContext(direct.WithValues(r.Context(), peer.NewContext(context.Background(), client)))
+	r = r.WithContext(inprocess.WithValues(r.Context(), peer.NewContext(context.Background(), client)))
 	switch {
 	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && r.TLS.VerifiedChains[0][0].Subject.CommonName != "" && g.config.CertAuth():
 		g.config.Refused.deny(w, r, errCommonName, http.StatusBadRequest)

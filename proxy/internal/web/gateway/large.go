@@ -33,14 +33,14 @@ func (l *largeResponse) convert(before, after string, write func([]byte) error) 
 	return transcode.JSON(before, l.schema, l.data, after, write)
 }
 
-// receiver decodes a small response, and leaves a large one to its exchange. It implements inprocess.Receiver.
+// receiver decodes a small response, and leaves a large one to its exchange. It implements apiclient.Receiver.
 type receiver struct {
 	exchange *exchange
 	response proto.Message
 	streamed bool
 }
 
-// Receive implements inprocess.Receiver.
+// Receive implements apiclient.Receiver.
 func (r receiver) Receive(data mem.BufferSlice) error {
 	if data.Len() <= decodedBytesMax {
 		return proto.Unmarshal(data.Materialize(), r.response)
