@@ -322,7 +322,7 @@ FUZZ_DURATION ?= 1m
 test_files = $(shell grep -rlE --include='*_test.go' '$(1)' $(MODULES))
 directories = $(sort $(patsubst %/,%,$(dir $(1))))
 # The test files that take a seed. tests/deps checks that a scheduled target gives each of them new ones.
-SEEDED := holdfast/services/(testseed|simtime)"|framework\.Seed\(
+SEEDED := testutil\.(Seed|Simulate)\(|framework\.Seed\(
 # The packages that take -duration, and then use new seeds.
 DURATION_FLAG := = flag\.Duration\("duration"
 RANDOMIZED ?= $(call directories,$(call test_files,$(DURATION_FLAG)))

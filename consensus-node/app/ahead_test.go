@@ -11,13 +11,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A serializable read at a revision that the caller has from another member finds it, though followers hear of commits a little later. What no
 // member has is in the future, and so is all that is new while there is no leader.
 func TestSerializableReadsAtARevisionOfAnotherMember(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
 		future := status.Convert(rpctypes.ErrGRPCFutureRev).Message()
 		at := func(revision int64) *pb.RangeRequest {

@@ -11,8 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/jwtauth"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
 )
@@ -39,7 +37,7 @@ func (c *AuthConfig) declare(set *config.Set) {
 
 // load validates the settings and reads the key files. Errors are of kind failure.Config.
 func (c *AuthConfig) load(log *slog.Logger) (tokens authorize.Tokens, err error) {
-	if !password.ValidCost(c.BcryptCost) {
+	if !authorize.ValidCost(c.BcryptCost) {
 		log.Warn("--bcrypt-cost is not between 4 and 31; using 10", "given", c.BcryptCost)
 	}
 	switch kind, text, _ := strings.Cut(c.Token, ","); strings.ToLower(kind) {
@@ -47,14 +45,14 @@ func (c *AuthConfig) load(log *slog.Logger) (tokens authorize.Tokens, err error)
 	case "simple":
 		tokens.Simple = authorize.NewSimpleTokens(time.Duration(min(cmp.Or(c.TokenTTLS, tokenTTLDefaultS), math.MaxUint32)) * time.Second)
 	case "jwt":
-		options, err := jwtauth.ParseOptions(text)
+		options, err := authorize.ParseJWTOptions(text)
 		if err != nil {
 			return tokens, failure.Wrap(failure.Config, "--auth-token is invalid", err)
 		}
 		if len(options.Unknown) > 0 {
 			log.Warn("ignoring unknown options in --auth-token", "options", options.Unknown)
 		}
-		if tokens.JWT, err = jwtauth.New(options, log); err != nil {
+		if tokens.JWT, err = authorize.NewJWTProvider(options, log); err != nil {
 			return tokens, failure.Wrap(failure.Config, "the keys of --auth-token cannot be used", err)
 		}
 	default:

@@ -9,16 +9,15 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/describe"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/discovery"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/leaderchange"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -39,7 +38,7 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/host"
-	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -152,7 +151,7 @@ func (n *Node) openDisk() error {
 	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
 	n.standing.MemberID = n.memberID
 	n.log = n.deps.Logger.With("member_id", fmt.Sprintf("%x", n.memberID), "cluster_id", fmt.Sprintf("%x", n.clusterID))
-	n.slow = slowlog.New(n.log, "apply request took too long", n.cfg.slowApply()) // etcd's message, which alerts match
+	n.slow = logging.NewSlowLog(n.log, "apply request took too long", n.cfg.slowApply()) // etcd's message, which alerts match
 	volumes := space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated}
 	if storage.walDir != "" {
 		volumes.LogVolume = n.cfg.logVolume
@@ -186,7 +185,7 @@ func (n *Node) buildRaft(applied *apply.View) (err error) {
 		LogBytesKept: logBytesKept(n.deps.Memory), LogBytesMax: logBytesMax(n.deps.Memory), LogDiskBytes: n.cfg.logDiskBytes(),
 		Snapshot: state.Snapshot, Entries: state.Entries, HardState: state.HardState,
 		Applied: applied.Index, AppliedTerm: applied.Term, ConfState: n.disk.Meta.ConfState, Bootstrap: n.disk.Bootstrap,
-		Log: storagehealth.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
+		Log: background.MeteredLog{Log: n.disk.Log, Disk: n.volume}, Logger: n.log,
 		AvoidDegraded: n.cfg.avoidDegraded, CPU: host.Current().CPUTime, HealthChanged: n.registry.Changed,
 		Priority:       n.cfg.leaderPriority.of(n.cfg.Name, n.cfg.Zone),
 		OnSnapshotStep: n.cfg.onSnapshot, OffersSaveTime: n.offersSaveTime,
@@ -345,17 +344,17 @@ func (n *Node) buildAPI() {
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
 		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, StartedLevel: n.levels.OfStarted,
-		Tokens: n.tokens, Passwords: password.New(n.cfg.Auth.BcryptCost),
+		Tokens: n.tokens, Passwords: authorize.NewHasher(n.cfg.Auth.BcryptCost),
 	})
 }
 
 func (n *Node) buildLoops() {
-	n.leaders = leaderchange.Handler{
+	n.leaders = background.LeaderChange{
 		Raft: n.raft, Node: n.machine, Packer: n.packer, Count: n.metrics.LeaderChanged,
 		Election: n.cfg.election(), Log: n.log,
 	}
 	n.founder = peers.NewFounderCheck(n.client, n.founderCheck())
-	n.storage = &storagehealth.Checker{
+	n.storage = &background.StorageChecker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
 		Dispute: n.untrusted, Outgrown: func() bool { return n.isLearner() && n.space.Usage().Full(quota.None) },
 	}

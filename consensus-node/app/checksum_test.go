@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
 )
@@ -32,7 +32,7 @@ func TestNoHistoryComesFromAnUncheckedOrDamagedDatabase(t *testing.T) {
 		}
 	}
 	refused(codes.Unavailable)
-	require.NoError(t, storagehealth.VerifySkipped(t.Context(), n.disk.Store, n.log))
+	require.NoError(t, background.VerifySkipped(t.Context(), n.disk.Store, n.log))
 	refused(codes.DataLoss)
 }
 

@@ -28,8 +28,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -37,7 +36,7 @@ func TestMain(m *testing.M) {
 		os.Exit(diskChild(how))
 	}
 	simulateHost()
-	leaks.Main(m)
+	testutil.MainWithoutLeaks(m)
 }
 
 // member3 is one of three nodes that talk over gRPC, and may be stopped and started again. Its tests run in simulated time.
@@ -158,7 +157,7 @@ func leaderOf(t *testing.T, members []*member3) *member3 {
 
 // No two members commit to their databases at the same time, also after one has gone.
 func TestMembersCommitInStaggeredSlots(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--strict-reconfig-check=false") // with one away it refuses until all others are known to be well
 		staggered := func(members []*member3) func() bool {
 			return func() bool {
@@ -206,7 +205,7 @@ func equalHashes(t *testing.T, members []*member3, revision int64) {
 
 // A member that is asked about itself shows what was just acknowledged, wherever that was. Without a leader it answers all the same.
 func TestMembersShowWhatWasAcknowledged(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--strict-reconfig-check=false", "--heartbeat-interval=100", "--election-timeout=1000")
 		awaitNames(t, members)
 		for i := range 20 {
@@ -242,7 +241,7 @@ func TestMembersShowWhatWasAcknowledged(t *testing.T) {
 
 // A backup of any member, and the hash of its database, have what was just acknowledged elsewhere. Without a leader a backup has what there is.
 func TestBackupsHaveWhatWasAcknowledged(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
 		awaitNames(t, members)
 		for range 10 {
@@ -319,7 +318,7 @@ func awaitNames(t *testing.T, members []*member3) {
 // With the leader gone the others go on; it comes back and holds what they wrote. Leadership is handed over before a stop,
 // and every member's name and URLs find their way into the list.
 func TestThreeNodesOutliveTheirLeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		for i := range 5 {
 			put(t, members, fmt.Sprintf("before-%d", i))
@@ -338,7 +337,7 @@ func TestThreeNodesOutliveTheirLeader(t *testing.T) {
 
 // A write that a leader took and could not commit is settled as soon as the next leader's log shows that it is lost.
 func TestALostWriteIsReportedAsNotProposed(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newClusterWith(t, longTimeout, "--heartbeat-interval=100", "--election-timeout=1000")
 		put(t, members, "a")
 		awaitNames(t, members)

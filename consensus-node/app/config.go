@@ -19,7 +19,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/config/advertise"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -208,7 +207,7 @@ func (c *Config) finish(ctx context.Context) error {
 		c.listedCluster, c.finished = c.InitialCluster, true
 	}
 	flags := c.flags()
-	flags.RoutedURL = advertise.Routed(c.ListenPeerURLs, netutil.GetDefaultHost)
+	flags.RoutedURL = config.RoutedURL(c.ListenPeerURLs, netutil.GetDefaultHost)
 	if flags.RoutedURL != "" && !flags.Listed && c.AdvertisePeerURLs.String() == bootstrap.DefaultPeerURL {
 		c.routed = true
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // falsify changes the value of a key in the database of a stopped node, as valid bbolt pages.
@@ -70,7 +70,7 @@ func differing(t *testing.T, members []*member3) (wrong *member3) {
 
 // The member whose data differ from a majority's gets the alarm, writes end, and they go on when the alarm is taken back.
 func TestTheMemberThatDiffersIsNamed(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		wrong := differing(t, members)
 		var leader *member3
@@ -115,7 +115,7 @@ func TestABarredWriteIsNotProposed(t *testing.T) {
 
 // The same is found at a compaction, by all members' hashes at the compacted revision.
 func TestTheCompactHashesDiffer(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		wrong := differing(t, members)
 		wrong.start(listen(t, wrong.address))
@@ -134,7 +134,7 @@ func TestTheCompactHashesDiffer(t *testing.T) {
 
 // With the gate open a member that differs does not start: it has not joined raft then, and the exit code is that of bad storage.
 func TestTheInitialCheckStopsTheStart(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		wrong := differing(t, members)
 		start := func(gates string) error {

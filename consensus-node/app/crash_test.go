@@ -23,14 +23,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 var durationFlag = flag.Duration("duration", 0, "how long random tests go on after their usual rounds")
 
 func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
-	return rand.New(rand.NewPCG(testseed.For(t), 0))
+	return rand.New(rand.NewPCG(testutil.Seed(t), 0))
 }
 
 // dbSnapshot is a data directory as a crash leaves it.

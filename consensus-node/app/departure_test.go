@@ -13,14 +13,14 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // An instance that resumes heartbeats while its removal is uncommitted is not confirmed under the
 // old view. The next owners of its leases count from the removal and assume that it acknowledges
 // nothing after that.
 func TestARemovalOnItsWayEndsConfirmations(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		disk := &hanging{}
 		cfg := testConfig(t, t.TempDir())
 		cfg.logFS = disk

@@ -14,13 +14,13 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // With the majority gone, one member makes a cluster of its own: it keeps keys, leases and ids, forgets the others for ever, drops what
 // was not committed, and no lease-service of before has a say.
 func TestForceNewCluster(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
 		for i := range 20 {
 			put(t, members, fmt.Sprintf("k%d", i))
@@ -106,7 +106,7 @@ func TestForceNewCluster(t *testing.T) {
 // The flag acts once. Left in place when the cluster has grown again it removes nobody, though nobody answers after a power cut; after a start
 // without it, or once its mark is removed, it acts again.
 func TestForceNewClusterLeftInPlace(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -153,7 +153,7 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 
 // Others that do not answer, or are without a leader, may be about to elect one: all may have just begun, or this member have led them until just now.
 func TestForceNewClusterWaitsForAnElection(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -183,7 +183,7 @@ func TestForceNewClusterWaitsForAnElection(t *testing.T) {
 
 // A learner that is all that is left becomes the voter; a member that was removed cannot be it, and an empty directory begins as ever.
 func TestForceNewClusterOfALearnerAndOfNobody(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		last := put(t, members, "a")
 		awaitNames(t, members)

@@ -18,7 +18,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // askLeader makes a call at the current leader, and retries it while the answer says that it was not proposed.
@@ -140,7 +140,7 @@ func (n *Node) raftPeers(t *testing.T) map[uint64]bool {
 // A cluster grows by a learner, which catches up and is promoted, and by a voter; its first leader is removed, hands over before it goes,
 // ends with the code for that, and does not come back. All that were written stays.
 func TestMembersComeAndGo(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		for i := range 20 {
 			put(t, members, fmt.Sprintf("before-%d", i))
@@ -191,7 +191,7 @@ func TestMembersComeAndGo(t *testing.T) {
 // A member that missed its own removal learns of it from its peers, whatever requests it received
 // in the meantime.
 func TestAMemberThatMissedItsRemovalIsNotified(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -219,7 +219,7 @@ func TestAMemberThatMissedItsRemovalIsNotified(t *testing.T) {
 
 // A member that was away while all others were replaced answers the current leader, although its own list does not have that member.
 func TestAMemberThatWasAwayFindsTheNewOnes(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--strict-reconfig-check=false", // with one member away it refuses to grow
 			"--heartbeat-interval=100", "--election-timeout=1000")
 		put(t, members, "a")
@@ -258,7 +258,7 @@ func TestAMemberThatWasAwayFindsTheNewOnes(t *testing.T) {
 
 // Joining is refused in one line that says what to do: no member answers, not added, other flags than the cluster's, a member that ran before.
 func TestJoiningIsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -301,7 +301,7 @@ func TestJoiningIsRefused(t *testing.T) {
 
 // A first member that lost its data does not begin again under its old id. One that has never run may begin late.
 func TestAFirstMemberWithoutItsDataIsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members, listeners := readyCluster(t)
 		last := members[2]
 		asked := func() error {
@@ -349,7 +349,7 @@ func TestAFirstMemberWithoutItsDataIsRefused(t *testing.T) {
 // A member that joined and was stopped before receiving anything resumes on restart, and is
 // notified if it was removed in the meantime.
 func TestAJoinedMemberThatHeardNothing(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -394,7 +394,7 @@ func TestAJoinedMemberThatHeardNothing(t *testing.T) {
 // A voter that has joined and knows nothing yet serves no read, though any lag would be allowed for a serializable one: it has not been a
 // member at the time of which its state is.
 func TestANewVoterServesNothingBeforeItIsAMember(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		put(t, members, "a")
 		awaitNames(t, members)

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // shortLogs make members that were away for a moment need a snapshot.
@@ -85,7 +85,7 @@ var errKilled = errors.New("killed here")
 
 // A node that is killed anywhere while it takes over a snapshot goes on from there at its next start.
 func TestKilledDuringAnInstall(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -145,7 +145,7 @@ func TestKilledDuringAnInstall(t *testing.T) {
 // A leader that was cut off gets a snapshot while it runs: followers of its feed hear of the jump before anything else, views stay what
 // they were, reads that waited are answered from the new state, and writes that raft took are settled as open.
 func TestSnapshotUnderARunningNode(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newClusterWith(t, longTimeout, append(shortLogs(), "--heartbeat-interval=100", "--election-timeout=1000")...)
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -208,7 +208,7 @@ func TestSnapshotUnderARunningNode(t *testing.T) {
 // A restarted member that needs a snapshot serves no reads until it has one. It would otherwise
 // return stale data or never answer.
 func TestAMemberThatCatchesUpServesNoReads(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, append(shortLogs(), "--snapshot-send-bytes-per-second=1048576", "--heartbeat-interval=100", "--election-timeout=1000")...)
 		put(t, members, "before")
 		away := followerOf(t, members)
@@ -253,7 +253,7 @@ func TestAMemberThatCatchesUpServesNoReads(t *testing.T) {
 
 // A member that has served nothing since its start, and then loses the others, answers serializable reads from what it has.
 func TestAMemberThatIsLeftAloneServesWhatItHas(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
 		put(t, members, "a")
 		alone := followerOf(t, members)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
@@ -51,7 +51,7 @@ func TestALargeDatabaseIsCheckedAfterTheStart(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 20, n.views.Keys().Keys())
 	require.NoError(t, n.disk.Store.Damage())
-	require.NoError(t, storagehealth.VerifySkipped(t.Context(), n.disk.Store, n.log))
+	require.NoError(t, background.VerifySkipped(t.Context(), n.disk.Store, n.log))
 	require.ErrorContains(t, n.disk.Store.Damage(), "changed on disk")
 	require.NoError(t, n.Close())
 }

@@ -17,10 +17,9 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/httpapi"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/leaderchange"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -41,9 +40,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster/generation"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
-	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Dependencies are what a node needs from its process.
@@ -55,7 +54,7 @@ type Dependencies struct {
 	Metrics prometheus.Registerer
 	// Buffers, if set, pools the memory of large responses. The server that sends them, or a proxy in
 	// the same process, returns it.
-	Buffers *buffers.Pool
+	Buffers *codec.Pool
 	// Bus carries the change feed. If it is nil, subscribers use direct streams.
 	Bus bus.Bus
 	// SpeakAlways makes this node publish everything that it applies. Otherwise only the leader
@@ -74,7 +73,7 @@ type Node struct {
 	cfg                 *Config
 	deps                Dependencies
 	log                 *slog.Logger
-	slow                *slowlog.Log
+	slow                *logging.SlowLog
 	metrics             *metrics.Metrics
 	memberID, clusterID uint64
 
@@ -82,7 +81,7 @@ type Node struct {
 	dir              datadir.Dir // with the pins of disk
 	disk             *datadir.Disk
 	volume           *space.Monitor
-	storage          *storagehealth.Checker
+	storage          *background.StorageChecker
 	defrag           *autodefrag.Loop
 	alarms           *autodefrag.Alarms
 	failed           chan error
@@ -106,7 +105,7 @@ type Node struct {
 	addresses   *peers.Addresses
 	prober      *peers.Prober
 	absence     peers.Absence
-	leaders     leaderchange.Handler
+	leaders     background.LeaderChange
 	levels      peers.Levels
 	hashes      consistency.Members
 

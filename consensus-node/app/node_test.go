@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // testConfig is a node of one member on a free port, with its data in dir.
@@ -163,10 +163,10 @@ func TestContract(t *testing.T) {
 		"calls": suiteCalls, "errors": suiteErrors, "hello": suiteHello, "feed and history": suiteFeed, "join": suiteJoin, "leases": suiteLeases,
 	} {
 		t.Run("direct/"+name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) { suite(t, runNode(t, testConfig(t, t.TempDir())).direct) })
+			testutil.Simulate(t, func(t *testing.T) { suite(t, runNode(t, testConfig(t, t.TempDir())).direct) })
 		})
 		t.Run("network/"+name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) { suite(t, runNode(t, testConfig(t, t.TempDir())).network) })
+			testutil.Simulate(t, func(t *testing.T) { suite(t, runNode(t, testConfig(t, t.TempDir())).network) })
 		})
 	}
 }

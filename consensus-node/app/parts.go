@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autocompact"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/startcompression"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/storagehealth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
@@ -20,20 +18,20 @@ import (
 // servers.
 func (n *Node) Parts() []lifecycle.Part {
 	full := func() bool { return !n.isLearner() && n.space.Full() }
-	quotaAlarm := storagehealth.QuotaAlarm{MemberID: n.memberID, Full: full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log}
-	compaction := autocompact.Loop{
-		Mode: autocompact.Mode(n.cfg.Space.CompactMode.String()), Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
+	quotaAlarm := background.QuotaAlarm{MemberID: n.memberID, Full: full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log}
+	compaction := background.Compactor{
+		Mode: background.CompactionMode(n.cfg.Space.CompactMode.String()), Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
 		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
 	}
 	feed := outbox.BusPublisher{
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Always: n.deps.SpeakAlways,
 		Generation: n.views.Generation, Tracer: n.deps.Tracers.Tracer(Program),
 	}
-	verifySkipped := func(ctx context.Context) error { return storagehealth.VerifySkipped(ctx, n.disk.Store, n.log) }
+	verifySkipped := func(ctx context.Context) error { return background.VerifySkipped(ctx, n.disk.Store, n.log) }
 	parts := []lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
 		{Name: "data directory paths", Run: n.dir.Watch},
-		{Name: "startup memory", Run: storagehealth.FreeStartMemory},
+		{Name: "startup memory", Run: background.FreeStartMemory},
 		{Name: "database check", Run: verifySkipped},
 		{Name: "initial corruption check", Start: n.initialCheck},
 		{Name: "raft log", Run: n.disk.PrepareLog},
@@ -46,7 +44,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "members", Run: n.standing.Track},
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},
-		{Name: "scrub", Run: func(ctx context.Context) error { return storagehealth.Scrub(ctx, n.disk.Store) }},
+		{Name: "scrub", Run: func(ctx context.Context) error { return background.Scrub(ctx, n.disk.Store) }},
 		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
 		{Name: "compaction", Run: compaction.Run},
 		{Name: "compression", Run: n.startCompression},
@@ -169,7 +167,7 @@ func (n *Node) startCompression(ctx context.Context) error {
 	if !n.cfg.storage.compress {
 		return nil
 	}
-	return startcompression.Starter{
+	return background.CompressionStarter{
 		Disk: n.disk, Levels: n.levels, Packer: n.packer, Leads: n.leads, Log: n.log,
 		Interval: n.cfg.timing().Heartbeat, Timeout: n.cfg.limits().RequestTimeout,
 	}.Run(ctx)

@@ -10,12 +10,12 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A replica's file can reach its limit long before the voters' do, if only they compress or their quota is higher.
 func TestAReplicaStopsAtTheLimitOfItsFile(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--strict-reconfig-check=false")
 		put(t, members, "a")
 		replica, _ := joiner(t, members, "n4", true)

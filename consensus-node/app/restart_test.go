@@ -15,13 +15,13 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // What the flags of the first start say is left out or out of date at later ones: a member goes by the list then, and by the others' where it
 // was moved while it was away.
 func TestARestartNeedsNoInitialFlags(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t)
 		put(t, members, "a")
 		awaitNames(t, members)

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -71,7 +71,7 @@ func Join(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 }
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
-	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &buffers.Pool{}, Network: p.Network, Audit: p.Audit, Memory: p.Memory}
+	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &codec.Pool{}, Network: p.Network, Audit: p.Audit, Memory: p.Memory}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
-// simulateHost gives the tests that call simtime.Test a host whose network is in memory. Simulated time
+// simulateHost gives the tests that call testutil.Simulate a host whose network is in memory. Simulated time
 // stands still during a disk sync. All other tests keep the real host.
 //
 // These tests read the internals of nodes, and run under the race detector. A test that needs neither

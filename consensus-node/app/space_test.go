@@ -15,7 +15,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // one makes one call and gives its answer.
@@ -133,7 +133,7 @@ func TestMapHoldsTwiceTheQuota(t *testing.T) {
 
 // The leader compacts the history by itself; all nodes follow.
 func TestAutomaticCompaction(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--auto-compaction-retention=200ms")
 		first := put(t, members, "a")
 		require.Eventually(t, func() bool {

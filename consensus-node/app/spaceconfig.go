@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autocompact"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
@@ -31,7 +31,7 @@ type SpaceConfig struct {
 }
 
 func newSpaceConfig() SpaceConfig {
-	return SpaceConfig{CompactMode: config.NewChoice(string(autocompact.Periodic), string(autocompact.Revision))}
+	return SpaceConfig{CompactMode: config.NewChoice(string(background.Periodic), string(background.Revision))}
 }
 
 func (c *SpaceConfig) declare(set *config.Set) {
@@ -46,7 +46,7 @@ func (c *SpaceConfig) declare(set *config.Set) {
 
 func (c *SpaceConfig) finish() error {
 	var err error
-	if c.retention, err = autocompact.ParseRetention(autocompact.Mode(c.CompactMode.String()), c.CompactRetention); err != nil {
+	if c.retention, err = background.ParseRetention(background.CompactionMode(c.CompactMode.String()), c.CompactRetention); err != nil {
 		return failure.New(failure.Config, fmt.Sprintf("--auto-compaction-retention: %v", err))
 	}
 	if c.CompactSleep < 0 {

@@ -26,7 +26,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const (
@@ -117,7 +117,7 @@ func saveSnapshot(t *testing.T, m *member3) error {
 func TestADamagedLeaderStepsDownInsteadOfSendingASnapshot(t *testing.T) {
 	for _, receiver := range []string{"follower", "new learner"} {
 		t.Run(receiver, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				members := steadyCluster(t)
 				var behind *member3
 				running := members
@@ -154,7 +154,7 @@ func TestADamagedLeaderStepsDownInsteadOfSendingASnapshot(t *testing.T) {
 }
 
 func TestMaintenanceOfADamagedMemberFails(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := steadyCluster(t)
 		putOldValue(t, members)
 		m := followerOf(t, members)
@@ -173,7 +173,7 @@ func TestMaintenanceOfADamagedMemberFails(t *testing.T) {
 
 // A sender of an earlier release does not verify its snapshot.
 func TestADamagedSnapshotIsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := steadyCluster(t)
 		putOldValue(t, members)
 		sender, m := leaderOf(t, members), followerOf(t, members)
@@ -224,7 +224,7 @@ func addLearner(t *testing.T, members []*member3) *member3 {
 func TestAMemberLowOnSpaceTakesOnlyItselfOut(t *testing.T) {
 	for role, pick := range map[string]func(*testing.T, []*member3) *member3{"follower": followerOf, "leader": leaderOf, "learner": addLearner} {
 		t.Run(role, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				members := steadyCluster(t)
 				low := pick(t, members)
 				low.free.Store(lowFreeBytes)
@@ -255,7 +255,7 @@ func TestAMemberLowOnSpaceTakesOnlyItselfOut(t *testing.T) {
 }
 
 func TestWritesAreRefusedWhileNoQuorumHasSpace(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := steadyCluster(t)
 		put(t, members, "a")
 		ask := func(method consensusv1.Method, request proto.Message) (answer *consensusv1.Answer) {

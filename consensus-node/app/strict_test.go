@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/codes"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A change that would put the quorum at risk is refused: while a member is down, and when too many were added that never started. A member
 // that is down may go.
 func TestStrictReconfiguration(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
 		put(t, members, "a")
 		awaitNames(t, members)
@@ -61,7 +61,7 @@ func TestStrictReconfiguration(t *testing.T) {
 
 // Members count as connected only after a while.
 func TestMembersMustHaveBeenConnectedForAWhile(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newClusterWith(t, func(cfg *Config) { cfg.healthInterval = time.Hour })
 		put(t, members, "a")
 		for _, c := range []*consensusv1.Call{
@@ -86,7 +86,7 @@ func TestMembersMustHaveBeenConnectedForAWhile(t *testing.T) {
 // A change that comes right after an election does not come too early: raft refuses it until whatever was on its way is applied, and the leader
 // tries again.
 func TestAChangeRightAfterAnElection(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--election-timeout=2000")
 		put(t, members, "a")
 		awaitNames(t, members)

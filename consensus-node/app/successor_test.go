@@ -10,13 +10,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/liveness"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A lease-service that ended with the leader, as in a standalone process, is removed after the removal time: the next leader does not begin
 // to count when it is elected. Nor does it remove the instance any earlier than its last confirmed heartbeat allows.
 func TestANewLeaderCountsFromTheLastConfirmation(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		require.Less(t, inheritance(t), liveness.Removal)
 	})
 }

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // There are three CAs, because a certificate opens every port that trusts its CA. With a single
@@ -22,7 +22,7 @@ const peerName = "peer.holdfast.internal"
 // certificate describes the files DIR/NAME.crt and DIR/NAME.key. DIR also gets the CA's certificate.
 type certificate struct {
 	dir, name, ca string
-	request       issue.Request
+	request       certs.Request
 }
 
 // plan lists the certificates to issue. The host names are those of docker-compose.yml and of the
@@ -40,7 +40,7 @@ func plan(extraHosts, users []string, k release) []certificate {
 		server("proxy", proxies), peer("proxy", local),
 		peer("watch-hub", local), natsClient("watch-hub"),
 		peer("lease-service", local), natsClient("lease-service"),
-		{"nats", "nats", natsCA, issue.Request{CommonName: "nats", Hosts: natsServers}}, // also a client, on routes
+		{"nats", "nats", natsCA, certs.Request{CommonName: "nats", Hosts: natsServers}}, // also a client, on routes
 		natsClient("lease-events"),
 		client("root", "root"),
 	}
@@ -81,11 +81,11 @@ func (r release) edge() []string {
 // as the user that its common name names.
 func server(service string, hosts []string) certificate {
 	usages := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
-	return certificate{service, "server", clientCA, issue.Request{CommonName: service, Hosts: hosts, Usages: usages}}
+	return certificate{service, "server", clientCA, certs.Request{CommonName: service, Hosts: hosts, Usages: usages}}
 }
 
 func peer(service string, hosts []string) certificate {
-	return certificate{service, "peer", peerCA, issue.Request{CommonName: service, Hosts: slices.Concat(hosts, []string{peerName})}}
+	return certificate{service, "peer", peerCA, certs.Request{CommonName: service, Hosts: slices.Concat(hosts, []string{peerName})}}
 }
 
 func client(dir, user string) certificate {
@@ -97,6 +97,6 @@ func natsClient(user string) certificate {
 	return certificate{user, "nats", natsCA, clientRequest(user)}
 }
 
-func clientRequest(name string) issue.Request {
-	return issue.Request{CommonName: name, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+func clientRequest(name string) certs.Request {
+	return certs.Request{CommonName: name, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 }

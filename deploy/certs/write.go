@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 const caValidity = 10 * 365 * 24 * time.Hour
@@ -23,7 +23,7 @@ func write(root string, all []certificate) error {
 	if err := makePrivateDir(root); err != nil {
 		return err
 	}
-	authorities := map[string]*issue.Authority{}
+	authorities := map[string]*certs.Authority{}
 	for _, name := range []string{clientCA, peerCA, natsCA} {
 		var err error
 		if authorities[name], err = openAuthority(filepath.Join(root, "ca"), name); err != nil {
@@ -53,12 +53,12 @@ func makePrivateDir(dir string) error {
 }
 
 // openAuthority reads a CA from dir, or creates it if neither of its files exists.
-func openAuthority(dir, name string) (*issue.Authority, error) {
+func openAuthority(dir, name string) (*certs.Authority, error) {
 	certFile, keyFile := filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
 	cert, certErr := os.ReadFile(certFile)
 	key, keyErr := os.ReadFile(keyFile)
 	if errors.Is(certErr, fs.ErrNotExist) && errors.Is(keyErr, fs.ErrNotExist) {
-		authority, err := issue.NewAuthority(issue.Request{CommonName: "development " + name, Validity: caValidity})
+		authority, err := certs.NewAuthority(certs.Request{CommonName: "development " + name, Validity: caValidity})
 		if err != nil {
 			return nil, err
 		}
@@ -67,14 +67,14 @@ func openAuthority(dir, name string) (*issue.Authority, error) {
 	if err := errors.Join(certErr, keyErr); err != nil {
 		return nil, err
 	}
-	authority, err := issue.ParseAuthority(issue.Pair{Cert: cert, Key: key})
+	authority, err := certs.ParseAuthority(certs.Pair{Cert: cert, Key: key})
 	if err != nil {
 		return nil, fmt.Errorf("cannot use %s with %s: %w", certFile, keyFile, err)
 	}
 	return authority, nil
 }
 
-func (c certificate) write(dir string, authority *issue.Authority) error {
+func (c certificate) write(dir string, authority *certs.Authority) error {
 	pair, err := authority.Issue(c.request)
 	if err != nil {
 		return err

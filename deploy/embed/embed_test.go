@@ -22,10 +22,10 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/embed"
 	"github.com/holdfastdb/holdfast/deploy/embed/embedtest"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 func bounded(t *testing.T) context.Context {
 	t.Helper()

@@ -23,7 +23,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
@@ -66,7 +65,7 @@ type Instance struct {
 	config    *Config
 	nodes     *nodeclient.Client
 	service   *server.Service
-	rollbacks *rollback.Detector
+	rollbacks *cluster.RollbackDetector
 }
 
 // New returns an instance that is not running or listening yet. Errors are of kind failure.Config.
@@ -105,7 +104,7 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 		Tracer:  deps.Tracers.Tracer("github.com/holdfastdb/holdfast/lease-service"),
 		Metrics: server.NewMetrics(deps.Metrics), Memory: deps.Memory,
 	})
-	i.rollbacks = &rollback.Detector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
+	i.rollbacks = &cluster.RollbackDetector{Cluster: i.nodes.Client, Own: deps.Own, Seen: i.service.Seen}
 	return i, nil
 }
 

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // bubbleClock is the time of a synctest bubble.
@@ -49,7 +49,7 @@ type rig struct {
 // inBubble runs a test with a rig; withBus says whether there is a bus.
 func inBubble(t *testing.T, withBus bool, test func(t *testing.T, r *rig)) {
 	t.Helper()
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &rig{t: t, node: newNode(), direct: inprocess.New("node")}
 		r.bus = bus.NewMemory(bus.Limits{})
 		connection := r.bus.Connect()

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -142,7 +142,7 @@ func (c *Config) DeclareClients(set *config.Set) {
 			"Comma-separated addresses or CIDR networks of load balancers. "+
 				"Their X-Forwarded-For header gives the client address for the audit log, traces and holdfast top.")
 		c.proxyProtocol.declare(f)
-		c.traceKeys = config.NewChoice(string(spanattr.FullKeys), string(spanattr.KeyPrefixes), string(spanattr.NoKeys))
+		c.traceKeys = config.NewChoice(string(stage.FullKeys), string(stage.KeyPrefixes), string(stage.NoKeys))
 		f.Var(c.traceKeys, "trace-keys",
 			"How much of a key traces show: up to 256 bytes, its first two segments, or nothing.")
 		c.keepalive.declare(f)
@@ -228,9 +228,9 @@ func (c *Config) listensOn(endpoint string) bool {
 func (c *Config) election() time.Duration { return time.Duration(c.ElectionMs) * time.Millisecond }
 
 // shownKeys returns the value of --trace-keys.
-func (c *Config) shownKeys() spanattr.Keys {
+func (c *Config) shownKeys() stage.Keys {
 	if c.traceKeys == nil {
-		return spanattr.FullKeys
+		return stage.FullKeys
 	}
-	return spanattr.Keys(c.traceKeys.String())
+	return stage.Keys(c.traceKeys.String())
 }

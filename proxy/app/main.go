@@ -6,7 +6,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 	"github.com/holdfastdb/holdfast/services/process"
@@ -28,7 +28,7 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	deps := Dependencies{
-		Logger: p.Logger, Network: p.Network, Metrics: p.Metrics, MetricsHandler: telemetry.MetricsHandler(p.Metrics), Buffers: &buffers.Pool{},
+		Logger: p.Logger, Network: p.Network, Metrics: p.Metrics, MetricsHandler: telemetry.MetricsHandler(p.Metrics), Buffers: &codec.Pool{},
 		Audit: p.Audit, Memory: p.Memory,
 	}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {

@@ -32,7 +32,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/spread"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/fetch"
-	"github.com/holdfastdb/holdfast/proxy/internal/fetch/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
@@ -52,14 +51,13 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/cluster/rollback"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
-	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
@@ -86,7 +84,7 @@ type Dependencies struct {
 	Dial func(address string) (cluster.Conn, error)
 	// Buffers receives the buffers of large responses once they are sent. It must be the pool that
 	// Dial's connections allocate from. If nil, they are left to the garbage collector.
-	Buffers *buffers.Pool
+	Buffers *codec.Pool
 	// Memory is the budget of the process. It may be nil.
 	Memory *memory.Budget
 	// Audit, if not nil, is the audit log for client calls.
@@ -246,7 +244,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	p.leases = lease.NewInstances(p.pool, p.topology, batch.DefaultLimits())
 	removal := cmp.Or(p.config.RemovalTime, lease.RemovalTimeDefault)
 	recorder := usage.NewRecorder(int(p.config.PrefixDepth), time.Now())
-	writes, responses := deps.Memory.Queue("writes", edge.WriteCapacity), budget.New(deps.Memory, deps.Buffers)
+	writes, responses := deps.Memory.Queue("writes", edge.WriteCapacity), fetch.NewBudget(deps.Memory, deps.Buffers)
 	events := fanout.NewMemory(deps.Memory, responses.Tracker)
 	deps.Metrics.MustRegister(append(responses.Collectors(), writes, events.Live, events.FirstTurns, events.CatchUp, events.Large)...)
 	roots, _ := deps.Tracers.(edge.RootSampler)
@@ -259,7 +257,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 			ClientOf: func(ctx context.Context) memory.Client { return p.edge.ClientOf(ctx) },
 		}),
 		Gate: p.gate, Audit: deps.Audit, Usage: recorder, Forwarders: p.config.forwarders, Stream: movableKeepAlives,
-		Calls: p.calls, Rights: p.rights, Slow: slowlog.New(p.log, "slow request", slowAfter),
+		Calls: p.calls, Rights: p.rights, Slow: logging.NewSlowLog(p.log, "slow request", slowAfter),
 		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: spans.Keys{Keys: p.config.shownKeys()},
 		Roots: roots, Others: others, Written: written,
 		Watches: fanout.NewServer(fanout.Config{
@@ -345,7 +343,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 	closing := func(stop func()) func(context.Context) error {
 		return func(context.Context) error { stop(); return nil }
 	}
-	rollbacks := rollback.Detector{Cluster: p.topology.Client, Own: p.config.Own, Seen: p.topology.Position}
+	rollbacks := cluster.RollbackDetector{Cluster: p.topology.Client, Own: p.config.Own, Seen: p.topology.Position}
 	parts := append([]lifecycle.Part{{Name: "proxy connections", Stop: closing(p.pool.Close)}}, p.topology.Parts()...)
 	parts = append(parts, []lifecycle.Part{
 		{Name: "proxy prober", Run: endless(p.prober.Run)},

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/network/certs"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 func newSeed(t *testing.T, kind nkeys.PrefixByte) string {
@@ -60,7 +59,7 @@ func TestBadCredentials(t *testing.T) {
 }
 
 func TestUnauthenticated(t *testing.T) {
-	pair, err := issue.SelfSigned(issue.Request{CommonName: "test"})
+	pair, err := certs.SelfSigned(certs.Request{CommonName: "test"})
 	require.NoError(t, err)
 	cert, key := filepath.Join(t.TempDir(), "crt"), filepath.Join(t.TempDir(), "key")
 	require.NoError(t, pair.Write(cert, key))

@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster/generation"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 )
 
@@ -34,7 +34,7 @@ type Config struct {
 	// receives long messages into Buffers. Network and Buffers may be nil.
 	Dial    func(address string) (Conn, error)
 	Network *network.Network
-	Buffers *buffers.Pool
+	Buffers *codec.Pool
 	// Keep, if set, reports whether the service uses an address that is not a node's. The Client
 	// closes other connections in its Pool once they fail; gRPC would redial them forever.
 	Keep func(address string) bool
@@ -190,7 +190,7 @@ func (c *Client) update(change func(*State) *State) {
 	}
 	c.state.set(after)
 	for _, report := range after.Reports {
-		c.config.Network.SawAuth(access.Version(report.GetAuthVersion()))
+		c.config.Network.SawAuth(api.AuthVersion(report.GetAuthVersion()))
 	}
 	c.config.Network.SawServices(slices.Collect(after.services))
 	if c.config.OnChange != nil {

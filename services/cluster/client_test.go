@@ -25,7 +25,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // fakeNode reports every second and after each announcement, like a real node.
@@ -163,7 +163,7 @@ func start(t *testing.T, config Config) (c *Client, log *logBuffer, stop func())
 }
 
 func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		a := nodes.add("a:1", report(1, 1, 1, 1, "a", "b"))
 		c, _, stop := start(t, Config{
@@ -190,7 +190,7 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 func TestANodeThatIsTooOldIsNotUsed(t *testing.T) {
 	for release, refused := range map[string]bool{"": true, "0.8.0-dev": true, "0.9.0-dev": false, "hangs": false} {
 		t.Run(release, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				nodes := &fakeNodes{}
 				nodes.add("a:1", report(1, 1, 1, 1, "a")).version = release
 				c, log, _ := start(t, Config{Endpoints: []string{"http://a:1"}, Dial: nodes.dial})
@@ -209,7 +209,7 @@ func TestANodeThatIsTooOldIsNotUsed(t *testing.T) {
 }
 
 func TestAnUnchangedTopologyKeepsTheNodeReachable(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		nodes.add("a:1", report(1, 1, 1, 1, "a"))
 		c, _, _ := start(t, Config{Endpoints: []string{"http://a:1"}, Dial: nodes.dial})
@@ -223,7 +223,7 @@ func TestAnUnchangedTopologyKeepsTheNodeReachable(t *testing.T) {
 }
 
 func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		c, log, _ := start(t, Config{Endpoints: []string{"a:1"}, Dial: nodes.dial})
 		synctest.Wait()
@@ -245,7 +245,7 @@ func TestOutagesAreLoggedAtALimitedRate(t *testing.T) {
 
 // The member list makes the other endpoints unnecessary before their first attempt has ended.
 func TestWrongEndpointsBesideARightOneAreLogged(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		right := report(1, 1, 1, 1, "a")
 		right.InitialPeerUrls = []string{"http://a:1", "http://silent:1"}
@@ -300,7 +300,7 @@ func TestNetworkFailuresAreExplained(t *testing.T) {
 
 // A removed member's report does not list the member, so it ends the session that received it.
 func TestANodeThatIsNotInItsOwnListIsNotRejoinedAtFullSpeed(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
 		nodes.add("b:1", report(2, 1, 1, 2, "a"))
 		var dials atomic.Int64

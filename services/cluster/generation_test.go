@@ -10,7 +10,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/cluster/generation"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func inGeneration(cluster, generation uint64, report *consensusv1.Topology) *consensusv1.Topology {
@@ -76,7 +76,7 @@ func TestJoiningMemberHasNoGeneration(t *testing.T) {
 // A member that the restore left out answers, while the restored node a has had no leader yet.
 func TestPendingGenerationIsAwaited(t *testing.T) {
 	for _, own := range []string{"", "a:1"} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			nodes, pending := &fakeNodes{}, report(1, 0, 1, 2, "a", "b")
 			pending.LineagePending = true
 			a := nodes.add("a:1", pending)

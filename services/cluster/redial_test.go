@@ -8,7 +8,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A name resolves to an old address at first. The process that has it now keeps the connection open.
@@ -19,7 +19,7 @@ func TestConnectionToAnotherProcessIsReplaced(t *testing.T) {
 		"service": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				nodes := &fakeNodes{}
 				nodes.add("a:1", report(1, 2, 1, 1, "a", "b"))
 				if wrong != nil {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const mib = 1 << 20
@@ -27,7 +27,7 @@ func TestBudgetFollowsTheLimit(t *testing.T) {
 }
 
 func TestHoldersShareABudget(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		b := NewBudget(128 * mib)
 		reads, watches := b.Queue("reads", 40*mib), b.Queue("watches", 40*mib)
 		b.Track("log", func() int64 { return 14 * mib })

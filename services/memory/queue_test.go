@@ -9,13 +9,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // user is a client that makes the same claim from several goroutines, each in a loop.
@@ -29,7 +28,7 @@ type user struct {
 func shares(t *testing.T, capacity int64, users ...user) []float64 {
 	t.Helper()
 	granted := make([]float64, len(users))
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		q := NewQueue("test", capacity)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
@@ -84,7 +83,7 @@ func TestClaimsThatTimeOutCostNothing(t *testing.T) {
 }
 
 func TestOnlyTheClientThatFilledTheQueueIsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		q := NewQueue("test", 1)
 		require.True(t, q.TryAcquire(1))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -104,7 +103,7 @@ func TestOnlyTheClientThatFilledTheQueueIsRefused(t *testing.T) {
 		require.NoError(t, <-results)
 		other.Timeout = time.Second
 		require.Equal(t, ErrRefused, q.Acquire(t.Context(), other))
-		require.NoError(t, testutil.CollectAndCompare(q, strings.NewReader(`
+		require.NoError(t, promtest.CollectAndCompare(q, strings.NewReader(`
 # HELP holdfast_queue_refused_total Calls refused because an overload queue was full or they waited too long.
 # TYPE holdfast_queue_refused_total counter
 holdfast_queue_refused_total{queue="test"} 2
@@ -113,7 +112,7 @@ holdfast_queue_refused_total{queue="test"} 2
 }
 
 func TestABurstDoesNotGetOtherConnectionsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		q := NewBudget(200<<20).Queue("test", 1)
 		q.Take(1)
 		accepted := func(client Client, calls, bytes int) int {
@@ -147,7 +146,7 @@ func TestTheMemoryOfWaitingClaimsIsBounded(t *testing.T) {
 		"many clients":               {256 << 20, 2000, 2000, megabyte, 96},
 		"many clients, small claims": {64 << 20, 2000, 2000, 100, 2000},
 	} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			q := NewBudget(tc.limit).Queue("test", 1)
 			q.Take(1)
 			for n := range uint64(2000) {
@@ -161,11 +160,11 @@ func TestTheMemoryOfWaitingClaimsIsBounded(t *testing.T) {
 }
 
 func TestCapacityHoldsAndNothingLeaks(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const capacity = 100
 		q := NewQueue("test", capacity)
 		var all sync.WaitGroup
-		seed := testseed.For(t)
+		seed := testutil.Seed(t)
 		for client := range uint64(30) {
 			random := rand.New(rand.NewPCG(seed, client))
 			all.Go(func() {
@@ -194,7 +193,7 @@ func TestCapacityHoldsAndNothingLeaks(t *testing.T) {
 }
 
 func TestAnAlternatingQueueServesTheNewestClaimInEverySecondTurn(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		q, granted := NewQueue("test", 10).Alternate(), make(chan int64)
 		q.Take(10)
 		for cost := int64(6); cost <= 10; cost++ { // cheaper claims are due earlier

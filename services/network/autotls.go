@@ -11,7 +11,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/certs"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 // selfSignedYearsMax keeps a validity within the range of time.Duration.
@@ -28,7 +27,7 @@ func selfSign(cfg *certs.Config, dir string, urls *config.URLs, years uint, logg
 		}
 	}
 	const year = 365 * 24 * time.Hour
-	pair, err := issue.SelfSigned(issue.Request{Hosts: serverNames(urls), Validity: time.Duration(min(years, selfSignedYearsMax)) * year})
+	pair, err := certs.SelfSigned(certs.Request{Hosts: serverNames(urls), Validity: time.Duration(min(years, selfSignedYearsMax)) * year})
 	if err != nil {
 		return err
 	}

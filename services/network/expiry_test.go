@@ -7,11 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 func TestWarningAboutAnExpiringCertificate(t *testing.T) {
-	peer, _ := signedBy(t, must(issue.NewAuthority(issue.Request{CommonName: "root", Validity: time.Hour})))
+	peer, _ := signedBy(t, must(certs.NewAuthority(certs.Request{CommonName: "root", Validity: time.Hour})))
 	n := configured(t, config.TLS{Peer: peer}, "")
 	must(n.ListenPeers(t.Context(), config.NewURLs(config.Listen, "https://127.0.0.1:0")))
 	require.Len(t, n.Warnings(), 1)

@@ -22,13 +22,13 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 var discard = slog.New(slog.DiscardHandler)
 
@@ -40,9 +40,9 @@ func must[T any](value T, err error) T {
 }
 
 // signedBy returns the settings of a process that trusts ca and has a certificate for hosts.
-func signedBy(t *testing.T, ca *issue.Authority, hosts ...string) (config.TLSRole, issue.Pair) {
+func signedBy(t *testing.T, ca *certs.Authority, hosts ...string) (config.TLSRole, certs.Pair) {
 	t.Helper()
-	dir, pair := t.TempDir(), must(ca.Issue(issue.Request{Hosts: hosts}))
+	dir, pair := t.TempDir(), must(ca.Issue(certs.Request{Hosts: hosts}))
 	r := config.TLSRole{CertFile: filepath.Join(dir, "crt"), KeyFile: filepath.Join(dir, "key"), TrustedCAFile: filepath.Join(dir, "ca")}
 	require.NoError(t, pair.Write(r.CertFile, r.KeyFile))
 	require.NoError(t, os.WriteFile(r.TrustedCAFile, ca.Pair().Cert, 0o600))
@@ -85,8 +85,8 @@ func call(t *testing.T, n *Network, endpoints ...string) error {
 
 // CVE-2020-15136.
 func TestEveryAddressIsVerifiedByItsOwnName(t *testing.T) {
-	ca, otherCA := must(issue.NewAuthority(issue.Request{})), must(issue.NewAuthority(issue.Request{}))
-	port := func(ca *issue.Authority, hosts ...string) string {
+	ca, otherCA := must(certs.NewAuthority(certs.Request{})), must(certs.NewAuthority(certs.Request{}))
+	port := func(ca *certs.Authority, hosts ...string) string {
 		r, _ := signedBy(t, ca, hosts...)
 		_, port, _ := net.SplitHostPort(servePeer(t, configured(t, config.TLS{Peer: r}, ""), "https://127.0.0.1:0"))
 		return port
@@ -105,7 +105,7 @@ func TestEveryAddressIsVerifiedByItsOwnName(t *testing.T) {
 
 func TestRevocationEndsOpenConnections(t *testing.T) {
 	t.Parallel()
-	ca := must(issue.NewAuthority(issue.Request{}))
+	ca := must(certs.NewAuthority(certs.Request{}))
 	for _, side := range []string{"listener", "dialer"} {
 		t.Run(side, func(t *testing.T) {
 			t.Parallel()
@@ -133,7 +133,7 @@ func TestRevocationEndsOpenConnections(t *testing.T) {
 }
 
 func TestUnverifiedPeerURLs(t *testing.T) {
-	mutual, _ := signedBy(t, must(issue.NewAuthority(issue.Request{})))
+	mutual, _ := signedBy(t, must(certs.NewAuthority(certs.Request{})))
 	const plain, secure = "http://127.0.0.1:0", "https://127.0.0.1:0"
 	for _, c := range []struct {
 		peer config.TLSRole
@@ -151,12 +151,12 @@ func TestUnverifiedPeerURLs(t *testing.T) {
 }
 
 func TestWarningAboutAnIntermediateClientCA(t *testing.T) {
-	root, other := must(issue.NewAuthority(issue.Request{CommonName: "root"})), must(issue.NewAuthority(issue.Request{CommonName: "root"}))
+	root, other := must(certs.NewAuthority(certs.Request{CommonName: "root"})), must(certs.NewAuthority(certs.Request{CommonName: "root"}))
 	client, _ := signedBy(t, root)
 	client.TrustedCAFile = client.CertFile // stands for a CA below root
 	proxy := configured(t, config.TLS{Client: client}, "")
 	must(proxy.Listen(t.Context(), config.NewURLs(config.Listen, "https://127.0.0.1:0")))
-	for ca, want := range map[*issue.Authority]int{root: 1, other: 0} {
+	for ca, want := range map[*certs.Authority]int{root: 1, other: 0} {
 		peer, _ := signedBy(t, ca)
 		hub := configured(t, config.TLS{Peer: peer}, "")
 		must(hub.ListenPeers(t.Context(), config.NewURLs(config.Listen, "https://127.0.0.1:0")))
@@ -183,7 +183,7 @@ func TestAutoTLS(t *testing.T) {
 	dataDir := t.TempDir()
 	dir := filepath.Join(dataDir, "fixtures", "peer")
 	certFile, keyFile := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	require.NoError(t, must(issue.SelfSigned(issue.Request{Validity: -time.Hour})).Write(certFile, keyFile))
+	require.NoError(t, must(certs.SelfSigned(certs.Request{Validity: -time.Hour})).Write(certFile, keyFile))
 	require.NoError(t, os.Chmod(dir, 0o777))
 	start(dataDir)
 	renewed := must(tls.LoadX509KeyPair(certFile, keyFile)).Leaf
@@ -200,7 +200,7 @@ func TestUnixSockets(t *testing.T) {
 	require.NoError(t, stale.Close())
 	require.NoError(t, os.WriteFile("file", nil, 0o600))
 
-	r, _ := signedBy(t, must(issue.NewAuthority(issue.Request{})), "peer")
+	r, _ := signedBy(t, must(certs.NewAuthority(certs.Request{})), "peer")
 	n := configured(t, config.TLS{Peer: r}, "")
 	for _, url := range []string{"unixs://peer:1", "unix://plain.sock"} {
 		servePeer(t, n, url)
@@ -234,7 +234,7 @@ func (fakeDNS) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, e
 }
 
 func TestAddressCheck(t *testing.T) {
-	ca := must(issue.NewAuthority(issue.Request{}))
+	ca := must(certs.NewAuthority(certs.Request{}))
 	check := &addressCheck{resolver: fakeDNS{}, skipFlag: "--skip"}
 	for _, c := range []struct {
 		hosts  []string
@@ -249,7 +249,7 @@ func TestAddressCheck(t *testing.T) {
 		{[]string{"hang.example", "service.example"}, true},
 		{[]string{"other.example"}, false},
 	} {
-		leaf := must(must(ca.Issue(issue.Request{Hosts: c.hosts})).TLS()).Leaf
+		leaf := must(must(ca.Issue(certs.Request{Hosts: c.hosts})).TLS()).Leaf
 		err := check.verify(t.Context(), tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf}}, &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 1})
 		if c.passes {
 			require.NoError(t, err, c.hosts)

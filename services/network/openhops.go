@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
@@ -17,9 +17,9 @@ type openHops struct {
 	mu sync.Mutex
 	// verified and unverified are the peer URLs that require a certificate, and those that do not.
 	verified, unverified []string
-	names                []string       // other hops that do not authenticate
-	version              access.Version // the highest seen
-	authorities          []uint64       // of the cluster's proxies, sorted
+	names                []string        // other hops that do not authenticate
+	version              api.AuthVersion // the highest seen
+	authorities          []uint64        // of the cluster's proxies, sorted
 	logged               []gap
 }
 
@@ -38,7 +38,7 @@ func (n *Network) NoteOpenHop(name string) {
 
 // SawAuth records the cluster's auth version. Each time auth becomes enabled, it logs a warning for every
 // peer URL and NATS connection of this process that bypasses it. It does nothing on a nil Network.
-func (n *Network) SawAuth(version access.Version) {
+func (n *Network) SawAuth(version api.AuthVersion) {
 	if n == nil {
 		return
 	}

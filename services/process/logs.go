@@ -16,7 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/observe/logfile"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // The targets of --log-outputs that are not files.
@@ -106,7 +106,7 @@ func (s *logSettings) openFile(path string) (io.WriteCloser, error) {
 		return nil, errors.New("--log-rotation-config-json has a negative number")
 	}
 	rotation.Filename = path
-	file, rotated, err := logfile.Open(rotation, 0)
+	file, rotated, err := logging.OpenFile(rotation, 0)
 	if !rotated {
 		s.unrotated = path
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
-	"github.com/holdfastdb/holdfast/services/process/cgroup"
+	"github.com/holdfastdb/holdfast/services/process/collector"
 )
 
 // Process holds what the parts of a running program share. Everything that it opens is closed after
@@ -77,7 +77,7 @@ func (p *Process) open(settings *logSettings, stdout, stderr io.Writer) error {
 	if settings.unrotated != "" {
 		p.Logger.Warn("the log is not rotated, because it is a link, a device or a pipe: name a regular file in --log-outputs", "file", settings.unrotated)
 	}
-	if _, err := cgroup.MemoryLimit(); err != nil && !p.program.Embedded {
+	if _, err := collector.CgroupLimit(); err != nil && !p.program.Embedded {
 		p.Logger.Warn("cannot read the cgroup's memory limit, so the process does not follow it: set GOMEMLIMIT", "error", err)
 	}
 	p.Metrics, p.Network = telemetry.NewRegistry(p.program.Name), network.New(p.Logger)

@@ -34,7 +34,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -154,7 +154,7 @@ func (c *attempt) expect(line wantedLine) {
 	c.want[c.address] = line
 }
 
-func (c *attempt) grpc(endpoint string, m methods.Method, request proto.Message) string {
+func (c *attempt) grpc(endpoint string, m api.Method, request proto.Message) string {
 	conn := try(grpc.NewClient("passthrough:///"+framework.HostPort(c.t, endpoint), grpc.WithTransportCredentials(credentials.NewTLS(c.tls)),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) { return c.dial(ctx, "tcp", address) }))).ok(c.t)
 	defer conn.Close()
@@ -195,7 +195,7 @@ func (c *attempt) webSocket(url string, body []byte) string {
 }
 
 // protocols returns the ways in which a method can be called.
-func (a *audited) protocols(t *testing.T, m methods.Method) map[string]func(*attempt, proto.Message) string {
+func (a *audited) protocols(t *testing.T, m api.Method) map[string]func(*attempt, proto.Message) string {
 	t.Helper()
 	endpoint := a.Endpoints()[0]
 	all := map[string]func(*attempt, proto.Message) string{"gRPC": func(c *attempt, r proto.Message) string { return c.grpc(endpoint, m, r) }}
@@ -215,7 +215,7 @@ func (a *audited) protocols(t *testing.T, m methods.Method) map[string]func(*att
 }
 
 // effective returns a request that needs a permission, and that changes something or fails if the method can write.
-func (a *audited) effective(t *testing.T, root client, m methods.Method) proto.Message {
+func (a *audited) effective(t *testing.T, root client, m api.Method) proto.Message {
 	t.Helper()
 	name := fmt.Appendf(nil, "%s%d", matrixPrefix, len(a.used))
 	key := append(slices.Clone(name), "/key"...)
@@ -263,7 +263,7 @@ func (a *audited) callEverything(t *testing.T, caller identity) {
 		}
 	}
 	login()
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		if m.Service == "" {
 			continue
 		}
@@ -335,7 +335,7 @@ func TestAuditLogCoversRequestsThatAreNeverServed(t *testing.T) {
 			c.expect(wantedLine{what: what, method: method, user: "nobody", certificate: "laptop"})
 		}
 		huge := make([]byte, 5<<20)
-		for m := range methods.All() {
+		for m := range api.Methods() {
 			request := map[string]proto.Message{
 				"Put": &pb.PutRequest{Key: huge}, "Txn": onSuccess(putOp(&pb.PutRequest{Key: huge})), "Lock": &v3lockpb.LockRequest{Name: huge},
 			}[m.Name]
@@ -395,7 +395,7 @@ func TestAuditLogOfAFollowerUsesTheCurrentAuthState(t *testing.T) {
 	id := try(admin.Status(bounded(t), a.AdminURL("n2"))).ok(t).Header.GetMemberId()
 	try(a.Client(t).MoveLeader(bounded(t), id)).ok(t)
 	send := func(id consensusv1.Method, request proto.Message, user string) {
-		c, m := a.attempt(t, "root", ""), methods.ByID(id)
+		c, m := a.attempt(t, "root", ""), api.MethodByID(id)
 		c.grpc(a.AdminURL("n1"), m, request)
 		c.expect(wantedLine{what: m.Name, method: m.Name, user: user, certificate: "root"})
 	}

@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // useRootCertificates returns an Options.Before that makes the clients' CA the only one, and gives every
@@ -32,9 +32,9 @@ func useRootCertificates() func(testing.TB, string, []string) {
 		require.NoError(tb, err)
 		key, err := os.ReadFile(strings.TrimSuffix(caFile, ".crt") + ".key")
 		require.NoError(tb, err)
-		ca, err := issue.ParseAuthority(issue.Pair{Cert: cert, Key: key})
+		ca, err := certs.ParseAuthority(certs.Pair{Cert: cert, Key: key})
 		require.NoError(tb, err)
-		root, err := ca.Issue(issue.Request{CommonName: "root", Hosts: []string{"localhost", "127.0.0.1"}})
+		root, err := ca.Issue(certs.Request{CommonName: "root", Hosts: []string{"localhost", "127.0.0.1"}})
 		require.NoError(tb, err)
 		require.NoError(tb, root.Write(value("--cert-file"), value("--key-file")))
 		require.NoError(tb, root.Write(value("--peer-cert-file"), value("--peer-key-file")))

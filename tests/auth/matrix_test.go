@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -74,7 +74,7 @@ func describe(err error) string {
 
 func TestEveryMethodHasARow(t *testing.T) {
 	var names []string
-	for method := range methods.All() {
+	for method := range api.Methods() {
 		if method.FullName() != "" {
 			names = append(names, method.Name)
 			require.NotEmpty(t, rows("")[method.Name], "add %s to rows", method.FullName())
@@ -165,8 +165,8 @@ func expectedOutcome(c cell, etcds string, admin bool) string {
 }
 
 func serviceOf(name string) string {
-	all := slices.Collect(methods.All())
-	return all[slices.IndexFunc(all, func(m methods.Method) bool { return m.Name == name })].Service
+	all := slices.Collect(api.Methods())
+	return all[slices.IndexFunc(all, func(m api.Method) bool { return m.Name == name })].Service
 }
 
 // CVE-2026-33413: this holds whatever etcd answers.
@@ -221,7 +221,7 @@ func runMatrix(t *testing.T, s *system, endpoint string, callers []identity) out
 	all, got := rows(s.PeerURL(s.members()[0])), outcomes{}
 	for _, caller := range callers {
 		c := caller.connect(t, s, endpoint)
-		for method := range methods.All() {
+		for method := range api.Methods() {
 			for _, label := range slices.Sorted(maps.Keys(all[method.Name])) {
 				outcome := call(bounded(t), c, method, all[method.Name][label])
 				got[cell{method.Name, label, caller.label}] = outcome
@@ -251,7 +251,7 @@ func (id identity) connect(t *testing.T, s *system, endpoint string) client {
 }
 
 // call sends one request. The outcome of a stream that has no end is that of its first response.
-func call(ctx context.Context, c client, method methods.Method, request proto.Message) string {
+func call(ctx context.Context, c client, method api.Method, request proto.Message) string {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if !method.ServerStreams {

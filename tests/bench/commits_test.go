@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // An operation counts as one during a commit if a database was written between its begin and its end.
 func TestOperationsDuringCommits(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		m := &meter{open: true}
 		time.Sleep(time.Second)
 		m.recordAt(1, 10*time.Millisecond)

@@ -8,11 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestRetryOverload(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		errs := []error{rpctypes.ErrGRPCTimeout, rpctypes.ErrGRPCRequestTooManyRequests, rpctypes.ErrGRPCPermissionDenied, nil}
 		err := retryOverload(func(context.Context) (err error) {
 			err, errs = errs[0], errs[1:]
@@ -29,7 +29,7 @@ func TestRetryOverload(t *testing.T) {
 
 // Puts that outlast -seconds still count, and so do the logins in the longer interval.
 func TestSlowPutsAreMeasured(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const latency = 10 * time.Second
 		st := &stage{
 			measured: time.Second, meter: &meter{},

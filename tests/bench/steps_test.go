@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // fakeNodes are three members with one leader; each of the functions may be replaced.
@@ -96,7 +96,7 @@ func TestLeaderIsTheOneThatAllFollow(t *testing.T) {
 }
 
 func TestWaitsReportTheLastError(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		f := newFakeNodes()
 		f.leader = 0
 		began := time.Now()
@@ -108,7 +108,7 @@ func TestWaitsReportTheLastError(t *testing.T) {
 
 // The leader goes on by ten entries whenever it is asked: a member that follows closely is never quite as far.
 func TestLevel(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		f := newFakeNodes()
 		f.applied["n2"] = 1000
 		f.onAsk = func(name string) {
@@ -166,7 +166,7 @@ func TestGaps(t *testing.T) {
 
 // Writes stop for 1.5 s with each leader's end, and once more, for 2 s, before the window ends.
 func TestFailovers(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		f := newFakeNodes()
 		st := newStage(f)
 		var mu sync.Mutex
@@ -220,7 +220,7 @@ func TestFailovers(t *testing.T) {
 }
 
 func TestFailoverWithoutANewLeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		f := newFakeNodes()
 		st := newStage(f)
 		f.onKill = func(string) { f.leader = 0 }
@@ -254,7 +254,7 @@ func TestCatchUp(t *testing.T) {
 		{"the member leads", 3, true, "has become the leader"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				f := newFakeNodes()
 				f.leader = tc.leader
 				st := newStage(f)

@@ -23,7 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/bus/bustest"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -47,7 +47,7 @@ func TestConformance(t *testing.T) {
 		t.Helper()
 		// Cleaned up after everything else of the test.
 		before := goleak.IgnoreCurrent()
-		t.Cleanup(func() { require.NoError(t, leaks.Find(before)) })
+		t.Cleanup(func() { require.NoError(t, testutil.FindLeaks(before)) })
 		s := newServer(t)
 		s.start(t)
 		return bustest.Server{

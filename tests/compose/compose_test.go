@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/tests/history"
 )
 
@@ -43,7 +43,7 @@ func TestWholeSystem(t *testing.T) {
 	}
 	t.Logf("everything is up and healthy after %v, clients at %s", time.Since(begun).Round(time.Second), e.address("HOLDFAST_CLIENT_PORT"))
 
-	l := startLoad(t, e.address("HOLDFAST_CLIENT_PORT"), testseed.For(t))
+	l := startLoad(t, e.address("HOLDFAST_CLIENT_PORT"), testutil.Seed(t))
 	defer l.stopReaders()
 	l.progress(t, "at the start")
 	e.spread(t, 3)

@@ -55,7 +55,7 @@ func units(ms int64) { _ = (time.Duration(ms) * time.Millisecond).Round(time.Sec
 // programFiles returns the paths of the programs' source files, from the root.
 func programFiles(t *testing.T) (paths []string) {
 	t.Helper()
-	testSupport := []string{"sim", "simtime", "bustest", "leaks", "testdata"}
+	testSupport := []string{"sim", "testutil", "bustest", "testdata"}
 	for _, dir := range []string{
 		"services", "proxy", "consensus-node", "watch-hub", "lease-service",
 		"cli", "deploy/internal",

@@ -97,7 +97,7 @@ func TestEverySeededTestGetsNewSeeds(t *testing.T) {
 	const format = `{{.ImportPath}} {{join .TestImports " "}} {{join .XTestImports " "}}`
 	for line := range strings.Lines(output(t, "go", "list", "-f", format, "work")) {
 		fields := strings.Fields(strings.ReplaceAll(line, ours, "."))
-		if slices.Contains(fields[1:], "./services/testutil/testseed") || slices.Contains(fields[1:], "./services/testutil/simtime") {
+		if slices.Contains(fields[1:], "./services/testutil") || slices.Contains(fields[1:], "./services/testutil") {
 			require.True(t, slices.Contains(covered, fields[0]), "%s only ever runs with one seed", fields[0])
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -25,7 +25,7 @@ func (emptyCluster) MemberList(context.Context, *pb.MemberListRequest) (*pb.Memb
 
 // A client that is still backing off from a member that has returned makes a working cluster look unavailable.
 func TestAClientReconnectsSoonAfterALongOutage(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var listener atomic.Pointer[bufconn.Listener]
 		start := func() *grpc.Server {
 			server, l := grpc.NewServer(), bufconn.Listen(1<<16)

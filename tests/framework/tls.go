@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/internal/dial"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
@@ -72,7 +72,7 @@ func (c *Cluster) TLSFlags(tb testing.TB, commonName string) []string {
 	}
 	dir := tb.TempDir()
 	certFile, keyFile := filepath.Join(dir, "client.crt"), filepath.Join(dir, "client.key")
-	pair, err := c.Credentials.ClientCA.Issue(issue.Request{CommonName: commonName})
+	pair, err := c.Credentials.ClientCA.Issue(certs.Request{CommonName: commonName})
 	if err == nil {
 		err = pair.Write(certFile, keyFile)
 	}

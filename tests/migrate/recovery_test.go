@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
@@ -19,7 +19,7 @@ import (
 // incident in an order that the seed chooses, so each begins with what the earlier ones have left behind.
 func TestRecoveryRules(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
-		o := newOperator(t, rand.New(rand.NewPCG(testseed.For(t), 0)))
+		o := newOperator(t, rand.New(rand.NewPCG(testutil.Seed(t), 0)))
 		incidents := []struct {
 			name string
 			play func()

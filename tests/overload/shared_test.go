@@ -122,7 +122,7 @@ func buildWithLateJoins(tb testing.TB, _ string) string {
 	tb.Helper()
 	root, err := framework.Root()
 	require.NoError(tb, err)
-	original, dir := filepath.Join(root, "proxy", "internal", "fetch", "share", "share.go"), tb.TempDir()
+	original, dir := filepath.Join(root, "proxy", "internal", "fetch", "share.go"), tb.TempDir()
 	data, err := os.ReadFile(original)
 	require.NoError(tb, err)
 	source := string(data)

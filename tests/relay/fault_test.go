@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func (c *client) echoes(t *testing.T) {
@@ -95,7 +95,7 @@ func TestDistance(t *testing.T) {
 
 // A reader that was delayed gets its backlog at once, also over a distance.
 func TestArrivedPacketsAreReadTogether(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		n := &Network{}
 		source, sender := io.Pipe()
 		far, buffer := n.distant(source, time.Second), make([]byte, 16)

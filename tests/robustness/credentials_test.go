@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/workload"
 )
 
@@ -95,13 +95,13 @@ func rotate(t *testing.T, x *trial, args []string) {
 		require.NoError(t, os.WriteFile(c.PeerCAFile, slices.Concat(bundle...), 0o600))
 		reconnect()
 	}
-	renew := func(ca *issue.Authority, name, certFile, keyFile string) {
-		pair, err := ca.Issue(issue.Request{CommonName: name, Hosts: []string{"127.0.0.1"}})
+	renew := func(ca *certs.Authority, name, certFile, keyFile string) {
+		pair, err := ca.Issue(certs.Request{CommonName: name, Hosts: []string{"127.0.0.1"}})
 		require.NoError(t, err)
 		require.NoError(t, pair.Write(certFile, keyFile))
 	}
 	if args[0] == "ca" {
-		next, err := issue.NewAuthority(issue.Request{CommonName: "Next peer CA"})
+		next, err := certs.NewAuthority(certs.Request{CommonName: "Next peer CA"})
 		require.NoError(t, err)
 		trust(c.PeerCA.Pair().Cert, next.Pair().Cert)
 		c.PeerCA = next

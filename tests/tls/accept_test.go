@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
@@ -36,8 +36,8 @@ func (m *member) accepted(t *testing.T, config *tls.Config) (ports string) {
 	return ports
 }
 
-func (m *member) caller(commonName string, hosts ...string) issue.Pair {
-	return must(m.ClientCA.Issue(issue.Request{CommonName: commonName, Hosts: hosts}))
+func (m *member) caller(commonName string, hosts ...string) certs.Pair {
+	return must(m.ClientCA.Issue(certs.Request{CommonName: commonName, Hosts: hosts}))
 }
 
 // trustClientsAsPeers makes the peer port accept the client CA too, so that one certificate can be
@@ -61,10 +61,10 @@ func TestWhichCallersAreAccepted(t *testing.T) {
 		require.Equal(t, "cgmp", m.accepted(t, presenting(m.caller("own-address", "127.0.0.1"))))
 		require.Equal(t, "cgmp", m.accepted(t, presenting(m.caller("own-name", "localhost"))))
 		require.Equal(t, "cg", m.accepted(t, presenting(m.caller("other-address", "192.0.2.1"))))
-		require.Equal(t, "p", m.accepted(t, presenting(must(m.PeerCA.Issue(issue.Request{})))))
+		require.Equal(t, "p", m.accepted(t, presenting(must(m.PeerCA.Issue(certs.Request{})))))
 		require.Empty(t, m.accepted(t, &tls.Config{InsecureSkipVerify: true}))
-		require.Empty(t, m.accepted(t, presenting(must(issue.SelfSigned(issue.Request{})))))
-		require.Empty(t, m.accepted(t, presenting(must(m.ClientCA.Issue(issue.Request{Validity: -time.Hour})))))
+		require.Empty(t, m.accepted(t, presenting(must(certs.SelfSigned(certs.Request{})))))
+		require.Empty(t, m.accepted(t, presenting(must(m.ClientCA.Issue(certs.Request{Validity: -time.Hour})))))
 		require.Empty(t, m.accepted(t, presenting(revoked)), "GHSA-3wh4-j44w-pg92")
 		if program == "holdfast" {
 			for _, cause := range []string{"didn't provide a certificate", "unknown authority", "has expired", "is revoked by " + crl, "caller's address is"} {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
@@ -19,7 +19,7 @@ func TestBadFilesPreventTheStart(t *testing.T) {
 	t.Parallel()
 	m := newMember(t)
 	data, missing := filepath.Join(m.dir, "data"), filepath.Join(m.dir, "missing")
-	expired := must(m.ClientCA.Issue(issue.Request{Validity: -time.Hour}))
+	expired := must(m.ClientCA.Issue(certs.Request{Validity: -time.Hour}))
 	expiredCert, expiredKey := m.write(t, "expired.crt", expired.Cert), m.write(t, "expired.key", expired.Key)
 	for want, flags := range map[string][]string{
 		"client TLS: cannot read " + missing + ": no such file":  {"--cert-file", missing},

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
@@ -84,7 +84,7 @@ func (m *member) write(t *testing.T, name string, data []byte) (path string) {
 }
 
 // presenting returns the configuration of a caller that has the certificate and accepts any server.
-func presenting(pair issue.Pair) *tls.Config {
+func presenting(pair certs.Pair) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{must(pair.TLS())}, InsecureSkipVerify: true}
 }
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
@@ -169,7 +169,7 @@ func (m *member) peerClient(t *testing.T, config *tls.Config) consensusv1.Consen
 	return consensusv1.NewConsensusClient(conn)
 }
 
-func (m *member) servesHistory(t *testing.T, caller issue.Pair) bool {
+func (m *member) servesHistory(t *testing.T, caller certs.Pair) bool {
 	t.Helper()
 	ctx, cancel := context.WithCancel(bounded(t))
 	defer cancel()
@@ -200,11 +200,11 @@ func TestPeerPortOfAMemberRefusesKnownClients(t *testing.T) {
 	require.Equal(t, codes.Unavailable, status.Code(err), "the open connection is closed")
 
 	require.False(t, m.servesHistory(t, m.caller("alice")))
-	require.False(t, m.servesHistory(t, must(m.ClientCA.Issue(issue.Request{
+	require.False(t, m.servesHistory(t, must(m.ClientCA.Issue(certs.Request{
 		CommonName: "alice", Hosts: []string{"127.0.0.1"}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}))))
 	m.awaitLog(t, "TLS handshake failed", "alice", "--peer-cert-allowed-cn")
-	for what, caller := range map[string]issue.Pair{
+	for what, caller := range map[string]certs.Pair{
 		"root":                      m.caller("root"),
 		"a service that is no user": m.caller("proxy"),
 		"a member's name":           m.caller("default"),

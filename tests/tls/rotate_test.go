@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
@@ -25,8 +25,8 @@ func TestReplacingThePeerCA(t *testing.T) {
 	t.Parallel()
 	c := framework.Split(t, framework.Options{TLS: true})
 	files, client := c.Credentials, c.Client(t)
-	oldCA, newCA := files.PeerCA, must(issue.NewAuthority(issue.Request{CommonName: "new"}))
-	oldPeer, newPeer := presenting(must(oldCA.Issue(issue.Request{}))), presenting(must(newCA.Issue(issue.Request{})))
+	oldCA, newCA := files.PeerCA, must(certs.NewAuthority(certs.Request{CommonName: "new"}))
+	oldPeer, newPeer := presenting(must(oldCA.Issue(certs.Request{}))), presenting(must(newCA.Issue(certs.Request{})))
 	everywhere := func(holds func(url string) bool) {
 		t.Helper()
 		require.Eventually(t, func() bool {
@@ -37,7 +37,7 @@ func TestReplacingThePeerCA(t *testing.T) {
 	require.NoError(t, os.WriteFile(files.PeerCAFile, slices.Concat(oldCA.Pair().Cert, newCA.Pair().Cert), 0o600))
 	everywhere(func(url string) bool { return probe(t, url, newPeer) == nil })
 
-	require.NoError(t, must(newCA.Issue(issue.Request{Hosts: []string{"127.0.0.1"}})).Write(files.PeerCertFile, files.PeerKeyFile))
+	require.NoError(t, must(newCA.Issue(certs.Request{Hosts: []string{"127.0.0.1"}})).Write(files.PeerCertFile, files.PeerKeyFile))
 	verifying := newPeer.Clone()
 	verifying.InsecureSkipVerify, verifying.RootCAs = false, x509.NewCertPool()
 	verifying.RootCAs.AppendCertsFromPEM(newCA.Pair().Cert)
@@ -63,7 +63,7 @@ func TestHalfWrittenFilesLeaveTheOldOnesInForce(t *testing.T) {
 	list := must(m.ClientCA.CRL(revoked))
 	crl := m.write(t, "crl", list)
 	m.start(t, "holdfast", m.flags("--client-crl-file", crl))
-	renewed := must(m.ClientCA.Issue(issue.Request{CommonName: "renewed", Validity: 24 * time.Hour}))
+	renewed := must(m.ClientCA.Issue(certs.Request{CommonName: "renewed", Validity: 24 * time.Hour}))
 	bundle := slices.Concat(m.PeerCA.Pair().Cert, m.ClientCA.Pair().Cert)
 
 	for path, data := range map[string][]byte{m.ServerCertFile: renewed.Cert, m.ClientCAFile: bundle, crl: list} {
@@ -89,7 +89,7 @@ func TestHalfWrittenFilesLeaveTheOldOnesInForce(t *testing.T) {
 	_, metrics := framework.Get(t, "http://"+m.plain+"/metrics")
 	for _, c := range []struct {
 		role, file string
-		pair       issue.Pair
+		pair       certs.Pair
 	}{{"client", m.ServerCertFile, renewed}, {"peer", m.PeerCAFile, m.PeerCA.Pair()}} {
 		expiry := strconv.FormatFloat(float64(must(c.pair.TLS()).Leaf.NotAfter.Unix()), 'g', -1, 64)
 		require.Contains(t, metrics, fmt.Sprintf("holdfast_tls_certificate_expiry_timestamp_seconds{file=%q,role=%q} %s\n", c.file, c.role, expiry))

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
@@ -19,7 +19,7 @@ func TestPeerServerName(t *testing.T) {
 	c := framework.Split(t, framework.Options{
 		TLS: true, Without: []string{"hub2"}, Extra: map[string][]string{"proxy1": {"--peer-server-name", "localhost"}},
 	})
-	pair, err := c.Credentials.PeerCA.Issue(issue.Request{CommonName: "hub", Hosts: []string{"localhost"}})
+	pair, err := c.Credentials.PeerCA.Issue(certs.Request{CommonName: "hub", Hosts: []string{"localhost"}})
 	require.NoError(t, err)
 	certFile, keyFile := t.TempDir()+"/hub.crt", t.TempDir()+"/hub.key"
 	require.NoError(t, pair.Write(certFile, keyFile))

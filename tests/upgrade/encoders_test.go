@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	rows "github.com/holdfastdb/holdfast/services/data/schema/compressed"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/tests/framework"
 )
 
@@ -91,7 +91,7 @@ func readsEncodedValues(t *testing.T, writer, reader func(testing.TB, string) st
 	require.NoError(t, err)
 
 	c.Start(t, "s1")
-	values := editedValues(rand.New(rand.NewPCG(testseed.For(t), 0)))
+	values := editedValues(rand.New(rand.NewPCG(testutil.Seed(t), 0)))
 	written := map[int64][]byte{}
 	client := c.Client(t)
 	for _, value := range values {

@@ -24,7 +24,7 @@ import (
 	proxyapp "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	hubapp "github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
@@ -67,7 +67,7 @@ func one(t *testing.T, seed uint64, shares int) (seen map[string]int) {
 	t.Helper()
 	ok := t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 		began := time.Now()
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			s := newSim(t, seed)
 			s.shares = shares
 			s.run()

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/watch-hub/app"
 )
 
@@ -64,7 +64,7 @@ func inBubbleTraced(t *testing.T, tracers trace.TracerProvider, test func(*rig))
 
 func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare func(*world), test func(*rig)) {
 	t.Helper()
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &rig{t: t, memory: bus.NewMemory(bus.Limits{}), nodes: map[uint64]*inprocess.Conn{}, hub: inprocess.New("hub"), reg: prometheus.NewRegistry()}
 		deps := app.Dependencies{Logger: slog.New(slog.DiscardHandler), Metrics: r.reg, Dial: r.dial, Tracers: tracers}
 		var publisher bus.Bus

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/export"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network"
@@ -71,7 +71,7 @@ func (r *runFlags) check() error {
 
 // checkTempDir checks that dir is writable.
 func checkTempDir(dir string) error {
-	probe, err := scratch.Create(dir)
+	probe, err := host.CreateScratch(dir)
 	if err != nil {
 		return err
 	}

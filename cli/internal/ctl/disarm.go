@@ -11,7 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -40,7 +40,7 @@ func (c *connection) fenced(ctx context.Context) (fenced bool) {
 	_ = c.call(ctx, c.client.Endpoints, func(ctx context.Context, client *clientv3.Client) error {
 		list, err := client.AlarmList(ctx)
 		fenced = err == nil && slices.ContainsFunc(list.Alarms, func(alarm *pb.AlarmMember) bool {
-			return alarm.GetAlarm() == pb.AlarmType_CORRUPT && fenceid.Is(alarm.GetMemberID())
+			return alarm.GetAlarm() == pb.AlarmType_CORRUPT && api.IsFence(alarm.GetMemberID())
 		})
 		return err
 	})

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
@@ -80,7 +80,7 @@ func ViewDatabase(file *os.File, read func(*bbolt.Tx) error) (err error) {
 			err = fmt.Errorf("the snapshot's database is damaged: %v", problem)
 		}
 	}()
-	db, err := bbolt.Open(file.Name(), 0o600, &bbolt.Options{ReadOnly: true, OpenFile: scratch.Duplicate(file)})
+	db, err := bbolt.Open(file.Name(), 0o600, &bbolt.Options{ReadOnly: true, OpenFile: host.DuplicateScratch(file)})
 	if err != nil {
 		return fmt.Errorf("cannot open the snapshot's database: %w", err)
 	}

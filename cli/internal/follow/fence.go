@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
@@ -23,7 +23,7 @@ func (s *Source) Fenced(ctx context.Context) (bool, error) {
 	list := &pb.AlarmRequest{Alarm: pb.AlarmType_CORRUPT}
 	response, err := connect.Call(ctx, s.Logger, "read the source's alarms",
 		pb.NewMaintenanceClient(s.Client).Alarm, list)
-	if !slices.ContainsFunc(response.GetAlarms(), func(a *pb.AlarmMember) bool { return fenceid.Is(a.GetMemberID()) }) {
+	if !slices.ContainsFunc(response.GetAlarms(), func(a *pb.AlarmMember) bool { return api.IsFence(a.GetMemberID()) }) {
 		return false, err
 	}
 	return s.RefusesWrites(ctx)
@@ -44,7 +44,7 @@ func (s *Source) RefusesWrites(ctx context.Context) (bool, error) {
 func (s *Source) RefusesKeepAlives(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.Client.Wait(timing.T))
 	defer cancel()
-	return errors.Is(KeepAlive(ctx, s.Client, 0), fenceid.ErrFenced) // no lease has the ID 0
+	return errors.Is(KeepAlive(ctx, s.Client, 0), api.ErrFenced) // no lease has the ID 0
 }
 
 // KeepAlive sends one keepalive and waits for its response.

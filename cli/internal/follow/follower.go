@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/base/highest"
 )
 
 var (
@@ -59,7 +59,7 @@ type Follower struct {
 	// received is the last revision that the watch has assembled, and newest the highest that a poll
 	// has seen.
 	received atomic.Int64
-	newest   highest.Value[int64]
+	newest   await.Highest[int64]
 	// leasePoll and authPoll admit one poll of each kind at a time.
 	leasePoll, authPoll sync.Mutex
 	// oldAuth is guarded by authPoll. authBehind is set from finding an auth change until it is delivered.

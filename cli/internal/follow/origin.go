@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/data/ancestry"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -52,13 +51,13 @@ func (s State) Identity() Identity { return Identity{s.ClusterID, s.GenerationNu
 // ReadGeneration returns the generation that a snapshot file stores, or 0.
 func ReadGeneration(file *os.File) (generation uint64, _ error) {
 	err := ViewDatabase(file, func(tx *bbolt.Tx) (err error) {
-		generation, _, err = ancestry.Generation(rowsOf(tx))
+		generation, _, err = schema.Generation(rowsOf(tx))
 		return err
 	})
 	return generation, err
 }
 
-func rowsOf(tx *bbolt.Tx) ancestry.Rows {
+func rowsOf(tx *bbolt.Tx) schema.Rows {
 	return func(name string, fn func(key, value []byte) error) error {
 		if bucket := tx.Bucket([]byte(name)); bucket != nil {
 			return bucket.ForEach(fn)
@@ -80,7 +79,7 @@ func (s *Snapshot) storedOrigin() (Origin, error) {
 			readable := record.UnmarshalVT(meta.Get([]byte(runningHashKey))) == nil
 			origin.BeganEmpty = readable && record.GetOrigin() == peerv1.Origin_ORIGIN_EMPTY
 		}
-		origin.Generations, err = ancestry.Read(rowsOf(tx))
+		origin.Generations, err = schema.Ancestry(rowsOf(tx))
 		return err
 	})
 	return origin, err

@@ -18,7 +18,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
@@ -63,7 +63,7 @@ type Snapshot struct {
 // Download saves a snapshot in TempDir. Unless it fails, the caller closes the snapshot's file.
 // reporter may be nil.
 func (s *Source) Download(ctx context.Context, reporter *progress.Reporter) (_ *Snapshot, err error) {
-	file, err := scratch.Create(s.TempDir)
+	file, err := host.CreateScratch(s.TempDir)
 	if err != nil {
 		return nil, fmt.Errorf("cannot save a snapshot: %w", err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/data/history"
@@ -78,16 +78,16 @@ func declareOptions(f *pflag.FlagSet, sinceUsage string) *options {
 }
 
 // keys returns the keys that the argument or --prefix selects, or all keys if there is neither.
-func (o *options) keys(args []string) (access.Range, error) {
+func (o *options) keys(args []string) (api.Range, error) {
 	switch {
 	case len(args) == 0:
 		return history.Prefix(o.prefix), nil
 	case o.set.Changed("prefix"):
-		return access.Range{}, command.BadInput("pass either a key or --prefix PREFIX")
+		return api.Range{}, command.BadInput("pass either a key or --prefix PREFIX")
 	case args[0] == "":
-		return access.Range{}, command.BadInput("the key is empty")
+		return api.Range{}, command.BadInput("the key is empty")
 	}
-	return access.Range{Key: args[0]}, nil
+	return api.Range{Key: args[0]}, nil
 }
 
 // when parses a flag, and returns the present if it was not given.
@@ -182,7 +182,7 @@ func (s session) source(ctx context.Context, at history.When) (history.Source, e
 }
 
 // prove returns an error unless a point of a source belongs to the cluster's history.
-func (s session) prove(ctx context.Context, source history.Source, keys access.Range, at history.Point) error {
+func (s session) prove(ctx context.Context, source history.Source, keys api.Range, at history.Point) error {
 	if timeline, ok := source.(history.Timeline); ok {
 		return s.cluster.ProvePoint(ctx, timeline, keys, at)
 	}
@@ -206,7 +206,7 @@ func (s session) noteLag() {
 
 // explainRevision prints the time of a point that is a revision, if that is known, because 10 may be a mistyped
 // 10m. It ignores errors, which the command's own reads report.
-func (s session) explainRevision(ctx context.Context, at history.When, keys access.Range) {
+func (s session) explainRevision(ctx context.Context, at history.When, keys api.Range) {
 	if at.Revision == 0 {
 		return
 	}
@@ -215,7 +215,7 @@ func (s session) explainRevision(ctx context.Context, at history.When, keys acce
 		return
 	}
 	// The user may not be allowed to read all keys, so the selected ones come first.
-	for _, keys := range []access.Range{keys, history.Prefix("")} {
+	for _, keys := range []api.Range{keys, history.Prefix("")} {
 		q := history.Query{Keys: keys, Since: at.Revision - 1, Until: at.Revision, Limit: 1, NeedsTimes: true}
 		for change, err := range source.Changes(ctx, q) {
 			if err == nil && !change.Time.At.IsZero() {
@@ -228,7 +228,7 @@ func (s session) explainRevision(ctx context.Context, at history.When, keys acce
 
 // view calls use with the state at a point and its source, and says what a time was understood to mean.
 func (s session) view(
-	ctx context.Context, at history.When, keys access.Range, use func(history.Source, history.State) error,
+	ctx context.Context, at history.When, keys api.Range, use func(history.Source, history.State) error,
 ) error {
 	if at.Yesterday {
 		fmt.Fprintln(s.Stderr, "That time of day is still ahead today, so it means yesterday.")

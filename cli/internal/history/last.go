@@ -4,14 +4,14 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // choose is session.find, except that after an unfinished undo of the same keys, "last" still means the
 // revision that this undo has begun to revert.
 func (u *undoCommand) choose(
-	ctx context.Context, p *proposal, ranges access.Ranges, revision int64,
+	ctx context.Context, p *proposal, ranges api.Ranges, revision int64,
 ) (history.Source, []history.Part, error) {
 	if revision != 0 {
 		return p.find(ctx, ranges, revision)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/data/history"
 	"github.com/holdfastdb/holdfast/services/data/kubernetes"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // patchWriter writes the differences between the states at two revisions as a unified diff.
@@ -134,7 +134,7 @@ func verbatim(value []byte) string {
 	if !utf8.Valid(value) || bytes.IndexByte(value, 0) >= 0 {
 		return dump(value)
 	}
-	return escape.Lines(string(value))
+	return logging.EscapeLines(string(value))
 }
 
 func dump(value []byte) string { return strings.TrimSuffix(hex.Dump(value), "\n") }

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // planRevert plans the undo of a revision or, for 0, of the last change.
 func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int64) error {
-	ranges := access.Ranges{history.Prefix(u.prefix)}
+	ranges := api.Ranges{history.Prefix(u.prefix)}
 	source, parts, err := u.choose(ctx, p, ranges, revision)
 	if denied(err) && u.prefix == "" {
 		if ranges, err = p.cluster.Readable(ctx, p.client.User()); err == nil {
@@ -85,7 +85,7 @@ func (u *undoCommand) notFound(revision int64) error {
 // find is history.Find, and also returns the source of the parts. A change in a backup must belong to
 // the cluster's history, and be the cluster's last one too if revision is 0.
 func (s session) find(
-	ctx context.Context, ranges access.Ranges, revision int64,
+	ctx context.Context, ranges api.Ranges, revision int64,
 ) (history.Source, []history.Part, error) {
 	source, err := s.source(ctx, history.When{Revision: revision})
 	if err != nil {

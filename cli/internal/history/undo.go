@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
@@ -105,7 +105,7 @@ func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
 	})
 }
 
-func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys access.Range, since history.When) error {
+func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys api.Range, since history.When) error {
 	name, oneKey := cmp.Or(u.prefix, keys.Key), u.prefix == ""
 	subject := showKey([]byte(name))
 	if !oneKey {
@@ -144,7 +144,7 @@ func (u *undoCommand) planRestore(ctx context.Context, p *proposal, keys access.
 
 // checkSecond names the changes that are kept because they were made in the second of --since. It
 // returns an error if nothing is left to undo without them, because the user has meant one of them.
-func (p *proposal) checkSecond(ctx context.Context, source history.Source, keys access.Range, at history.Point) error {
+func (p *proposal) checkSecond(ctx context.Context, source history.Source, keys api.Range, at history.Point) error {
 	var first, last int64
 	for change, err := range source.Changes(ctx, history.Query{Keys: keys, Until: at.Revision}) {
 		if _, cut := errors.AsType[*history.CutError](err); err != nil && !cut {
@@ -175,7 +175,7 @@ func (p *proposal) checkSecond(ctx context.Context, source history.Source, keys 
 }
 
 // checkInstant returns an error if the source cannot say whether a change of the keys preceded a time.
-func checkInstant(ctx context.Context, source history.Source, keys access.Range, at history.Point) error {
+func checkInstant(ctx context.Context, source history.Source, keys api.Range, at history.Point) error {
 	if at.SameSecond == 0 {
 		return nil
 	}

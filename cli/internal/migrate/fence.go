@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // fence is the member ID of a CORRUPT alarm on the source. Under that alarm etcd refuses puts, deletes,
@@ -18,23 +18,23 @@ import (
 // It still serves reads, watches, keepalives, snapshots and changes of users and members. Holdfast also refuses
 // keepalives, and linearizable reads of the latest keys.
 //
-// The ID of an alarm that a cutover raised is fenceid.Mark, followed by fenceBits of the import's ID and
+// The ID of an alarm that a cutover raised is api.FenceMark, followed by fenceBits of the import's ID and
 // fenceBits of the claim's number.
 type fence uint64
 
 const (
-	fenceBits = fenceid.Bits / 2
+	fenceBits = api.FenceBits / 2
 	fenceMask = 1<<fenceBits - 1
 )
 
 // fenceOf returns the fence with which the holder of an import's current claim stops writes to the source.
 func fenceOf(state *migrationv1.State) fence {
 	number := claimNumber(state.GetClaim())
-	return fence(fenceid.Mark<<fenceid.Bits | state.GetId()&fenceMask<<fenceBits | number&fenceMask)
+	return fence(api.FenceMark<<api.FenceBits | state.GetId()&fenceMask<<fenceBits | number&fenceMask)
 }
 
 // ofMigration reports whether a cutover raised the alarm, and not etcd or an operator.
-func (f fence) ofMigration() bool { return fenceid.Is(uint64(f)) }
+func (f fence) ofMigration() bool { return api.IsFence(uint64(f)) }
 
 // sameImport reports whether both fences are for the same target.
 func (f fence) sameImport(other fence) bool { return f>>fenceBits == other>>fenceBits }

@@ -9,7 +9,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Without --memory, the table lists the processes that hold at least 1/notableShare of their budget.
@@ -42,11 +42,11 @@ func (s screen) memoryLines(processes []*statusv1.Instance) []string {
 		var each []string
 		for _, name := range slices.SortedFunc(maps.Keys(held), func(a, b string) int { return cmp.Or(cmp.Compare(held[b], held[a]), cmp.Compare(a, b)) }) {
 			if sum += held[name]; held[name] >= shownBytesLeast {
-				each = append(each, escape.Line(name)+" "+mebibytes(held[name]))
+				each = append(each, logging.EscapeLine(name)+" "+mebibytes(held[name]))
 			}
 		}
 		if size > 0 && (s.allMemory || sum >= size/notableShare) {
-			rows = append(rows, []string{cmp.Or(escape.Line(p.GetName()), "-"), mebibytes(size), mebibytes(sum)})
+			rows = append(rows, []string{cmp.Or(logging.EscapeLine(p.GetName()), "-"), mebibytes(size), mebibytes(sum)})
 			holders = append(holders, cmp.Or(strings.Join(each, ", "), "-"))
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
@@ -111,7 +111,7 @@ func failures(verdict *statusv1.Verdict) error {
 	var texts []string
 	for _, f := range verdict.GetFindings() {
 		if f.GetSeverity() == statusv1.Severity_SEVERITY_FAILED {
-			texts = append(texts, escape.Line(f.GetText()))
+			texts = append(texts, logging.EscapeLine(f.GetText()))
 		}
 	}
 	if texts == nil {

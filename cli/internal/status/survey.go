@@ -20,7 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 const (
@@ -55,7 +55,7 @@ func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*stat
 		}
 	}
 	if answers == nil {
-		return nil, failure.New(failure.Unavailable, "cannot get the status: "+escape.Line(problems(failed)))
+		return nil, failure.New(failure.Unavailable, "cannot get the status: "+logging.EscapeLine(problems(failed)))
 	}
 	recheckRivals(ctx, via, answers)
 	slices.SortStableFunc(answers, preference)

@@ -11,7 +11,7 @@ import (
 	"github.com/mattn/go-runewidth"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // screen describes the output. The zero value is a file or a pipe, whose lines are neither wrapped nor coloured.
@@ -61,9 +61,9 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 		if f.GetSeverity() == statusv1.Severity_SEVERITY_OK && findings[0].GetSeverity() >= statusv1.Severity_SEVERITY_DEGRADED {
 			word = "note" // "ok" would contradict the verdict in the first line
 		}
-		text = append(text, s.line("", word, ": "+escape.Line(f.GetText())))
+		text = append(text, s.line("", word, ": "+logging.EscapeLine(f.GetText())))
 		if f.GetNextStep() != "" {
-			text = append(text, s.line("  ", "next", ": "+escape.Line(f.GetNextStep())))
+			text = append(text, s.line("  ", "next", ": "+logging.EscapeLine(f.GetNextStep())))
 		}
 	}
 	processes := overview.GetVerdict().GetProcesses()
@@ -72,7 +72,7 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 	for n, i := range processes {
 		r, reason := newRow(i), ""
 		if r.Reason != "" {
-			reason = " (" + escape.Line(r.Reason) + ")"
+			reason = " (" + logging.EscapeLine(r.Reason) + ")"
 		}
 		text = append(text, s.line(starts[n+1], r.Health, reason))
 	}
@@ -81,7 +81,7 @@ func (s screen) writeTable(w io.Writer, overview *statusv1.OverviewResponse) err
 		text = append(text, "\nTIME (UTC)           EVENT\n")
 	}
 	for _, e := range overview.GetEvents() {
-		text = append(text, s.line(newEvent(e).Time.Format(time.DateTime), "", "  "+escape.Line(e.GetText())))
+		text = append(text, s.line(newEvent(e).Time.Format(time.DateTime), "", "  "+logging.EscapeLine(e.GetText())))
 	}
 	_, err := io.WriteString(w, strings.Join(text, ""))
 	return err
@@ -100,7 +100,7 @@ func cells(processes []*statusv1.Instance) [][]string {
 		}
 		row := []string{r.Name, r.Role, r.ID, r.Address, r.Version, lag, verified}
 		for c, cell := range row {
-			row[c] = cmp.Or(escape.Line(cell), "-")
+			row[c] = cmp.Or(logging.EscapeLine(cell), "-")
 		}
 		rows = append(rows, row)
 	}

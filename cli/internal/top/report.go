@@ -12,7 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // report is the command's output. Control characters in its strings are already escaped.
@@ -71,25 +71,25 @@ type storageRow struct {
 func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageResponse, order string, rows int) *report {
 	load := response.GetLoad()
 	r := &report{
-		Proxies:    convert(response.GetProxies(), escape.Key),
-		Incomplete: escape.Key(response.GetIncomplete()), Total: storageOf(storage.GetTotal()),
+		Proxies:    convert(response.GetProxies(), logging.EscapeKey),
+		Incomplete: logging.EscapeKey(response.GetIncomplete()), Total: storageOf(storage.GetTotal()),
 	}
 	r.Clients = convert(load.GetClients(), func(c *statusv1.ClientLoad) clientRow {
 		return clientRow{clientOf(c.GetClient()), ratesOf(c.GetRates())}
 	})
 	r.Prefixes = convert(load.GetPrefixes(), func(p *statusv1.PrefixLoad) prefixRow {
-		return prefixRow{escape.Key(string(p.GetPrefix())), ratesOf(p.GetRates())}
+		return prefixRow{logging.EscapeKey(string(p.GetPrefix())), ratesOf(p.GetRates())}
 	})
 	slices.SortFunc(r.Clients, func(a, b clientRow) int { return b.compare(a.rates, order) })
 	slices.SortFunc(r.Prefixes, func(a, b prefixRow) int { return b.compare(a.rates, order) })
 	r.Clients, r.Prefixes = first(r.Clients, rows), first(r.Prefixes, rows)
 	r.Slowest = convert(first(load.GetSlowest(), rows), func(s *statusv1.SlowRequest) slowRow {
 		return slowRow{
-			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: escape.Key(s.GetMethod()),
-			Key:    escape.Key(string(s.GetKey())),
-			client: clientOf(s.GetClient()), Code: escape.Key(s.GetCode()), Bytes: s.GetBytes(),
-			TraceID: escape.Key(s.GetTraceId()), Proxy: escape.Key(s.GetProxy()),
-			Stage: escape.Key(s.GetLongestStage()),
+			DurationUs: s.GetDurationUs(), AgeMs: s.GetAgeMs(), Method: logging.EscapeKey(s.GetMethod()),
+			Key:    logging.EscapeKey(string(s.GetKey())),
+			client: clientOf(s.GetClient()), Code: logging.EscapeKey(s.GetCode()), Bytes: s.GetBytes(),
+			TraceID: logging.EscapeKey(s.GetTraceId()), Proxy: logging.EscapeKey(s.GetProxy()),
+			Stage: logging.EscapeKey(s.GetLongestStage()),
 		}
 	})
 	r.Storage = convert(first(storage.GetPrefixes(), rows), storageOf)
@@ -107,13 +107,13 @@ func convert[From, To any](list []From, f func(From) To) []To {
 }
 
 func clientOf(c *statusv1.Client) client {
-	return client{escape.Key(c.GetUser()), escape.Key(c.GetCertificate()), escape.Key(c.GetAddress())}
+	return client{logging.EscapeKey(c.GetUser()), logging.EscapeKey(c.GetCertificate()), logging.EscapeKey(c.GetAddress())}
 }
 
 func ratesOf(r *statusv1.Rates) rates { return rates{r.GetCalls(), r.GetBytes(), r.GetSeconds()} }
 
 func storageOf(s *statusv1.PrefixStorage) storageRow {
-	return storageRow{escape.Key(string(s.GetPrefix())), s.GetKeys(), s.GetRevisions(), s.GetBytes()}
+	return storageRow{logging.EscapeKey(string(s.GetPrefix())), s.GetKeys(), s.GetRevisions(), s.GetBytes()}
 }
 
 func (r rates) compare(other rates, order string) int {

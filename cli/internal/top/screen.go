@@ -13,7 +13,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/observe/escape"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // refresh redraws the screen until ctx ends or the user quits. After the first success, it shows errors
@@ -32,7 +32,7 @@ func (s *source) refresh(ctx context.Context, screen *os.File) error {
 		case err != nil && first:
 			return err
 		case err != nil:
-			lines = []string{escape.Key(err.Error())}
+			lines = []string{logging.EscapeKey(err.Error())}
 		default:
 			width, height, _ := term.GetSize(int(screen.Fd()))                  // 0 if unknown
 			lines = r.fit(int(s.rows), cmp.Or(width, 80), cmp.Or(height, 24)-1) // the last line says how to quit

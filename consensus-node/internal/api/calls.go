@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/data/compression"
 	"github.com/holdfastdb/holdfast/services/memory"
@@ -254,7 +254,7 @@ func wrote(call *consensusv1.Call) bool {
 		txn, err := backend.Decode[pb.TxnRequest](call)
 		return err == nil && !mvcc.IsTxnReadOnly(txn)
 	}
-	return methods.ByID(call.GetMethod()).Writes
+	return api.MethodByID(call.GetMethod()).Writes
 }
 
 func (c *callStream) deferAnswer(answer *consensusv1.Answer, bytes int64) {

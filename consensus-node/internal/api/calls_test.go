@@ -15,11 +15,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // A stream takes no further batch while too many of its calls are unanswered, and goes on when they are.
 func TestCallsInFlightAreBounded(t *testing.T) {
@@ -63,7 +62,7 @@ func (s *stalled) Recv() (*consensusv1.CallBatch, error) {
 
 // An answer that finds no capacity ends the stream at once, although its peer says nothing any more.
 func TestOverflowEndsASilentStream(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, overflow := narrowStream(t)
 		began := time.Now()
 		for range 3 {
@@ -86,7 +85,7 @@ func narrowStream(t *testing.T) (*callStream, <-chan error) {
 
 // Answers that come faster than the proxy reads wait for it, and nobody's call is lost for that.
 func TestAnswersWaitForCapacity(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, overflow := narrowStream(t)
 		for id := range uint64(3) {
 			c.answer(&consensusv1.Call{}, &consensusv1.Answer{Id: id + 1})
@@ -167,7 +166,7 @@ func (c *callStream) readOut(t *testing.T, n int) (large, small, refused int) {
 
 // A proxy whose clients read more than there is capacity for loses neither its stream nor the answer to any write.
 func TestSmallAnswersPassLargeOnes(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, overflow := wideStream(t, &Server{backend: &backend.Backend{}})
 		c.answerMany(queueAnswers+deferredAnswers, megabyte)
 		c.answerMany(1000, megabyte)
@@ -191,7 +190,7 @@ func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 	}
 	reads := txn(&pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k")}}})
 	deletes := txn(&pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("k")}}})
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, overflow := wideStream(t, &Server{backend: &backend.Backend{}})
 		c.answerMany(queueAnswers+deferredAnswers+1, megabyte)
 		calls := []*consensusv1.Call{
@@ -228,7 +227,7 @@ func TestAWriteWithoutCapacityForItsAnswerIsNotRefused(t *testing.T) {
 
 // However many proxies do not read, what waits for them is bounded for the whole process.
 func TestStreamsShareTheCapacityBehindTheirQueues(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		server := &Server{backend: &backend.Backend{}}
 		a, _ := wideStream(t, server)
 		b, _ := wideStream(t, server)
@@ -251,7 +250,7 @@ func (absorbing) Send(*consensusv1.AnswerBatch) error { return nil }
 // A proxy says nothing of an answer before it has it whole. Who waits behind two that take long on their way waits longer than for a proxy that
 // does not read.
 func TestAnswersWaitForLargeOnesOnASlowLink(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, overflow := narrowStream(t)
 		require.NoError(t, c.inFlight.begin(t.Context(), 3, 0))
 		c.stream = absorbing{}

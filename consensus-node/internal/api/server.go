@@ -39,7 +39,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/leaseowner"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/usage"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
@@ -59,7 +58,7 @@ type Config struct {
 	Ring      *outbox.Ring
 	Origin    outbox.Origin
 	Tokens    authorize.Tokens
-	Passwords *password.Hasher
+	Passwords *authorize.Hasher
 
 	ClaimCopy   func(bytes int64) (release func(), err error)
 	ActiveSince func(id uint64) time.Time

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A compaction changes no key, and followers hear of it all the same.
@@ -150,7 +150,7 @@ func TestCompactionYieldsToWrites(t *testing.T) {
 // However much is written, and however busy the disk is with it, compaction keeps up: what it leaves would fill the quota.
 func TestCompactionKeepsUpWithWrites(t *testing.T) {
 	const keys, batch, rounds = 100, 10, 100
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		b := startWith(t, t.TempDir(), func(cfg *node.Config) {
 			cfg.CompactBatch, cfg.Busy = batch, func() bool { return true }
 		})

@@ -22,7 +22,7 @@ import (
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/host"
-	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Waiting tracks the callers that wait for command outcomes on this node.
@@ -59,7 +59,7 @@ type Config struct {
 	Changed func()
 	// Observer, if set, records metrics. Slow, if also set, logs commands that take long to apply.
 	Observer Observer
-	Slow     *slowlog.Log
+	Slow     *logging.SlowLog
 	// Name is the member's name, and TraceOf returns a context with the trace of a command. Both are
 	// for the lines of Slow. TraceOf may be nil.
 	Name    string

@@ -39,7 +39,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/network"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
@@ -193,7 +193,7 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 	if err != nil {
 		return fmt.Errorf("encoding a call: %w", err)
 	}
-	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: access.Internal()}
+	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: api.InternalCredentials()}
 	answer, err := c.invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {

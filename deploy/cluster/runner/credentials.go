@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // Credentials are the certificates of a cluster with mutual TLS on every port but those for metrics. Clients
@@ -16,7 +16,7 @@ import (
 type Credentials struct {
 	// ClientCA signs the certificates of client ports and of clients, and PeerCA those of connections between
 	// services and to NATS.
-	ClientCA, PeerCA *issue.Authority
+	ClientCA, PeerCA *certs.Authority
 	// The remaining fields are paths. All processes share the two certificates.
 	ClientCAFile, ServerCertFile, ServerKeyFile string
 	PeerCAFile, PeerCertFile, PeerKeyFile       string
@@ -31,14 +31,14 @@ func NewCredentials(dir string, hosts ...string) (*Credentials, error) {
 		PeerCAFile: path("peer-ca.crt"), PeerCertFile: path("peer.crt"), PeerKeyFile: path("peer.key"),
 	}
 	var clientErr, peerErr error
-	c.ClientCA, clientErr = issue.NewAuthority(issue.Request{CommonName: "Holdfast client CA"})
-	c.PeerCA, peerErr = issue.NewAuthority(issue.Request{CommonName: "Holdfast peer CA"})
+	c.ClientCA, clientErr = certs.NewAuthority(certs.Request{CommonName: "Holdfast client CA"})
+	c.PeerCA, peerErr = certs.NewAuthority(certs.Request{CommonName: "Holdfast peer CA"})
 	if err := errors.Join(clientErr, peerErr); err != nil {
 		return nil, err
 	}
 	hosts = slices.Concat([]string{"localhost", "127.0.0.1", "::1"}, hosts)
-	server, serverErr := c.ClientCA.Issue(issue.Request{CommonName: "holdfast-server", Hosts: hosts})
-	peer, peerErr := c.PeerCA.Issue(issue.Request{CommonName: "holdfast-peer", Hosts: hosts})
+	server, serverErr := c.ClientCA.Issue(certs.Request{CommonName: "holdfast-server", Hosts: hosts})
+	peer, peerErr := c.PeerCA.Issue(certs.Request{CommonName: "holdfast-peer", Hosts: hosts})
 	if err := errors.Join(serverErr, peerErr); err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (c *Credentials) Flags() []string {
 // ClientConfig returns the configuration of a client with a new certificate. With auth enabled,
 // commonName is its user; an empty one gives access to the port but no identity.
 func (c *Credentials) ClientConfig(commonName string) (*tls.Config, error) {
-	pair, err := c.ClientCA.Issue(issue.Request{CommonName: commonName})
+	pair, err := c.ClientCA.Issue(certs.Request{CommonName: commonName})
 	if err != nil {
 		return nil, err
 	}

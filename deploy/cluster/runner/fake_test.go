@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // fakeEnv makes the test binary play a service instead of running tests; its value
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	if how := os.Getenv(fakeEnv); how != "" {
 		os.Exit(fake(how))
 	}
-	leaks.Main(m)
+	testutil.MainWithoutLeaks(m)
 }
 
 func fake(how string) int {

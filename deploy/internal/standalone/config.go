@@ -10,7 +10,6 @@ import (
 	proxy "github.com/holdfastdb/holdfast/proxy/app"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/config/advertise"
 	"github.com/holdfastdb/holdfast/services/process"
 )
 
@@ -89,7 +88,7 @@ func (s *settings) defaultClientURL() error {
 	if s.node.AdvertiseClientURLs.String() != consensus.NewConfig().AdvertiseClientURLs.String() {
 		return nil
 	}
-	if routed := advertise.Routed(s.proxy.ListenClientURLs, netutil.GetDefaultHost); routed != "" {
+	if routed := config.RoutedURL(s.proxy.ListenClientURLs, netutil.GetDefaultHost); routed != "" {
 		return s.node.AdvertiseClientURLs.Set(routed)
 	}
 	return nil

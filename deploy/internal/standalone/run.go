@@ -21,8 +21,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/config/advertise"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
@@ -50,7 +50,7 @@ func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc)
 	if s.node.FeedBufferBytes == feedBuffer { // the default shrinks with the budget
 		s.node.FeedBufferBytes = max(uint(p.Memory.Scale(feedBuffer)), hub.WatchBufferBytesMin)
 	}
-	a := &assembly{Process: p, settings: s, ready: ready, inProcess: inprocess.New(program), buffers: &buffers.Pool{}}
+	a := &assembly{Process: p, settings: s, ready: ready, inProcess: inprocess.New(program), buffers: &codec.Pool{}}
 	parts, err := a.assemble(ctx)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ type assembly struct {
 	bound     []string // the addresses of the client listeners
 	changes   *processBus
 	inProcess *inprocess.Conn
-	buffers   *buffers.Pool // for the node's large responses; the proxy returns them to the pool
+	buffers   *codec.Pool // for the node's large responses; the proxy returns them to the pool
 }
 
 // assemble builds the services, starting with the node, and returns their parts. The services call each other
@@ -85,7 +85,7 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 	if err := cmp.Or(clientErr, peerErr, metricsErr); err != nil {
 		return nil, lifecycle.StartError(ctx, err)
 	}
-	if err := advertise.FillPorts(s.node.AdvertiseClientURLs, s.proxy.ListenClientURLs, clientListeners); err != nil {
+	if err := config.FillPorts(s.node.AdvertiseClientURLs, s.proxy.ListenClientURLs, clientListeners); err != nil {
 		return nil, err
 	}
 	for _, l := range clientListeners {

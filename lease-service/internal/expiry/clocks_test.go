@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestDeadlineSaturates(t *testing.T) {
@@ -27,7 +27,7 @@ func runs(lease expiry.Lease) bool {
 
 // The clocks against a model that looks at everything each time.
 func TestRandomAgainstModel(t *testing.T) {
-	seed := testseed.For(t)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 3))
 	clocks, model := expiry.New(0), map[int64]expiry.Lease{}
 	now := time.Duration(0)

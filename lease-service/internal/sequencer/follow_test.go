@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/sequencer"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func granted(sequence uint64, id, ttl int64) *feedv1.LeaseChange {
@@ -164,7 +164,7 @@ func TestTableThatIsNotNews(t *testing.T) {
 
 // Whatever the feed does and whenever the table is read, the follower ends with the table of the tier.
 func TestRandomFeeds(t *testing.T) {
-	seed := testseed.For(t)
+	seed := testutil.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	for round := range 300 {
 		var f sequencer.Follower

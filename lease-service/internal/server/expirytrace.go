@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // expiryTracer starts the traces of expiries. The Service's lock guards it.
@@ -21,17 +21,17 @@ type expiryTracer struct {
 	tracer trace.Tracer
 	// limit is for the leases that get a span of their own.
 	limit *rate.Limiter
-	shown spanattr.Keys
+	shown stage.Keys
 }
 
 func newExpiryTracer(tracer trace.Tracer) expiryTracer {
-	limit := rate.NewLimiter(spanattr.KeptPerSecond, spanattr.KeptBurst)
-	return expiryTracer{tracer: tracer, limit: limit, shown: spanattr.NoKeys}
+	limit := rate.NewLimiter(stage.KeptPerSecond, stage.KeptBurst)
+	return expiryTracer{tracer: tracer, limit: limit, shown: stage.NoKeys}
 }
 
 // followProxies adopts the strictest --trace-keys of the proxies. It keeps the last one while no proxy runs.
 func (t *expiryTracer) followProxies(state *cluster.State) {
-	shown := spanattr.FullKeys
+	shown := stage.FullKeys
 	for _, report := range state.Reports {
 		for _, service := range report.GetServices() {
 			if service.GetKind() == consensusv1.ServiceKind_SERVICE_KIND_PROXY {
@@ -47,7 +47,7 @@ type expiryTrace struct {
 	root trace.Span
 	// leases has a span for each of the first leases of the decision.
 	leases []trace.Span
-	shown  spanattr.Keys
+	shown  stage.Keys
 }
 
 // begin starts the trace of a decision that core has made at now. Within the limit, it is kept even if it is not
@@ -60,7 +60,7 @@ func (t *expiryTracer) begin(
 	kind := trace.WithSpanKind(trace.SpanKindClient)
 	traced, root := t.tracer.Start(ctx, name, kind)
 	if !root.IsRecording() && described > 0 {
-		traced, root = t.tracer.Start(ctx, name, kind, spanattr.Kept("expired"))
+		traced, root = t.tracer.Start(ctx, name, kind, stage.Kept("expired"))
 	}
 	begun := expiryTrace{root: root, shown: t.shown}
 	if !root.IsRecording() {
@@ -80,8 +80,8 @@ func (t *expiryTracer) begin(
 
 func leaseAttributes(now time.Duration, lease expiry.Lease) []attribute.KeyValue {
 	renewal, sinceMs := lease.LastRenewal(now)
-	attrs := append(spanattr.Lease(lease.ID),
-		attribute.Int64(spanattr.LeaseTTL, lease.TTLS), attribute.Stringer("holdfast.lease.last_renewal", renewal))
+	attrs := append(stage.LeaseAttributes(lease.ID),
+		attribute.Int64(stage.LeaseTTLAttribute, lease.TTLS), attribute.Stringer("holdfast.lease.last_renewal", renewal))
 	if renewal == expiry.UnknownRenewal {
 		return attrs
 	}

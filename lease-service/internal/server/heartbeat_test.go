@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // beats is a node that confirms every heartbeat and signals each on heard.
@@ -93,7 +93,7 @@ func (requests) Close() error { return nil }
 
 // The leader holds a periodic heartbeat, so one that a keepalive or a takeover may be waiting for must not be marked.
 func TestOnlyRoutineHeartbeatsArePeriodic(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		node := requests{heard: make(chan *consensusv1.LeaseHeartbeatRequest), answers: make(chan error)}
 		s := serviceOf(node)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
@@ -146,7 +146,7 @@ func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.Kee
 			arrived: now, until: until,
 		})
 		over = over || keepAlive.GetAsk() == leasev1.Ask_ASK_RESUME
-		if from := access.Version(keepAlive.GetCheckFrom()); from != 0 && auth >= from && auth.Enabled() {
+		if from := api.AuthVersion(keepAlive.GetCheckFrom()); from != 0 && auth >= from && auth.Enabled() {
 			answers[i].Outcome, answers[i].AuthVersion = leasev1.Outcome_OUTCOME_UNAVAILABLE, uint64(auth)
 			continue
 		}
@@ -169,10 +169,10 @@ func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.Kee
 }
 
 // authVersion returns the highest auth version that a node reports.
-func (s *Service) authVersion() (version access.Version) {
+func (s *Service) authVersion() (version api.AuthVersion) {
 	state, _ := s.cfg.Nodes.State()
 	for _, report := range state.Reports {
-		version = max(version, access.Version(report.GetAuthVersion()))
+		version = max(version, api.AuthVersion(report.GetAuthVersion()))
 	}
 	return version
 }

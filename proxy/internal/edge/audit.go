@@ -13,13 +13,12 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
 
 // audited runs a unary call and logs it.
-func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, serve serving) error {
+func (e *Edge) audited(ctx context.Context, m api.Method, x *Request, serve serving) error {
 	entry := audit.Call{Method: m, Request: x.Data, User: e.userBefore(ctx, m)}
 	if entry.Err = serve(ctx, x, e.identify(ctx, &x.call)); entry.Err == nil {
 		entry.Response, entry.Revision = x.reply.Data, x.reply.Revision
@@ -30,7 +29,7 @@ func (e *Edge) audited(ctx context.Context, m methods.Method, x *Request, serve 
 
 // userBefore returns the user of a call that the audit log covers. It must be known before the call,
 // which may delete the user or outlast the token.
-func (e *Edge) userBefore(ctx context.Context, m methods.Method) string {
+func (e *Edge) userBefore(ctx context.Context, m api.Method) string {
 	if !e.config.Audit.Covers(m) || m.ID == consensusv1.Method_METHOD_AUTHENTICATE { // clients send their old token with a login
 		return ""
 	}
@@ -58,7 +57,7 @@ func (e *Edge) audit(ctx context.Context, entry *audit.Call) {
 func (e *Edge) withOrigin(ctx context.Context, entry audit.Call) audit.Call {
 	_, entry.Client = originOf(ctx, e.config.Forwarders)
 	if client, ok := peer.FromContext(ctx); ok {
-		entry.Certificate = string(access.CommonName(client.AuthInfo))
+		entry.Certificate = string(api.CommonName(client.AuthInfo))
 	}
 	return entry
 }
@@ -87,13 +86,13 @@ func (e *Edge) AuditRefusal(ctx context.Context, name string, err error) {
 }
 
 // methodNamed returns a row of the method table, or for any other name a method that changes nothing.
-func methodNamed(name string) methods.Method {
-	for m := range methods.All() {
+func methodNamed(name string) api.Method {
+	for m := range api.Methods() {
 		if m.Name == name {
 			return m
 		}
 	}
-	return methods.Method{Name: name, Access: methods.ByRequest}
+	return api.Method{Name: name, Access: api.ByRequest}
 }
 
 // auditOwnMethod is AuditRefusal for the gRPC call of ctx, which is one of Holdfast's own services.

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // credentialsOf returns the credentials of a client's call. conn may be nil.
@@ -23,9 +23,9 @@ func credentialsOf(ctx context.Context, conn *connection) *consensusv1.Credentia
 		return given
 	}
 	if conn == nil {
-		return access.Credentials(ctx, nil)
+		return api.Credentials(ctx, nil)
 	}
-	return access.Credentials(ctx, conn.commonName)
+	return api.Credentials(ctx, conn.commonName)
 }
 
 type credentialsKey struct{}

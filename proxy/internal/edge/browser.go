@@ -15,7 +15,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
 	"github.com/holdfastdb/holdfast/services/network/proxyprotocol"
 )
@@ -33,7 +33,7 @@ func AsHTTPClient(certAuth bool) func(context.Context, *http.Request) context.Co
 			client.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 		}
 		if certAuth {
-			conn.commonName = access.CommonName(client.AuthInfo)
+			conn.commonName = api.CommonName(client.AuthInfo)
 		}
 		headers := metadata.MD{"x-forwarded-for": r.Header.Values("X-Forwarded-For")}
 		if token := r.Header.Get("Authorization"); token != "" {
@@ -49,7 +49,7 @@ type ClientRights struct {
 	AuthEnabled bool
 	User        string
 	Root        bool
-	Readable    access.Ranges
+	Readable    api.Ranges
 }
 
 // RightsOf returns the rights of the client of ctx, or etcd's error for missing or invalid credentials. It
@@ -59,7 +59,7 @@ func (e *Edge) RightsOf(ctx context.Context) (ClientRights, error) {
 		return ClientRights{}, errAuthUnknown
 	}
 	if !e.config.Rights.Enabled() {
-		return ClientRights{Root: true, Readable: access.Everything()}, nil
+		return ClientRights{Root: true, Readable: api.AllKeys()}, nil
 	}
 	answer, err := e.config.Calls.DoOrLocal(ctx, rights.Question(&calls.Call{Credentials: credentialsOf(ctx, connectionOf(ctx))}))
 	if err != nil {
@@ -74,7 +74,7 @@ func (e *Edge) RightsOf(ctx context.Context) (ClientRights, error) {
 	}
 	client := ClientRights{AuthEnabled: true, User: response.GetUser(), Root: err == nil}
 	for _, r := range response.GetReadable() {
-		client.Readable = append(client.Readable, access.Range{Key: string(r.GetKey()), End: string(r.GetRangeEnd())})
+		client.Readable = append(client.Readable, api.Range{Key: string(r.GetKey()), End: string(r.GetRangeEnd())})
 	}
 	return client, nil
 }

@@ -16,13 +16,13 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/apiclient"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 func TestEveryMethodHasARoute(t *testing.T) {
 	e := New(Config{})
 	routes, streams := e.routes(), e.streams()
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		_, unary := routes[m.Name]
 		_, streaming := streams[m.Name]
 		if strings.HasPrefix(m.Service, "etcdserverpb.") || strings.HasPrefix(m.Service, "holdfast.") {
@@ -57,9 +57,9 @@ func TestEveryCallPassesTheInterceptors(t *testing.T) {
 	statusv1.RegisterClusterServer(chain, statusv1.UnimplementedClusterServer{})
 
 	own := statusv1.Cluster_ServiceDesc
-	all := []methods.Method{{Service: own.ServiceName, Name: own.Methods[0].MethodName}}
+	all := []api.Method{{Service: own.ServiceName, Name: own.Methods[0].MethodName}}
 	routes, streams := e.routes(), e.streams()
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		if _, unary := routes[m.Name]; unary || streams[m.Name] != nil {
 			all = append(all, m)
 		}

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/network/proxyprotocol"
 )
@@ -19,7 +19,7 @@ import (
 // which is how gRPC passes it to each call.
 type connection struct {
 	net.Addr
-	highest highest.Value[int64]
+	highest await.Highest[int64]
 	// group, if not nil, sees every revision that this connection sees.
 	group *connection
 	// commonName names the user of a client that has a verified certificate.
@@ -139,7 +139,7 @@ func (c connections) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	state.reader.Socket = conn
 	state.reader.HangUp = conn.Close
 	if c.certAuth {
-		state.commonName = access.CommonName(info)
+		state.commonName = api.CommonName(info)
 	}
 	state.gated = c.gate.Handshake(conn)
 	state.movable = cmp.Or(state.gated, &startgate.Conn{Conn: conn})

@@ -24,13 +24,13 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/methods"
-	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
-	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -55,14 +55,14 @@ type Config struct {
 	// Forwarders are the networks whose x-forwarded-for header names the client, for Audit and Usage.
 	Forwarders []netip.Prefix
 	// Slow, if not nil, logs slow unary calls. SlowAfter is its threshold.
-	Slow      *slowlog.Log
+	Slow      *logging.SlowLog
 	SlowAfter time.Duration
 	// Name is the proxy's name in the stages of calls, and TraceKeys how much of a key spans show.
 	Name      string
 	TraceKeys spans.Keys
 	// Buffers receives the buffers of large responses once they are sent. If nil, they are left to
 	// the garbage collector.
-	Buffers *buffers.Pool
+	Buffers *codec.Pool
 	// Tracer creates the server spans. If nil, tracing is disabled.
 	Tracer trace.Tracer
 	Roots  RootSampler        // may be nil
@@ -80,7 +80,7 @@ type Edge struct {
 	config  Config
 	records *recorder
 	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
-	acknowledged highest.Value[int64]
+	acknowledged await.Highest[int64]
 }
 
 // New returns an Edge.
@@ -98,7 +98,7 @@ func New(config Config) *Edge {
 func (e *Edge) Register(chain *Chain) {
 	routes, streams := e.routes(), e.streams()
 	services := map[string]*grpc.ServiceDesc{}
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		desc := services[m.Service]
 		if desc == nil {
 			desc = &grpc.ServiceDesc{ServiceName: m.Service, HandlerType: (*any)(nil), Metadata: "rpc.proto"}
@@ -129,7 +129,7 @@ type Request struct {
 }
 
 // unary returns the handler of one method.
-func (e *Edge) unary(m methods.Method, r route) grpc.MethodHandler {
+func (e *Edge) unary(m api.Method, r route) grpc.MethodHandler {
 	if r.serve == nil {
 		r.serve = e.answer(e.config.Calls.Do)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch/fanout"
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
 
@@ -18,11 +18,11 @@ import (
 // slow watcher does not hide the others.
 const (
 	lateRepeat  = time.Second
-	lateReserve = spanattr.KeptBurst / 4
+	lateReserve = stage.KeptBurst / 4
 )
 
 // The further pages of a response's keys may not use the last pagesReserve traces of the limit.
-const pagesReserve = spanattr.KeptBurst / 2
+const pagesReserve = stage.KeptBurst / 2
 
 // lateLinksMax limits the links from a late delivery to its sampled writes.
 const lateLinksMax = 16
@@ -58,13 +58,13 @@ func (t lateTracer) allowPage() bool {
 	return limit.Tokens() > pagesReserve && limit.Allow()
 }
 
-func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys spanattr.Page) {
+func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys stage.KeyPage) {
 	shown := t.records.config.TraceKeys
 	attrs := append(shown.Watch(late.WatchID, late.Watch.Key, late.Watch.End),
 		attribute.Int64("holdfast.revision", late.Revision), attribute.Int("holdfast.response.count", late.Events),
 		attribute.Int("holdfast.response.bytes", late.Response.Size()))
 	if agents := metadata.ValueFromIncomingContext(ctx, "user-agent"); len(agents) > 0 {
-		attrs = append(attrs, attribute.String("user_agent.original", spanattr.Text(agents[0])))
+		attrs = append(attrs, attribute.String("user_agent.original", stage.AttributeText(agents[0])))
 	}
 	if late.Abandoned {
 		attrs = append(attrs, attribute.String("holdfast.outcome", "not delivered"))
@@ -73,7 +73,7 @@ func (t lateTracer) tracePage(ctx context.Context, late *fanout.Late, keys spana
 	written := trace.WithTimestamp(spans.Writer{Now: out.now}.Date(late.Stages.Start))
 	//nolint:spancheck // writeSoon ends the span
 	_, out.span = t.records.config.Tracer.Start(ctx, "deliver etcdserverpb.Watch", trace.WithNewRoot(), written,
-		spanattr.Kept(keptLate), trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attrs...))
+		stage.Kept(keptLate), trace.WithSpanKind(trace.SpanKindProducer), trace.WithAttributes(attrs...))
 	for _, write := range late.Writes[:min(len(late.Writes), lateLinksMax)] {
 		out.span.AddLink(trace.Link{SpanContext: telemetry.DecodeSpanContext(write)})
 	}

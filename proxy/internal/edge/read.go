@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // read serves a Range or a read-only Txn. conn may be nil.
@@ -67,7 +67,7 @@ func (e *Edge) readShared(ctx context.Context, x *Request, conn *connection) (er
 
 // respond makes the reply the call's response. conn may be nil. pool receives its data once that is sent, so it must
 // be nil if other calls use the reply too.
-func (x *Request) respond(ctx context.Context, reply fetch.Reply, conn *connection, pool *buffers.Pool) {
+func (x *Request) respond(ctx context.Context, reply fetch.Reply, conn *connection, pool *codec.Pool) {
 	if conn != nil {
 		conn.saw(reply.Revision)
 	}

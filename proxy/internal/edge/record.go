@@ -14,8 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
-	"github.com/holdfastdb/holdfast/services/api/keys"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
@@ -24,7 +23,7 @@ import (
 type operation struct {
 	// name is "service/method", and the name of the span.
 	name   string
-	method methods.Method // zero if package methods does not list it
+	method api.Method // zero if package methods does not list it
 	// unary calls go to the slow log. An endless call lasts until its client ends it, so it is never slow.
 	unary, endless bool
 	// polled is set if Holdfast's own tools call it continually.
@@ -193,7 +192,7 @@ func (r *record) polls() bool {
 	if r.op.method.ID != consensusv1.Method_METHOD_RANGE {
 		return r.op.polled
 	}
-	key, end := keys.First(r.op.method.ID, r.x.call.Request)
+	key, end := api.FirstRange(r.op.method.ID, r.x.call.Request)
 	return string(key) == usage.LowestKey && len(end) == 0
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/spans"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
@@ -39,12 +38,12 @@ func newKeptLimits(tracer trace.Tracer) map[string]*rate.Limiter {
 	if tracer == nil {
 		return nil
 	}
-	if _, probe := tracer.Start(context.Background(), "probe", spanattr.Kept(keptSlow)); !probe.IsRecording() {
+	if _, probe := tracer.Start(context.Background(), "probe", stage.Kept(keptSlow)); !probe.IsRecording() {
 		return nil // the probe is never ended, and so never exported
 	}
 	limits := map[string]*rate.Limiter{}
 	for _, reason := range []string{keptSlow, keptFailed, keptRejected, keptLate} {
-		limits[reason] = rate.NewLimiter(spanattr.KeptPerSecond, spanattr.KeptBurst)
+		limits[reason] = rate.NewLimiter(stage.KeptPerSecond, stage.KeptBurst)
 	}
 	return limits
 }
@@ -125,7 +124,7 @@ func (rr *recorder) keep(r *record, out *report, took time.Duration, slow bool, 
 	}
 	switch {
 	case out.span != nil: // so that one search finds all such calls, whether they were sampled or not
-		out.span.SetAttributes(attribute.String(spanattr.KeptKey, reason))
+		out.span.SetAttributes(attribute.String(stage.KeptAttribute, reason))
 		return
 	case logged:
 	case r.routine():
@@ -138,7 +137,7 @@ func (rr *recorder) keep(r *record, out *report, took time.Duration, slow bool, 
 	if !parent.IsValid() { // a node may have logged this trace ID
 		parent = parent.WithTraceID(r.traceID)
 	}
-	out.span = rr.startSpan(r, parent, spanattr.Kept(reason))
+	out.span = rr.startSpan(r, parent, stage.Kept(reason))
 }
 
 // errorLimit returns the reason whose limit applies to a call with an error.
@@ -255,12 +254,12 @@ func (rr *recorder) writeReport(out *report) {
 // memberOf returns the name of the process that a stage belongs to.
 func (rr *recorder) memberOf(s *stage.Stage) string {
 	if s.Member == 0 {
-		return spanattr.Text(cmp.Or(s.Instance, rr.config.Name))
+		return stage.AttributeText(cmp.Or(s.Instance, rr.config.Name))
 	}
 	state, _ := rr.config.Topology.State()
 	for i := range state.Members {
 		if m := &state.Members[i]; m.ID == s.Member && m.Name != "" {
-			return spanattr.Text(m.Name)
+			return stage.AttributeText(m.Name)
 		}
 	}
 	return strconv.FormatUint(s.Member, 16)

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
@@ -63,7 +63,7 @@ func (e *Edge) serveStreamed(stream grpc.ServerStream, id consensusv1.Method, de
 	*call = calls.Call{
 		Method: id, Request: request.Data, RequireLeader: requireLeader(ctx), SpanContext: recordOf(ctx).encodedSpan(),
 	}
-	m := methods.ByID(id)
+	m := api.MethodByID(id)
 	entry := audit.Call{Method: m, Request: request.Data, User: e.userBefore(ctx, m)}
 	defer func() {
 		entry.Err = err

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/usage"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // keyBytesMax limits the bytes of a key that a load sample copies. usage.Recorder keeps fewer.
@@ -20,7 +20,7 @@ const keyBytesMax = 512
 // rangeOf returns copies of the start of the call's key and range end, so that a sample does not retain the
 // request.
 func rangeOf(call *calls.Call) (key, end []byte) {
-	key, end = keys.First(call.Method, call.Request)
+	key, end = api.FirstRange(call.Method, call.Request)
 	return slices.Clone(key[:min(len(key), keyBytesMax)]), slices.Clone(end[:min(len(end), keyBytesMax)])
 }
 

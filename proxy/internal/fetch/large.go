@@ -8,11 +8,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/fetch/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/memory/fit"
 )
 
 // restartsMax limits how often a large read starts again after its node has failed.
@@ -47,7 +45,7 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 
 // fetch is one attempt to read a response in parts.
 type fetch struct {
-	into                      *budget.Response
+	into                      *Response
 	memory                    *memory.Budget
 	begun                     bool
 	revision, total, received int64
@@ -77,13 +75,13 @@ func (f *fetch) take(part *consensusv1.StreamPart) error {
 		if f.total > wire.MessageBytesMax {
 			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
 		}
-		if err := fit.Ever(f.memory, f.total); err != nil {
+		if err := memory.FitsEver(f.memory, f.total); err != nil {
 			return err
 		}
 		if !f.into.Resize(f.total) {
 			return errUnderestimated
 		}
-		if err := fit.Now(f.memory, f.total); err != nil {
+		if err := memory.FitsNow(f.memory, f.total); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/fetch/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
@@ -54,7 +53,7 @@ type pageStream struct {
 // fetch makes one call within its reservation, sends the result and prepares the next call.
 func (s *pageStream) fetch(ctx context.Context) (err error) {
 	config := &s.reader.config
-	var reserved *budget.Response
+	var reserved *Response
 	if bytes := s.call.ResponseBytesMax; bytes > SmallBytesMax {
 		if reserved, err = config.Responses.Reserve(ctx, s.reader.claim(ctx, &s.call, bytes)); err != nil {
 			return err
@@ -85,7 +84,7 @@ func (s *pageStream) fetch(ctx context.Context) (err error) {
 }
 
 // continueAfter sends a page that is not the last, and sizes the next one by the client's speed.
-func (s *pageStream) continueAfter(page *consensusv1.StreamPart, reserved *budget.Response) error {
+func (s *pageStream) continueAfter(page *consensusv1.StreamPart, reserved *Response) error {
 	bytes, keys := int64(len(page.GetResponse())), wire.PageKeys(page.GetResponse())
 	s.revision = cmp.Or(s.revision, page.GetRevision())
 	rest := page.GetRest()
@@ -103,12 +102,12 @@ func (s *pageStream) continueAfter(page *consensusv1.StreamPart, reserved *budge
 		s.call.PageKeys = max(1, keys/4)
 	}
 	expected := (bytes + bytes/4) * s.call.PageKeys / max(1, keys)
-	s.call.ResponseBytesMax = max(SmallBytesMax, min(expected, max(bytes, budget.MediumBytesMax)))
+	s.call.ResponseBytesMax = max(SmallBytesMax, min(expected, max(bytes, MediumBytesMax)))
 	return nil
 }
 
 // sendPage sends a page within reserved, which is nil if the page was expected to be small.
-func (s *pageStream) sendPage(part *consensusv1.StreamPart, reserved *budget.Response) error {
+func (s *pageStream) sendPage(part *consensusv1.StreamPart, reserved *Response) error {
 	page, revision := part.GetResponse(), cmp.Or(s.revision, part.GetRevision())
 	if s.sentKeys > 0 && part.GetRest() == nil {
 		page = wire.ContinuedPage(page, s.sentKeys, s.revision)

@@ -10,21 +10,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/fetch/budget"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // newReader returns the Reader of a process with a memory limit of 80 MiB. It cannot identify clients.
-func newReader() *Reader { return New(Config{Responses: budget.New(memory.NewBudget(80<<20), nil)}) }
+func newReader() *Reader { return New(Config{Responses: NewBudget(memory.NewBudget(80<<20), nil)}) }
 
 func get() *calls.Call { return &calls.Call{Class: routing.Linearizable, Work: routing.Key} }
 
 // All reads of a burst are sent before the first response shows that they are large.
 func TestABurstOfReadsAsksForEstimates(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := newReader()
 		for range 2 {
 			const burst = 100

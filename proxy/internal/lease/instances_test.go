@@ -10,15 +10,14 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // A renewal that waits for its next attempt goes to the new owner as soon as there is one, and not a second time when its wait is over.
 func TestAViewEndsTheWaits(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		i := NewInstances(nil, topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)}), batch.Limits{})
 		began := time.Now()
 		attempts := make(chan time.Duration, 3)

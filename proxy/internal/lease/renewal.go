@@ -11,7 +11,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
@@ -117,7 +117,7 @@ func (r *renewal) Done(answer *leasev1.KeepAliveAnswer, err error) {
 		r.later()
 		return
 	}
-	r.instances.topology.SawAuth(access.Version(answer.GetAuthVersion()))
+	r.instances.topology.SawAuth(api.AuthVersion(answer.GetAuthVersion()))
 	switch answer.GetOutcome() {
 	case leasev1.Outcome_OUTCOME_RENEWED:
 		r.done(outcome{ttl: answer.GetTtlS(), revision: answer.GetRevision()})

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // silent is a connection whose calls and streams get no response.
@@ -49,7 +49,7 @@ func (silentStream) SendMsg(any) error { return nil }
 // error so that it can renew elsewhere. A reachable instance that cannot reach the owner either
 // does not help.
 func TestAnOwnerOutOfReachEndsTheWait(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		pool := cluster.NewPool(func(address string) (cluster.Conn, error) {
 			if address == "near" {
 				return silent{}, nil

@@ -18,7 +18,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // failing answers each call with an error.
@@ -38,7 +38,7 @@ func TestARefusedRevokeEndsItsStop(t *testing.T) {
 		"timeout":           {rpctypes.ErrGRPCTimeout, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				owner := &owning{did: make(chan *leasev1.KeepAlive, 2)}
 				i, _ := only(t, owner)
 				service := NewService(i, i.topology, failing{test.err}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
@@ -97,7 +97,7 @@ func (carriedOut) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) 
 
 // A revoke that begins just after a change of the view is stopped at the new owner, which answers a little later than the removal time.
 func TestARevokeWaitsForTheNextOwner(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		began := time.Now()
 		i, _ := only(t, nextOwner{&owning{}, began.Add(RemovalTimeDefault + 100*time.Millisecond)})
 		service := NewService(i, i.topology, carriedOut{}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
@@ -157,7 +157,7 @@ func (g *granted) Do(_ context.Context, call *calls.Call) (*consensusv1.Answer, 
 
 // A revoke is of the lease that was stopped. If another had the id by then, that is stopped and revoked.
 func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		i, _ := only(t, &lagging{&owning{}, []uint64{3, 5}})
 		nodes := &granted{sequence: 5}
 		service := NewService(i, i.topology, nodes, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
@@ -171,7 +171,7 @@ func TestARevokeIsOfTheLeaseThatWasStopped(t *testing.T) {
 
 // The leader is told the epoch of the block also for a restored lease, which has no grant sequence.
 func TestARevokeNamesTheEpochOfItsBlock(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		for _, sequence := range []uint64{3, 0} {
 			i, _ := only(t, &lagging{&owning{}, []uint64{sequence}})
 			nodes, logger := &granted{sequence: sequence}, slog.New(slog.DiscardHandler)

@@ -22,7 +22,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // owning is an instance that owns every lease that it is asked for. It does all that is asked of it beside renewals, and keeps it in did.
@@ -151,7 +151,7 @@ func only(t *testing.T, server leasev1.KeeperServer) (*Instances, *link) {
 
 // Where there is no other instance, the client waits for the only one to be heard again.
 func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		i, l := only(t, &owning{})
 		renew := func() outcome {
 			outcomes := make(chan outcome, 1)
@@ -170,7 +170,7 @@ func TestTheOnlyOwnerIsSilentForAMoment(t *testing.T) {
 
 // An owner that the proxy alone does not reach is reached through a node, until the direct path works again.
 func TestAnOwnerIsReachedThroughANode(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		owner, node := &owning{}, inprocess.New("node")
 		defer node.Close()
 		consensusv1.RegisterConsensusServer(node, forwarding{})

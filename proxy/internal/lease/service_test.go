@@ -17,7 +17,7 @@ import (
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // gone is an owner that has none of the leases that it is asked for.
@@ -46,7 +46,7 @@ func (u *until) Do(context.Context, *calls.Call) (*consensusv1.Answer, error) {
 
 // A lease that ends between the question for its keys and that for its rest is gone at a revision at which it is.
 func TestALeaseIsGoneWhereItIs(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		i, _ := only(t, gone{&owning{}})
 		ask := func(end int64) (*pb.LeaseTimeToLiveResponse, error) {
 			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
@@ -116,7 +116,7 @@ func TestTheOwnersFirstResponseMustBeRecentAndOfTheSameGrant(t *testing.T) {
 		"slow node":     {delayed{3, time.Second}, 3, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				i, _ := only(t, &counting{owning: &owning{}, granted: c.owner})
 				log := slog.New(slog.DiscardHandler)
 				service := NewService(i, i.topology, c.node, rights.New(nil, i.topology), RemovalTimeDefault, log)

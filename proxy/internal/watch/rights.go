@@ -6,14 +6,14 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Rights says what the client of a stream may watch. It is immutable; nil permits everything.
 type Rights struct {
 	// Version is the auth version that the rights reflect.
-	Version  access.Version
-	Readable access.Ranges
+	Version  api.AuthVersion
+	Readable api.Ranges
 	// Refusal is set instead of Readable if the client's credentials are missing or invalid.
 	Refusal error
 }

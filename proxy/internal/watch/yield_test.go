@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // scarce is a Memory that refuses at random. It is also the Charge of all events.
@@ -97,7 +97,7 @@ func (s *scarceStream) read(t *testing.T) {
 // However often a stream is refused memory or has to yield it, each event arrives once, and all memory is returned.
 func TestScarceMemoryLosesNothing(t *testing.T) {
 	const watches = 3
-	random, now := rand.New(rand.NewPCG(testseed.For(t), 0)), time.Now()
+	random, now := rand.New(rand.NewPCG(testutil.Seed(t), 0)), time.Now()
 	for run := range 100 {
 		s, steps := newScarceStream(random, watches), 3000
 		closesEarly := run%2 == 0

@@ -11,11 +11,11 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestBorrowedValuesHaveTheSameEncoding(t *testing.T) {
-	random := rand.New(rand.NewPCG(testseed.For(t), 0))
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	joined := func(fragments []wire.Parts) (all [][]byte) {
 		for _, parts := range fragments {
 			all = append(all, slices.Concat(parts...))

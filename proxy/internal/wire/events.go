@@ -9,7 +9,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/api/protofield"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // Field numbers of mvccpb.Event and of the events field of etcdserverpb.WatchResponse.
@@ -63,7 +63,7 @@ type revisionSpan struct {
 // previous values only if previous is true, and refers to those of more than copiedMax bytes instead of copying
 // them. The result keeps the messages that contain them alive, and these must not be modified.
 // It takes its buffer from pool, which may be nil; see Recycle.
-func EncodeEvents(revisions []*feedv1.Revision, previous bool, copiedMax int, pool *buffers.Pool) *Events {
+func EncodeEvents(revisions []*feedv1.Revision, previous bool, copiedMax int, pool *codec.Pool) *Events {
 	size, count := 0, 0
 	for _, revision := range revisions {
 		for _, event := range revision.GetEvents() {
@@ -105,7 +105,7 @@ func EncodeEvents(revisions []*feedv1.Revision, previous bool, copiedMax int, po
 }
 
 // Recycle gives the buffer to pool. Neither e nor a slice that it has returned may be used afterwards.
-func (e *Events) Recycle(pool *buffers.Pool) {
+func (e *Events) Recycle(pool *codec.Pool) {
 	pool.Put(new(e.data))
 	e.data = nil
 }

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // Frame is a gRPC message that is passed through without decoding. A received frame owns its bytes.
@@ -19,7 +19,7 @@ type Frame struct {
 	// Shared follows Data when the frame is sent.
 	Shared [][]byte
 	// Buffers, if not nil, is the pool to which a large Data is returned after sending.
-	Buffers *buffers.Pool
+	Buffers *codec.Pool
 	// Pooled, if set, is the whole message of a sent frame. gRPC frees it, so the frame can be sent only once.
 	Pooled mem.BufferSlice
 }
@@ -69,7 +69,7 @@ func (c Codec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	out := make(mem.BufferSlice, 0, 1+len(frame.Shared))
 	switch {
-	case frame.Buffers != nil && buffers.Lent(len(frame.Data)):
+	case frame.Buffers != nil && codec.Lent(len(frame.Data)):
 		out = append(out, mem.NewBuffer(new(frame.Data), frame.Buffers)) // copy the slice header so that the pool does not retain the frame
 	case len(frame.Data) > 0:
 		out = append(out, mem.SliceBuffer(frame.Data))

@@ -16,7 +16,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 func marshal(t *testing.T, m proto.Message) []byte {
@@ -233,7 +233,7 @@ func TestCodec(t *testing.T) {
 
 // The memory of a long answer is lent again once all of it is sent, and not before.
 func TestLongFrameGoesBackWhenItIsSent(t *testing.T) {
-	pool, codec := &buffers.Pool{}, wire.NewCodec(encoding.GetCodecV2("proto"), new(counter), new(counter))
+	pool, codec := &codec.Pool{}, wire.NewCodec(encoding.GetCodecV2("proto"), new(counter), new(counter))
 	lent := 0
 	for range 100 { // the race detector has a sync.Pool drop some of what it gets
 		data := pool.Take(1 << 20)[:1<<20]

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/base/host"
-	"github.com/holdfastdb/holdfast/services/base/phase"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // Next returns the time until the next multiple of every since a process-wide epoch. The result is
 // at most every. Scheduling periodic work at these instants coalesces wakeups; waking an idle
 // process costs far more than the work itself.
 func Next(every time.Duration) time.Duration {
-	into := time.Since(phase.Origin()) % every
+	into := time.Since(timing.TickOrigin()) % every
 	if into < 0 { // possible with a test's fake time
 		into += every
 	}

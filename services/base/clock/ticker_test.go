@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // Tickers that were made at different moments wake the process together. When in its period the first one is made is chance outside of
 // the test, so it is made at each of several moments.
 func TestTickersTickTogether(t *testing.T) {
 	const short, long = 50 * time.Millisecond, 100 * time.Millisecond
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		for range 10 {
 			ticksTogether(t, short, long)
 			time.Sleep(7 * time.Millisecond)

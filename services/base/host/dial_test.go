@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // slowResolver gives the same answer for every name.
@@ -41,7 +41,7 @@ func (r *slowResolver) LookupNetIP(context.Context, string, string) ([]netip.Add
 }
 
 func TestLookUpOutlastsASlowOrDeadResolver(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		resolver := &slowResolver{}
 		h := &Host{Resolver: resolver}
 		lookUp := func() string {
@@ -68,7 +68,7 @@ func TestLookUpOutlastsASlowOrDeadResolver(t *testing.T) {
 }
 
 func TestDialWithinTriesEveryAddress(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		resolver := &slowResolver{}
 		h := &Host{Resolver: resolver, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 			switch address {

@@ -13,11 +13,10 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // journal notes what happened, in order.
 type journal struct {
@@ -134,7 +133,7 @@ func TestPartThatIsDoneStopsNobody(t *testing.T) {
 }
 
 func TestStopIsBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var j journal
 		hangs := lifecycle.Part{Name: "hangs", Run: func(context.Context) error { <-release; return nil }}
@@ -155,7 +154,7 @@ func TestStopIsBounded(t *testing.T) {
 
 // A Stop that waits for another process, such as a leader's for its successor, may use all its time.
 func TestRunMayEndAfterAStopThatTookAllTheTime(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		slow := lifecycle.Part{
 			Name: "slow",
 			Stop: func(ctx context.Context) error { <-ctx.Done(); return nil },

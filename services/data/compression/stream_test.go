@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/data/compression"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func noise(size int) []byte {
@@ -34,7 +34,7 @@ func TestMessagesStayWithinTheBound(t *testing.T) {
 
 // The Decoder is the library's, which all releases use.
 func TestFramesAreZstandard(t *testing.T) {
-	rng := mathrand.New(mathrand.NewPCG(testseed.For(t), 0))
+	rng := mathrand.New(mathrand.NewPCG(testutil.Seed(t), 0))
 	var encoder compression.Encoder
 	for range 4 {
 		var decoder compression.Decoder

@@ -16,8 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/undolabel"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 const (
@@ -59,7 +58,7 @@ func (o Outcome) Handled() int64 { return o.Counts.Writes() + o.Counts.Skips() +
 // Grouped reports whether the cluster lists the revisions of an outcome as one change. It is false
 // after an error.
 func (p *Plan) Grouped(ctx context.Context, o Outcome) bool {
-	q := Query{Keys: access.Range{Key: o.lastKey}, Since: o.Last - 1, Until: o.Last, NeedsTimes: true}
+	q := Query{Keys: api.Range{Key: o.lastKey}, Since: o.Last - 1, Until: o.Last, NeedsTimes: true}
 	for change, err := range p.cluster.Changes(ctx, q) {
 		return err == nil && change.Undo != nil && !change.Undo.GetIncomplete()
 	}
@@ -132,7 +131,7 @@ func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, rep
 	if w.label != nil {
 		w.label.Progress.More = w.outcome.Handled()+int64(len(batch)) < w.planned
 		if !w.cluster.holdfast { // the endpoint may be etcd's grpc-proxy in front of Holdfast
-			txn.Failure = []*pb.RequestOp{undolabel.Op(batch[0].Key, w.label)}
+			txn.Failure = []*pb.RequestOp{api.UndoLabelOp(batch[0].Key, w.label)}
 		}
 	}
 	label, err := proto.Marshal(&historyv1.TxnLabel{Undo: w.label})
@@ -143,7 +142,7 @@ func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, rep
 	attempts := 0
 	attempt := func(ctx context.Context, txn *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
 		if !w.checked {
-			if _, err := w.cluster.head(ctx, access.Range{Key: string(batch[0].Key)}); err != nil {
+			if _, err := w.cluster.head(ctx, api.Range{Key: string(batch[0].Key)}); err != nil {
 				return nil, err
 			}
 		}

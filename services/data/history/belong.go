@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Timeline is one unbroken run of history in a backup. Its Source reads nothing else.
@@ -42,7 +42,7 @@ func (e *ForeignError) Error() string {
 //   - It has compacted the revision, is still in the timeline's generation, has reached its end,
 //     and has no key that contradicts it. A data directory that was put back keeps its generation.
 //   - Its oldest state agrees with the timeline; see proveByOldest.
-func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revision int64) error {
+func (c *Cluster) Prove(ctx context.Context, t Timeline, keys api.Range, revision int64) error {
 	head, err := c.head(ctx, keys)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (c *Cluster) Prove(ctx context.Context, t Timeline, keys access.Range, revi
 // ProvePoint is [Cluster.Prove] for a point of the timeline. It also returns an error unless the cluster's
 // history was at the point's revision at the point's time. The revision alone is not enough if the history
 // went on elsewhere, as it does after a promotion while the old primary is still backed up.
-func (c *Cluster) ProvePoint(ctx context.Context, t Timeline, keys access.Range, at Point) error {
+func (c *Cluster) ProvePoint(ctx context.Context, t Timeline, keys api.Range, at Point) error {
 	if err := c.Prove(ctx, t, keys, at.Revision); err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (c *Cluster) sameGeneration(t Timeline) bool {
 
 // proveAt compares all keys at a revision. Any two clusters agree where neither has a key, so an empty
 // state needs a revision next to it that agrees too.
-func (c *Cluster) proveAt(ctx context.Context, t Timeline, keys access.Range, revision int64) error {
+func (c *Cluster) proveAt(ctx context.Context, t Timeline, keys api.Range, revision int64) error {
 	shared, _, err := c.agreeWidely(ctx, t, keys, revision, revision)
 	if err != nil || shared > 0 {
 		return err
@@ -132,7 +132,7 @@ func (c *Cluster) proveAt(ctx context.Context, t Timeline, keys access.Range, re
 
 // agreeWidely is agree for all keys or, if the user may not read those, for the given ones.
 func (c *Cluster) agreeWidely(
-	ctx context.Context, t Timeline, keys access.Range, revision, at int64,
+	ctx context.Context, t Timeline, keys api.Range, revision, at int64,
 ) (shared int64, all bool, err error) {
 	shared, err = c.agree(ctx, t, Prefix(""), revision, at)
 	if !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
@@ -145,7 +145,7 @@ func (c *Cluster) agreeWidely(
 // proveByOldest compares the timeline with the oldest state of the cluster. That must have a key that
 // the timeline wrote at the revision or later. If nothing says that the cluster was restored, it
 // suffices that the timeline has that whole state, or is of the cluster's generation.
-func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys access.Range, revision, oldest int64) error {
+func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys api.Range, revision, oldest int64) error {
 	shared, all, err := c.agreeWidely(ctx, t, keys, revision, oldest)
 	if _, differs := errors.AsType[*ForeignError](err); differs { // they may have parted after the revision
 		t.Last = revision
@@ -168,7 +168,7 @@ func (c *Cluster) proveByOldest(ctx context.Context, t Timeline, keys access.Ran
 // agree compares the cluster at revision at with the timeline, as far as that reaches. It returns the
 // newest revision that wrote a key which both have, or a *ForeignError for revision if they differ.
 func (c *Cluster) agree(
-	ctx context.Context, t Timeline, keys access.Range, revision, at int64,
+	ctx context.Context, t Timeline, keys api.Range, revision, at int64,
 ) (shared int64, err error) {
 	ours := c.at(at, keys)
 	// A view of a backup is expensive, so a compaction is looked for first.

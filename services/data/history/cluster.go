@@ -15,8 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Cluster is a running cluster. It is the [Source] of the revisions that it has not compacted, and the
@@ -55,7 +54,7 @@ func (c *Cluster) LabelsUndos() bool { return c.generation != 0 }
 var ErrReplaced = errors.New("the cluster was restored meanwhile, or the endpoints belong to different clusters")
 
 // View implements [Source].
-func (c *Cluster) View(ctx context.Context, at When, keys access.Range, use func(State) error) error {
+func (c *Cluster) View(ctx context.Context, at When, keys api.Range, use func(State) error) error {
 	head, err := c.head(ctx, keys)
 	if err != nil {
 		return err
@@ -77,13 +76,13 @@ func (c *Cluster) View(ctx context.Context, at When, keys access.Range, use func
 
 // head returns the revision of a linearizable read of the first of the keys. It returns ErrReplaced if
 // the cluster does not continue the history that the last call saw.
-func (c *Cluster) head(ctx context.Context, keys access.Range) (int64, error) {
+func (c *Cluster) head(ctx context.Context, keys api.Range) (int64, error) {
 	count := &pb.RangeRequest{Key: []byte(keys.Key), CountOnly: true}
 	if keys.Key == noLimit { // a fence lets the count of this key pass, unless it is written as a range
 		count.RangeEnd = []byte(keys.Key + "\x00")
 	}
 	response, err := c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Range, count)
-	c.fenced = errors.Is(err, fenceid.ErrFenced)
+	c.fenced = errors.Is(err, api.ErrFenced)
 	if status.Code(err) == codes.FailedPrecondition { // a fenced primary, whose history has ended
 		count.Serializable = true
 		response, err = c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Range, count)
@@ -124,13 +123,13 @@ func (c *Cluster) Space(ctx context.Context) (usedBytes, quotaBytes int64) {
 }
 
 // Readable returns the keys that a user may read. Users may ask that about themselves.
-func (c *Cluster) Readable(ctx context.Context, user string) (access.Ranges, error) {
+func (c *Cluster) Readable(ctx context.Context, user string) (api.Ranges, error) {
 	auth := pb.NewAuthClient(c.Conn)
 	found, err := c.call(ctx, "read the user's roles", auth.UserGet, &pb.AuthUserGetRequest{Name: user})
 	if err != nil {
 		return nil, err
 	}
-	var ranges []access.Range
+	var ranges []api.Range
 	for _, name := range found.GetRoles() {
 		role, err := c.call(ctx, "read the user's permissions", auth.RoleGet, &pb.AuthRoleGetRequest{Role: name})
 		if err != nil {
@@ -139,11 +138,11 @@ func (c *Cluster) Readable(ctx context.Context, user string) (access.Ranges, err
 		for _, p := range role.GetPerm() {
 			if p.GetPermType() != authpb.Permission_WRITE {
 				first := max(string(p.GetKey()), noLimit)
-				ranges = append(ranges, access.Range{Key: first, End: string(p.GetRangeEnd())})
+				ranges = append(ranges, api.Range{Key: first, End: string(p.GetRangeEnd())})
 			}
 		}
 	}
-	return access.Merge(ranges), nil
+	return api.MergeRanges(ranges), nil
 }
 
 // call makes a unary call that is safe to repeat.

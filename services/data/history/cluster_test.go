@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // flaky serves keys that revision 2 has written, and breaks each stream after a few of them. Each new watch
@@ -128,11 +128,11 @@ func TestEventsContinueWithinARevision(t *testing.T) {
 }
 
 func TestPrefixes(t *testing.T) {
-	require.Equal(t, access.Range{Key: "\x00", End: "\x00"}, Prefix(""))
-	require.Equal(t, access.Range{Key: "a\x7f\xff", End: "a\x80"}, Prefix("a\x7f\xff"))
-	require.Equal(t, access.Range{Key: "\xff", End: "\x00"}, Prefix("\xff"))
+	require.Equal(t, api.Range{Key: "\x00", End: "\x00"}, Prefix(""))
+	require.Equal(t, api.Range{Key: "a\x7f\xff", End: "a\x80"}, Prefix("a\x7f\xff"))
+	require.Equal(t, api.Range{Key: "\xff", End: "\x00"}, Prefix("\xff"))
 	require.Equal(t, Prefix("/a/"), narrow(Prefix(""), "/a/"))
-	require.Equal(t, access.Range{Key: "/a/m", End: "/a/p"}, narrow(access.Range{Key: "/a/m", End: "/a/p"}, "/a/"))
+	require.Equal(t, api.Range{Key: "/a/m", End: "/a/p"}, narrow(api.Range{Key: "/a/m", End: "/a/p"}, "/a/"))
 }
 
 // hasty is an etcd at revision 3 that sends a progress response before a watch has caught up.

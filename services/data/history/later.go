@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // GapError says that the keys which a revision has deleted may have been created and deleted again, in
@@ -109,7 +109,7 @@ func (l *laterWrites) readBackup(ctx context.Context, c *Cluster, t Timeline, q 
 }
 
 // readUndos asks the cluster about the last writes that follow its oldest revision.
-func (l *laterWrites) readUndos(ctx context.Context, c *Cluster, keys access.Range, oldest int64) error {
+func (l *laterWrites) readUndos(ctx context.Context, c *Cluster, keys api.Range, oldest int64) error {
 	q := Query{Keys: keys, Since: oldest, Until: oldest, NeedsTimes: true}
 	for _, revision := range l.last {
 		if revision > oldest {

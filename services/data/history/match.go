@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // ErrNoMatch means that a selection of keys is empty, and so was probably mistyped.
@@ -13,7 +13,7 @@ var ErrNoMatch = errors.New("no key matches")
 // CheckExisted is for keys that exist neither now nor at a revision of past, which is the cluster or a backup. It
 // returns ErrNoMatch unless they have existed at another time, as when an earlier undo has deleted them. It searches
 // the cluster's whole history, but a backup, which is slow to read, only after the revision.
-func (c *Cluster) CheckExisted(ctx context.Context, keys access.Range, past Source, revision int64) error {
+func (c *Cluster) CheckExisted(ctx context.Context, keys api.Range, past Source, revision int64) error {
 	err := findChange(ctx, c, Query{Keys: keys})
 	if backup, ok := past.(Timeline); ok && errors.Is(err, ErrNoMatch) {
 		return findChange(ctx, backup, Query{Keys: keys, Since: revision})

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Action is what an undo does with a key.
@@ -151,7 +151,7 @@ func (p *Plan) AddRestore(ctx context.Context, then State, r Restore) (point Poi
 	}
 	keys := Prefix(r.To)
 	if r.OneKey {
-		keys = access.Range{Key: r.To}
+		keys = api.Range{Key: r.To}
 	}
 	err = p.cluster.View(ctx, When{}, keys, func(now State) error {
 		point = now.Point()

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
@@ -131,7 +131,7 @@ func (c *Cluster) replay(
 
 // watch opens a watch that ends with ctx, and returns a function that receives its next response.
 func (c *Cluster) watch(
-	ctx context.Context, keys access.Range, start int64, askProgress bool,
+	ctx context.Context, keys api.Range, start int64, askProgress bool,
 ) (func() (*pb.WatchResponse, error), error) {
 	if c.RequireLeader {
 		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)

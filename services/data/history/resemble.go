@@ -8,7 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 const (
@@ -92,7 +92,7 @@ func (p Part) followsFullBatch(ctx context.Context, source Source) (bool, error)
 
 // hadValue reports whether the key of a put already had its value at a revision, or between that and the put.
 func hadValue(ctx context.Context, source Source, put *mvccpb.KeyValue, since int64) (found bool, _ error) {
-	key := access.Range{Key: string(put.GetKey())}
+	key := api.Range{Key: string(put.GetKey())}
 	for event, err := range source.Events(ctx, Query{Keys: key, Since: since, Until: put.GetModRevision()}) {
 		if err != nil {
 			return false, err

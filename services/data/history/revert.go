@@ -10,18 +10,18 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Part is what a change did to a range of keys. A user who may not read all keys has several ranges.
 type Part struct {
-	Keys   access.Range
+	Keys   api.Range
 	Change Change
 }
 
 // Find returns the parts of the change that has a revision or, for 0, of the last one that changed
 // any of the ranges. It returns none if there is no such change, and a *CutError if it may be too old.
-func Find(ctx context.Context, source Source, ranges []access.Range, revision int64) (parts []Part, _ error) {
+func Find(ctx context.Context, source Source, ranges []api.Range, revision int64) (parts []Part, _ error) {
 	var cut error
 	for _, keys := range ranges {
 		q := Query{Keys: keys, Since: max(revision-1, 0), Until: revision, Limit: 1, Overlapping: true}
@@ -52,9 +52,9 @@ func Newest(parts []Part) Change {
 }
 
 // narrowed returns the smallest range that is known to have all changed keys.
-func (p Part) narrowed() access.Range {
+func (p Part) narrowed() api.Range {
 	if p.Change.Keys() == 1 {
-		return access.Range{Key: string(p.Change.Key)}
+		return api.Range{Key: string(p.Change.Key)}
 	}
 	return narrow(p.Keys, string(p.Change.Key))
 }
@@ -128,7 +128,7 @@ func (p *Plan) AddRevert(ctx context.Context, source Source, part Part) error {
 // their range, because a few keys far apart may have most of the store between them.
 type reverter struct {
 	plan      *Plan
-	keys      access.Range
+	keys      api.Range
 	then, now State
 	later     laterWrites
 }

@@ -26,14 +26,14 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Source has the past of a cluster. An iterator ends after its first error.
 type Source interface {
 	// View calls use with the state at a point. The state may be asked only for the given keys, and
 	// only until use returns.
-	View(ctx context.Context, at When, keys access.Range, use func(State) error) error
+	View(ctx context.Context, at When, keys api.Range, use func(State) error) error
 	// Changes summarizes the selected revisions, newest first. If the source no longer has all of them,
 	// a *CutError follows those that it has.
 	Changes(ctx context.Context, q Query) iter.Seq2[Change, error]
@@ -44,7 +44,7 @@ type Source interface {
 
 // Query selects the changes of some keys in the revisions after Since, up to and including Until.
 type Query struct {
-	Keys access.Range
+	Keys api.Range
 	// Until is 0 for the newest revision.
 	Since, Until int64
 	// Limit is the most results that the caller will take from Changes, or 0 if it may take all.
@@ -98,17 +98,17 @@ func (e *CutError) Error() string {
 const noLimit = "\x00"
 
 // Prefix returns the range of the keys with a prefix, which may be empty.
-func Prefix(prefix string) access.Range {
+func Prefix(prefix string) api.Range {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] != 0xff {
-			return access.Range{Key: prefix, End: prefix[:i] + string([]byte{prefix[i] + 1})}
+			return api.Range{Key: prefix, End: prefix[:i] + string([]byte{prefix[i] + 1})}
 		}
 	}
-	return access.Range{Key: max(prefix, noLimit), End: noLimit}
+	return api.Range{Key: max(prefix, noLimit), End: noLimit}
 }
 
 // Contains reports whether a key is in a range.
-func Contains(r access.Range, key []byte) bool {
+func Contains(r api.Range, key []byte) bool {
 	if r.End == "" {
 		return string(key) == r.Key
 	}
@@ -116,7 +116,7 @@ func Contains(r access.Range, key []byte) bool {
 }
 
 // narrow returns the keys of r that have a prefix. There must be one.
-func narrow(r access.Range, prefix string) access.Range {
+func narrow(r api.Range, prefix string) api.Range {
 	if r.End == "" {
 		return r
 	}
@@ -124,7 +124,7 @@ func narrow(r access.Range, prefix string) access.Range {
 	if p.End == noLimit || r.End != noLimit && r.End < p.End {
 		p.End = r.End
 	}
-	return access.Range{Key: max(r.Key, p.Key), End: p.End}
+	return api.Range{Key: max(r.Key, p.Key), End: p.End}
 }
 
 // Sequence turns a function that emits items and returns an error into an iterator. produce should return

@@ -11,7 +11,7 @@ import (
 	"math"
 	"os"
 
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 const (
@@ -51,7 +51,7 @@ func (s *spool) add(step Step) error {
 
 func (s *spool) flush() (err error) {
 	if s.file == nil && s.noFile == nil {
-		s.file, s.noFile = scratch.Create(s.dir)
+		s.file, s.noFile = host.CreateScratch(s.dir)
 	}
 	if s.file == nil {
 		if s.tail.Len() < spoolWithoutFileBytes {

@@ -15,18 +15,18 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // clusterState reads a cluster at one revision.
 type clusterState struct {
 	cluster *Cluster
 	point   Point
-	keys    access.Range
+	keys    api.Range
 }
 
 // at returns the state at a revision that the cluster has reached.
-func (c *Cluster) at(revision int64, keys access.Range) *clusterState {
+func (c *Cluster) at(revision int64, keys api.Range) *clusterState {
 	return &clusterState{cluster: c, point: Point{ClusterID: c.id, Revision: revision}, keys: keys}
 }
 
@@ -61,7 +61,7 @@ func (s *clusterState) explain(ctx context.Context, err error) error {
 }
 
 // Scan passes the keys at a revision to emit, in order, until that returns false. It returns etcd's errors.
-func (c *Cluster) Scan(ctx context.Context, keys access.Range, revision int64, emit func(*mvccpb.KeyValue) bool) error {
+func (c *Cluster) Scan(ctx context.Context, keys api.Range, revision int64, emit func(*mvccpb.KeyValue) bool) error {
 	kv := pb.NewKVClient(c.Conn)
 	request := &pb.RangeRequest{Key: []byte(keys.Key), RangeEnd: []byte(keys.End), Revision: revision}
 	handle := func(page *pb.RangeResponse) bool {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // selection returns a checksum of the keys that the part has of its revision. It does not depend on the
@@ -28,7 +28,7 @@ func (c Change) Selects(parts []Part) bool {
 // the given Leases has more to write. Otherwise it returns the zero Change. latest is the revision of
 // the last change of any kind.
 func (c *Cluster) Unfinished(
-	ctx context.Context, ranges []access.Range, leases Leases,
+	ctx context.Context, ranges []api.Range, leases Leases,
 ) (undo Change, latest int64, _ error) {
 	const recent = 200
 	for _, keys := range ranges {

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // client is a connection, and the owner of its messages.
@@ -83,7 +83,7 @@ func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
 		"one waits for an oversized response": {newClient(size+1, true), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				tracker, stopped := &Tracker{MovedBytesMax: size}, newClient(0, false)
 				defer stopped.send(tracker, size).Free()
 				defer tc.slow.send(tracker, size).Free()
@@ -98,7 +98,7 @@ func TestAStoppedClientLosesItsOverdueResponse(t *testing.T) {
 // How long a client may pause depends on what it has read, not on the size of what waits for it.
 func TestOnlyReadingPostponesTheClose(t *testing.T) {
 	const size = 8 * slowestBytesPerS
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		tracker, fresh, busy := &Tracker{}, newClient(size, true), newClient(size, true)
 		defer fresh.send(tracker, size).Free()
 		eventsOfAnotherStream := func() { fresh.send(tracker, StepBytes).Free() }

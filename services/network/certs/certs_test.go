@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
 )
 
 var discard = slog.New(slog.DiscardHandler)
@@ -75,7 +74,7 @@ func TestWatchedKeepsTheLastValidValue(t *testing.T) {
 }
 
 func TestTruncatedBundleIsRejected(t *testing.T) {
-	first, second := must(issue.SelfSigned(issue.Request{})).Cert, must(issue.SelfSigned(issue.Request{})).Cert
+	first, second := must(SelfSigned(Request{})).Cert, must(SelfSigned(Request{})).Cert
 	whole := slices.Concat([]byte("# comment\n"), first, second)
 	boundary := len(whole) - len(second)
 	for length := range len(whole) - 1 {
@@ -87,15 +86,15 @@ func TestTruncatedBundleIsRejected(t *testing.T) {
 
 func TestFilesAsWindowsSavesThem(t *testing.T) {
 	saved := func(data []byte) []byte { return []byte("\ufeff" + strings.ReplaceAll(string(data), "\n", " \r\n")) }
-	first, second := must(issue.SelfSigned(issue.Request{})), must(issue.SelfSigned(issue.Request{}))
+	first, second := must(SelfSigned(Request{})), must(SelfSigned(Request{}))
 	must(parseKeyPair([][]byte{saved(first.Cert), saved(first.Key)}))
 	joined := slices.Concat(saved(first.Cert), saved(second.Cert))
 	require.Len(t, must(parseBundle([][]byte{joined})).certificates, 2)
 }
 
 func TestLoadNamesTheFileAndCause(t *testing.T) {
-	good, other := must(issue.SelfSigned(issue.Request{})), must(issue.SelfSigned(issue.Request{}))
-	expired := must(issue.SelfSigned(issue.Request{Validity: -time.Hour}))
+	good, other := must(SelfSigned(Request{})), must(SelfSigned(Request{}))
+	expired := must(SelfSigned(Request{Validity: -time.Hour}))
 	cert, key := temp(t, "good.crt", good.Cert), temp(t, "good.key", good.Key)
 	for want, config := range map[string]Config{
 		"none.crt: no such file":                     {CertFile: filepath.Join(t.TempDir(), "none.crt"), KeyFile: key},
@@ -130,8 +129,8 @@ func connect(t *testing.T, server, client *tls.Config) error {
 }
 
 func TestStoreFollowsItsFiles(t *testing.T) {
-	request := issue.Request{CommonName: "member", Hosts: []string{"127.0.0.1"}}
-	oldCA, newCA := must(issue.NewAuthority(issue.Request{CommonName: "old"})), must(issue.NewAuthority(issue.Request{CommonName: "new"}))
+	request := Request{CommonName: "member", Hosts: []string{"127.0.0.1"}}
+	oldCA, newCA := must(NewAuthority(Request{CommonName: "old"})), must(NewAuthority(Request{CommonName: "new"}))
 	oldPair, newPair := must(oldCA.Issue(request)), must(newCA.Issue(request))
 	config := Config{
 		CertFile: temp(t, "crt", oldPair.Cert), KeyFile: temp(t, "key", oldPair.Key), CAFile: temp(t, "ca", oldCA.Pair().Cert),
@@ -158,7 +157,7 @@ func TestStoreFollowsItsFiles(t *testing.T) {
 
 // GHSA-5x4g-q5rc-36jp.
 func TestNoWeakCipherSuiteByDefault(t *testing.T) {
-	certificate := must(must(issue.SelfSigned(issue.Request{})).TLS())
+	certificate := must(must(SelfSigned(Request{})).TLS())
 	server := must(Load(Config{Certificate: &certificate}, discard)).ServerConfig()
 	client := &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}
 	require.NoError(t, connect(t, server, client))

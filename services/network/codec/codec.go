@@ -17,8 +17,6 @@ import (
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
-
-	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // Encoder is a message that can encode itself: a generated message or a substitute for one.
@@ -53,14 +51,14 @@ type Carrier interface {
 // the generated methods, such as etcd's, to gRPC's default codec.
 type Codec struct {
 	encoding.CodecV2
-	buffers  *buffers.Pool
-	payloads *buffers.Pool // may be nil
+	buffers  *Pool
+	payloads *Pool // may be nil
 }
 
 // New returns a Codec. payloads is the pool for Carrier payloads and may be nil. If it is set,
 // encoding a Carrier may remove its payloads.
-func New(payloads *buffers.Pool) Codec {
-	return Codec{CodecV2: encoding.GetCodecV2(grpcproto.Name), buffers: cmp.Or(payloads, &buffers.Pool{}), payloads: payloads}
+func New(payloads *Pool) Codec {
+	return Codec{CodecV2: encoding.GetCodecV2(grpcproto.Name), buffers: cmp.Or(payloads, &Pool{}), payloads: payloads}
 }
 
 // Marshal implements encoding.CodecV2. A message of type mem.BufferSlice is already encoded.
@@ -119,13 +117,13 @@ func (c Codec) Unmarshal(data mem.BufferSlice, message any) error {
 // this size uses pooled payloads.
 func (c Codec) carrier(message any, size int) (carrier Carrier, lent bool) {
 	carrier, ok := message.(Carrier)
-	return carrier, ok && c.payloads != nil && buffers.Lent(size)
+	return carrier, ok && c.payloads != nil && Lent(size)
 }
 
 func (c Codec) lend(payload []byte) []byte { return append(c.payloads.Take(len(payload)), payload...) }
 
 func (c Codec) giveBack(payload []byte) []byte {
-	if buffers.Lent(len(payload)) {
+	if Lent(len(payload)) {
 		c.payloads.Put(new(payload))
 	}
 	return nil

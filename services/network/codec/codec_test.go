@@ -12,7 +12,6 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
 )
 
 // The other side may have gRPC's codec, as a process of an earlier version has.
@@ -100,7 +99,7 @@ func pass(t *testing.T, from, to Codec, batch *consensusv1.AnswerBatch) *consens
 // The memory that a Carrier came in is used for the next, and that of one payload for anything once it is given back.
 func TestNothingOfACarrierIsShared(t *testing.T) {
 	for _, size := range []int{1, 1 << 10, 100 << 10, 17 << 20} {
-		ours := New(&buffers.Pool{})
+		ours := New(&Pool{})
 		first := pass(t, ours, ours, answers('a', size))
 		for range 4 {
 			pass(t, ours, ours, answers('b', size))
@@ -114,7 +113,7 @@ func TestNothingOfACarrierIsShared(t *testing.T) {
 
 func TestPayloadsGoToThePoolAndComeFromIt(t *testing.T) {
 	const size = 64 << 10
-	pool := &buffers.Pool{}
+	pool := &Pool{}
 	from, to := New(pool), New(pool)
 	again := 0
 	for range 100 { // the race detector has a sync.Pool drop some of what it gets

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 var limits = flowcontrol.Limits{QueueItems: 8, QueueBytes: 100, BatchItems: 4, BatchBytes: 10}
@@ -42,7 +42,7 @@ func TestLoadFillsABatchOverOneRoundTrip(t *testing.T) {
 	require.Equal(t, []string{"b"}, next(t, l).Items)
 	put(t, l, "c", "d", "e")
 
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l := newLane()
 		put(t, l, "a")
 		next(t, l)
@@ -75,7 +75,7 @@ func TestALongRoundTripGivesSmallBatchesMoreCredit(t *testing.T) {
 		{time.Second, "", 32},
 		{time.Second, "a whole batch", flowcontrol.Window},
 	} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			l := newLane()
 			for i := range uint64(20) {
 				put(t, l, "a")
@@ -150,7 +150,7 @@ func TestSmallItemsFindCapacityBesideLargeOnes(t *testing.T) {
 
 // A mark rides on a batch; it is worth a message of its own only when the other side may be out of credit.
 func TestAcksRideOrGoAloneWhenDue(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l := newLane()
 		l.Received()
 		put(t, l, "a")
@@ -196,7 +196,7 @@ func TestNudge(t *testing.T) {
 }
 
 func TestFalseAcksGiveNoCredit(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l := newLane()
 		put(t, l, "a")
 		next(t, l)

@@ -26,7 +26,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
@@ -38,7 +37,7 @@ type Config struct {
 	RoundRobin bool
 	// Payloads is the pool for the payloads of received codec.Carrier messages. If nil, they are
 	// not pooled.
-	Payloads *buffers.Pool
+	Payloads *codec.Pool
 	// TLS wraps the connection to an https or unixs endpoint. The result must verify serverName and
 	// offer the protocol h2. If TLS is nil, such endpoints are an error.
 	TLS func(conn net.Conn, serverName string) *tls.Conn

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // crowd is an address that somebody always connects to.
@@ -38,7 +38,7 @@ func fill(t *testing.T, l net.Listener) (accepted chan net.Conn) {
 // Addresses that are full leave files to the process, all together, and observers and peers are heard all the same.
 func TestConnectionsLeaveFilesToTheProcess(t *testing.T) {
 	for limit, spared := range map[uint64]int{20_000: filesSpared, 200: 100} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			files := newFiles(slog.New(slog.DiscardHandler), limit)
 			all := 0
 			for range 2 {
@@ -51,7 +51,7 @@ func TestConnectionsLeaveFilesToTheProcess(t *testing.T) {
 			require.Less(t, all+observers+peers, int(limit)-spared/3)
 		})
 	}
-	simtime.Test(t, func(t *testing.T) { // a node that no client connects to serves very many services
+	testutil.Simulate(t, func(t *testing.T) { // a node that no client connects to serves very many services
 		require.Greater(t, len(fill(t, newFiles(slog.New(slog.DiscardHandler), 20_000).forPeers(crowd{}))), 10_000)
 	})
 	for _, limit := range []uint64{0, 1 << 63} {
@@ -61,7 +61,7 @@ func TestConnectionsLeaveFilesToTheProcess(t *testing.T) {
 
 // That connections wait is one line, until none has had to for a while.
 func TestFullAddressesAreLoggedOnce(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var log bytes.Buffer
 		files := newFiles(slog.New(slog.NewTextHandler(&log, nil)), 8)
 		a, b := files.forClients(crowd{}), files.forClients(crowd{})

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // pipes is a listener whose connections work in simulated time.
@@ -76,7 +76,7 @@ func get(conn net.Conn, path string) error {
 }
 
 func TestIdleConnectionsStayOpen(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		dialTLS := servePipes(t, selfSigned(t, "h2", "http/1.1"))
 		plain, secure := servePipes(t, nil)(), tls.Client(dialTLS(), selfSigned(t, "http/1.1"))
 		require.NoError(t, secure.Handshake())
@@ -100,7 +100,7 @@ func TestIdleConnectionsStayOpen(t *testing.T) {
 }
 
 func TestABegunRequestMustContinue(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		dial := servePipes(t, nil)
 		for _, start := range []string{"GET / HTTP/1.1\r\n", "PRI", preface} {
 			conn, began := dial(), time.Now()
@@ -114,7 +114,7 @@ func TestABegunRequestMustContinue(t *testing.T) {
 }
 
 func TestIdleConnectionsMakeRoom(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		dial := servePipes(t, nil)
 		busy, answered := dial(), make(chan error, 1)
 		go func() { answered <- get(busy, "/slow") }()

@@ -15,8 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http2"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A load balancer puts the requests of many clients on one connection, so no request may end it.
@@ -73,7 +72,7 @@ func TestHTTP1HasTheSameHeaderLimit(t *testing.T) {
 }
 
 func TestAHandlerCannotCloseASharedConnection(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newMirror(t, Config{}).connect(http.HTTP2Config{})
 		for _, how := range []string{"return", "status", "write", "flush", "panic"} {
 			if response, err := c.post("/close", jsonType, how, nil); how != "panic" {
@@ -101,7 +100,7 @@ func TestTrailersEndARequest(t *testing.T) {
 }
 
 func TestUnreadBodiesDoNotBlockOtherRequests(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		p := newMirror(t, Config{}).newPeer()
 		for range 2 * connWindow / streamWindow {
 			p.upload(p.open("/hang", jsonType, make([]byte, streamWindow)))
@@ -127,7 +126,7 @@ func (p *h2Peer) shutWindow(size int) (waiting []*h2Stream) {
 }
 
 func TestOnlyDataWaitsForCredit(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		p := newMirror(t, Config{}).newPeer()
 		waiting := p.shutWindow(defaultWindow)
 		p.ping()
@@ -152,7 +151,7 @@ func TestOnlyDataWaitsForCredit(t *testing.T) {
 
 func TestAPeerThatWithholdsCreditLeavesNothingBehind(t *testing.T) {
 	for _, window := range []int{defaultWindow, 3 << 20} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			p := newMirror(t, Config{}).newPeer()
 			p.shutWindow(window)
 			p.ping()
@@ -178,7 +177,7 @@ func TestAPeerThatWithholdsCreditLeavesNothingBehind(t *testing.T) {
 // etcd's TLS port does not limit pings either.
 func TestPingsAreAnsweredAtAnyInterval(t *testing.T) {
 	for _, streams := range [][]string{{}, {grpcType}, {jsonType}, {grpcType, jsonType}} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			p := newMirror(t, Config{}).newPeer()
 			for _, contentType := range streams {
 				p.upload(p.open("/a/b", contentType, message(10)))
@@ -212,10 +211,10 @@ func TestUnreadPingRepliesAreLimited(t *testing.T) {
 // A peer mixes streams of both servers, sends bad requests, stalls, resets streams and withholds credit. Its pings are
 // answered throughout, the streams that get credit finish, and nothing is left behind when it disconnects.
 func TestRandomPeer(t *testing.T) {
-	first := testseed.For(t)
+	first := testutil.Seed(t)
 	for seed := first; !t.Failed() && seed < first+20; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				r := &randomPeer{h2Peer: newMirror(t, Config{GraceMax: time.Hour}).newPeer(), rng: rand.New(rand.NewPCG(seed, 0)), tableSize: 4096}
 				r.run()
 			})

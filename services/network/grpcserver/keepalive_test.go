@@ -14,7 +14,7 @@ import (
 	pb "google.golang.org/grpc/interop/grpc_testing"
 
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // line is a listener with one connection. While somebody has its token nothing passes in either direction, neither bytes nor the end.
@@ -82,7 +82,7 @@ func (e endless) FullDuplexCall(stream pb.TestService_FullDuplexCallServer) erro
 // What a service keeps for another one that vanished, without the end of a connection, is soon given back; one that only stands still for a
 // while is waited for.
 func TestAServiceThatVanishedIsNoticed(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l, client := newLine()
 		server := grpcserver.New(grpcserver.Config{Logger: slog.New(slog.DiscardHandler), Internal: true}, l)
 		service := endless{ended: make(chan struct{})}

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver/internal/h2split"
 )
@@ -50,7 +49,7 @@ type Config struct {
 	Internal bool
 	// Payloads receives the payloads of sent codec.Carrier messages for reuse, if Internal is set.
 	// If nil, they are left to the garbage collector.
-	Payloads *buffers.Pool
+	Payloads *codec.Pool
 	// GraceMax is how long Stop waits for calls to finish before it closes connections. Watch
 	// streams never finish. 0 means 1s.
 	GraceMax time.Duration

@@ -29,7 +29,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const (
@@ -211,7 +211,7 @@ func (c sharedClient) watch(contentType string) (echo func() error, end func()) 
 func inBothOrders(t *testing.T, test func(t *testing.T, first, second string)) {
 	t.Helper()
 	for name, order := range map[string][2]string{"gRPC first": {grpcType, jsonType}, "JSON first": {jsonType, grpcType}} {
-		t.Run(name, func(t *testing.T) { simtime.Test(t, func(t *testing.T) { test(t, order[0], order[1]) }) })
+		t.Run(name, func(t *testing.T) { testutil.Simulate(t, func(t *testing.T) { test(t, order[0], order[1]) }) })
 	}
 }
 
@@ -257,7 +257,7 @@ func TestBothServersShareTheWindows(t *testing.T) {
 func TestAPriorityDoesNotHoldUpOtherStreams(t *testing.T) {
 	for name, priority := range map[string]string{"urgent": "u=0", "not incremental": "u=3", "background": "u=7, i"} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				c := newRawClient(t, tls.Client(newMirror(t, Config{}).dial(), selfSigned(t, "h2")))
 				setStreamWindows := func(size uint32) {
 					require.NoError(t, c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: size}))
@@ -297,7 +297,7 @@ func (c *rawClient) download(stream uint32, priority string) {
 }
 
 func TestUnreadBodiesReturnTheirCredit(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, body := newMirror(t, Config{}).connect(http.HTTP2Config{}), make([]byte, streamWindow)
 		for range 100 {
 			response, err := c.post("/ignore", jsonType, "", bytes.NewReader(body))
@@ -328,7 +328,7 @@ func TestStreamsAreCancelledSeparately(t *testing.T) {
 
 // gRPC alone disconnects a client that pings without a call.
 func TestPingsKeepAnHTTPStreamAlive(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		m := newMirror(t, Config{KeepaliveInterval: time.Minute})
 		echo, _ := m.connect(http.HTTP2Config{SendPingTimeout: 10 * time.Second}).watch(jsonType)
 		time.Sleep(10 * time.Minute)
@@ -370,7 +370,7 @@ func TestConnectionAgeAppliesToBothServers(t *testing.T) {
 }
 
 func TestOnlyIdleHTTPConnectionsMakeRoom(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		m := newMirror(t, Config{})
 		busy, mixed, idle := m.connect(http.HTTP2Config{}), m.connect(http.HTTP2Config{}), m.connect(http.HTTP2Config{})
 		require.NoError(t, busy.call(jsonType, "", 1))
@@ -398,7 +398,7 @@ func FuzzSharedConnection(f *testing.F) {
 	))
 	f.Add(frames.Bytes())
 	f.Fuzz(func(t *testing.T, frames []byte) {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			m := newMirror(t, Config{})
 			conn := tls.Client(m.dial(), selfSigned(t, "h2"))
 			c := newRawClient(t, conn)

@@ -21,14 +21,14 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/network/certs"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // selfSigned returns a configuration that serves as both server and client.
 func selfSigned(t *testing.T, protocols ...string) *tls.Config {
 	t.Helper()
-	pair, err := issue.SelfSigned(issue.Request{CommonName: "caller"})
+	pair, err := certs.SelfSigned(certs.Request{CommonName: "caller"})
 	require.NoError(t, err)
 	certificate, err := pair.TLS()
 	require.NoError(t, err)
@@ -196,7 +196,7 @@ func pipeMux(t *testing.T, log io.Writer) (m *mux, dial func() net.Conn) {
 
 // CVE-2026-73500.
 func TestHandshakesAreLimited(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var log bytes.Buffer
 		m, dial := pipeMux(t, &log)
 		m.sniffsMax = 2

@@ -12,13 +12,13 @@ import (
 	pb "google.golang.org/grpc/interop/grpc_testing"
 
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // waitTimeout limits every wait in the suite. Reaching it fails the test.
 const waitTimeout = 10 * time.Second
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // script is a test service whose handlers the test writes.
 type script struct {

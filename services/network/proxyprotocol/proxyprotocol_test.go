@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/base/host"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const (
@@ -94,7 +94,7 @@ func TestHeaders(t *testing.T) {
 		"slow":           {port: port{text: version2(proxyproto.PROXY, client)[:20], stalls: true}, warning: "timeout"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				senders, err := ParseSenders(map[bool]string{false: "::1, 10.0.0.0/24", true: "10.0.0.2"}[c.unlisted])
 				require.NoError(t, err)
 				var log strings.Builder
@@ -130,7 +130,7 @@ func TestHeaders(t *testing.T) {
 
 func TestPortIsBoundOnceReady(t *testing.T) {
 	for _, outcome := range []string{"ready", "closed", "taken"} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			p := &port{stalls: true}
 			ready := make(chan struct{})
 			l, err := Config{Ready: ready}.Listen(p.bind)
@@ -173,7 +173,7 @@ func (r *resolver) LookupNetIP(context.Context, string, string) ([]netip.Addr, e
 }
 
 func TestNamedSenderFollowsDNS(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		senders, err := ParseSenders("haproxy")
 		require.NoError(t, err)
 		dns := &resolver{}

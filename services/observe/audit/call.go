@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Call is a finished call of a client.
@@ -16,7 +16,7 @@ type Call struct {
 	// User is the authenticated user, Certificate the common name of the verified client certificate,
 	// and Client the client's address. Each may be empty.
 	User, Certificate, Client string
-	Method                    methods.Method
+	Method                    api.Method
 	// Request and Response are encoded. Either may be missing. The Log does not retain them.
 	Request, Response []byte
 	// Unread is set if the request was refused before it was decoded, for example for its size.
@@ -28,13 +28,13 @@ type Call struct {
 
 // Covers reports whether successful calls of the method can be logged: those that may write, and
 // administrative ones. Denied calls are logged for every method.
-func (l *Log) Covers(m methods.Method) bool {
+func (l *Log) Covers(m api.Method) bool {
 	return l != nil && (m.Writes || m.MayWrite || administrative(m))
 }
 
 // administrative reports whether a method needs privileges or belongs to the Auth service.
-func administrative(m methods.Method) bool {
-	return !m.Polled && (m.Access == methods.RootOnly || strings.HasSuffix(m.Service, ".Auth"))
+func administrative(m api.Method) bool {
+	return !m.Polled && (m.Access == api.RootOnly || strings.HasSuffix(m.Service, ".Auth"))
 }
 
 // Denied reports whether err refuses a call because of the caller's identity or permissions.
@@ -51,7 +51,7 @@ func (l *Log) Call(c Call) {
 	if l == nil || !denied && !l.Covers(c.Method) {
 		return
 	}
-	entry := &line{Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err), brief: denied || c.Method.Access == methods.Public}
+	entry := &line{Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err), brief: denied || c.Method.Access == api.Public}
 	if c.Unread {
 		entry.Outcome = refused
 	} else if changes := entry.describe(c); !changes && !denied {

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 var timeField = regexp.MustCompile(`"time":"[^"]+",`)
@@ -28,7 +28,7 @@ func logged(t *testing.T, name string, request, response proto.Message, failure 
 	l, err := (&Config{Path: "stdout"}).Open(&out, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	require.NoError(t, err)
 	c := Call{Err: failure}
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		if m.Name == name {
 			c.Method = m
 		}

@@ -7,7 +7,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/observe/logfile"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Config selects the output.
@@ -27,7 +27,7 @@ func (c *Config) open(stdout io.Writer) (io.WriteCloser, error) {
 		return nil, failure.New(failure.Config, "--audit-log-maxsize must be at least 1")
 	}
 	rotation := &lumberjack.Logger{Filename: c.Path, MaxSize: int(c.SizeMB), MaxBackups: int(c.Backups)}
-	file, _, err := logfile.Open(rotation, syscall.O_NONBLOCK) // fails for a pipe without a reader instead of waiting
+	file, _, err := logging.OpenFile(rotation, syscall.O_NONBLOCK) // fails for a pipe without a reader instead of waiting
 	return file, err
 }
 

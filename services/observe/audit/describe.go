@@ -12,7 +12,7 @@ import (
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
@@ -169,7 +169,7 @@ func (l *line) addDetails(request protoreflect.Message) {
 // requestTypes maps the service and name of each method to its request type.
 var requestTypes = func() map[[2]string]protoreflect.MessageType {
 	types := map[[2]string]protoreflect.MessageType{}
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(m.Service + "." + m.Name))
 		if method, ok := found.(protoreflect.MethodDescriptor); err == nil && ok {
 			types[[2]string{m.Service, m.Name}], _ = protoregistry.GlobalTypes.FindMessageByName(method.Input().FullName())

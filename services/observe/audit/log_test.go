@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // disk accepts free bytes, and blocks while stuck is open.
@@ -46,7 +46,7 @@ func open(t *testing.T, c Config, d *disk, errors *bytes.Buffer) *Log {
 }
 
 func TestFullDiskDropsLinesAndReportsTheGap(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		d, errors := &disk{free: 10, stuck: make(chan struct{})}, &bytes.Buffer{}
 		close(d.stuck)
 		l := open(t, Config{Path: "stdout"}, d, errors)
@@ -70,13 +70,13 @@ func TestFullDiskDropsLinesAndReportsTheGap(t *testing.T) {
 			}
 			return lines
 		}())
-		require.Equal(t, 3, int(testutil.ToFloat64(l.dropped)))
+		require.Equal(t, 3, int(promtest.ToFloat64(l.dropped)))
 		require.Equal(t, 1, strings.Count(errors.String(), "no space left"))
 	})
 }
 
 func TestBlockedOutputBlocksNoCaller(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		d, errors := &disk{free: 1 << 30, stuck: make(chan struct{})}, &bytes.Buffer{}
 		l := open(t, Config{Path: "stdout"}, d, errors)
 		l.Expiry(0, nil, 0, nil)
@@ -85,7 +85,7 @@ func TestBlockedOutputBlocksNoCaller(t *testing.T) {
 		for range lines {
 			l.Expiry(1, [][]byte{bytes.Repeat([]byte("k"), textBytesMax)}, 0, nil)
 		}
-		dropped := int(testutil.ToFloat64(l.dropped))
+		dropped := int(promtest.ToFloat64(l.dropped))
 		require.Positive(t, dropped)
 		require.NoError(t, l.Close())
 		require.Contains(t, errors.String(), "blocked")
@@ -110,7 +110,7 @@ func TestRotationKeepsLinesWhole(t *testing.T) {
 		}
 		l.mu.Unlock()
 	}
-	require.Eventually(t, func() bool { return testutil.ToFloat64(l.written) == lines }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return promtest.ToFloat64(l.written) == lines }, time.Minute, time.Millisecond)
 	require.NoError(t, l.Close())
 	files, err := filepath.Glob(filepath.Join(dir, "new", "audit*.log"))
 	require.NoError(t, err)

@@ -7,11 +7,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestLimiterIsBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l := Limiter{Interval: time.Minute}
 		for i := range 1000 {
 			require.Equal(t, i < 256, l.Allow(strconv.Itoa(i)), i)
@@ -28,7 +28,7 @@ func TestLimiterIsBounded(t *testing.T) {
 }
 
 func TestAnotherKeyWaitsOnlyForTheWindow(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l := Limiter{Interval: time.Minute, Keys: 1, Window: 10 * time.Second}
 		for i, step := range []struct {
 			afterS  time.Duration

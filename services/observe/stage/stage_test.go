@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestLongestAddsUpOwnTimeAndSkipsWhatWasNotNeeded(t *testing.T) {
@@ -48,7 +48,7 @@ func TestLateStagesAreCutToTheirParent(t *testing.T) {
 }
 
 func TestARecordIsBoundedAndLosesNoTime(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &Record{Context: t.Context()}
 		for range 1000 {
 			for _, name := range []string{Send, Backoff, Backoff} {

@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestAQuietClientIsSampledBesideBusyOnes(t *testing.T) {
 	const perSecond, seconds = 50, 20
 	for _, busyClients := range []int{1, 100, 2000} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			l, sampled := newLimit(perSecond), 0
 			for call := range 2000 * seconds {
 				time.Sleep(500 * time.Microsecond)
@@ -35,7 +35,7 @@ func TestAQuietClientIsSampledBesideBusyOnes(t *testing.T) {
 
 func TestCallsBelowTheLimitAreAllSampled(t *testing.T) {
 	for _, perSecond := range []int{1, 2, 50} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			l := newLimit(perSecond)
 			for range (perSecond + 1) / 2 {
 				require.True(t, l.allow("client"))
@@ -49,7 +49,7 @@ func TestCallsBelowTheLimitAreAllSampled(t *testing.T) {
 }
 
 func TestTheLimitCountsABoundedNumberOfClients(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		l := newLimit(1)
 		for client := range 2 * clientsMax {
 			l.allow(fmt.Sprint(client))
@@ -59,7 +59,7 @@ func TestTheLimitCountsABoundedNumberOfClients(t *testing.T) {
 }
 
 func TestTheLimitAppliesToTracesThatTheProcessStarts(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		config := Config{SampleRatio: 1}
 		sampler, _ := newEnvironment(config).samplers(config, newLimit(1))
 		tracer := sdk.NewTracerProvider(sdk.WithSampler(sampler)).Tracer("test")

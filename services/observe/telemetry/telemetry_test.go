@@ -23,10 +23,10 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // receiver is a real OTLP receiver that hands on what it gets.
 type receiver struct {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/process/cgroup"
 )
 
 // Minimum heap growth between two collections, as a percentage of the live heap and in bytes.
@@ -29,7 +28,7 @@ const (
 // Unless GOMEMLIMIT is set, Pace derives the runtime's memory limit from that of the process's cgroup. It lowers
 // headroomMax to an eighth of the limit. If GOGC is set, it leaves the headroom alone.
 func Pace(headroomMax uint64) {
-	limit, _ := cgroup.MemoryLimit() // package process logs the error, once it has a logger
+	limit, _ := CgroupLimit() // package process logs the error, once it has a logger
 	followCgroup(limit)
 	if os.Getenv("GOGC") != "" {
 		return

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 )
 
@@ -21,7 +21,7 @@ func TestBacklogInFlightFollowsTheLink(t *testing.T) {
 		inFlight       uint64
 	}{"slow": {1 << 20, 4}, "fast": {1 << 30, 32}} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				s, idleAt := newStream(1, egress.DefaultLimits()), time.Now()
 				var acknowledged atomic.Uint64
 				var inFlight uint64

@@ -14,7 +14,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/egress"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/hub"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
@@ -27,7 +27,7 @@ var runsFlag = flag.Int("runs", 8, "how many simulations")
 // are lost, repeated, reordered and cut differently, publishers start again and jump, proxies are slow and go away, history is
 // compacted. Each watch must get each matching revision once, in order, with its previous values.
 func TestSimulation(t *testing.T) {
-	seed := testseed.For(t)
+	seed := testutil.Seed(t)
 	ended, again, events, dropped := 0, 0, 0, 0
 	for run := range *runsFlag {
 		s := newSim(t, seed+uint64(run))

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 	"github.com/holdfastdb/holdfast/watch-hub/internal/match"
 )
 
@@ -53,7 +53,7 @@ func word(r *feedv1.Revision, e *feedv1.Event) string {
 
 // Adding, removing and matching agree with a list that is searched from end to end.
 func TestIndexAgreesWithAList(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testseed.For(t), 1))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 1))
 	key := func() string { return string([]byte{byte('a' + rng.IntN(6)), byte('a' + rng.IntN(4))})[:1+rng.IntN(2)] }
 	x := match.NewIndex()
 	var list []member

@@ -2,7 +2,7 @@ package match
 
 import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // Range is a key range in etcd's encoding: the single key Key if End is empty, all keys from Key on
@@ -28,7 +28,7 @@ type Spec struct {
 // afterwards.
 func SpecOf(r *watchv1.Registration) Spec {
 	return Spec{
-		Key: buffers.String(r.GetKey()), End: buffers.String(r.GetRangeEnd()),
+		Key: codec.String(r.GetKey()), End: codec.String(r.GetRangeEnd()),
 		NoPut: r.GetNoPut(), NoDelete: r.GetNoDelete(), PreviousKV: r.GetPreviousKv(),
 	}
 }

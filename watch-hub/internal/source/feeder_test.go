@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // publisher is a node whose feed sends one message with its head revision, or nothing.
@@ -39,7 +39,7 @@ func (s publisher) Feed(_ *consensusv1.FeedRequest, stream consensusv1.Consensus
 
 // A node that is cut off and says nothing, as the leader may be, is not asked again before the others.
 func TestSilentNodeIsLeftForTheNext(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		nodes := map[string]*inprocess.Conn{"a:1": inprocess.New("a"), "b:1": inprocess.New("b")}
 		consensusv1.RegisterConsensusServer(nodes["a:1"], publisher{silent: true})
 		consensusv1.RegisterConsensusServer(nodes["b:1"], publisher{head: 1})
@@ -63,7 +63,7 @@ func TestSilentNodeIsLeftForTheNext(t *testing.T) {
 // A node that is cut off from the leader still serves old history, so it may be the one that answered last. A request
 // for a new revision would wait there until it timed out, and two such timeouts in a row end watches that require a leader.
 func TestALaggingNodeIsAskedLastForANewRevision(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		conns := map[string]*inprocess.Conn{"lags:1": inprocess.New("lags"), "current:1": inprocess.New("current")}
 		consensusv1.RegisterConsensusServer(conns["lags:1"], publisher{head: 5})
 		consensusv1.RegisterConsensusServer(conns["current:1"], publisher{head: 20})
@@ -83,7 +83,7 @@ func TestALaggingNodeIsAskedLastForANewRevision(t *testing.T) {
 
 // An outage of the consensus tier is logged for each node immediately and then once a minute.
 func TestUnreachableNodesAreLoggedOnceAMinute(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var loggedAt bytes.Buffer
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		dial := func(string) (grpc.ClientConnInterface, error) { return nil, errors.New("refused") }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // What one node no longer has another may still hold, which cannot be reached at the moment. It is waited for, but not for ever.
@@ -41,7 +41,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 		}, ErrCompacted, time.Duration(timeout) + 4*roundBackoff.Max},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 				begun := time.Now()
 				err := NewNodes(members, nil, "").rounds(t.Context(), 0, func(node string, _ time.Duration) error {
@@ -57,7 +57,7 @@ func TestCompactedIsBelievedWhenAllSaySo(t *testing.T) {
 // A revision that deleted a million keys takes every node longer than the initial timeout, and is
 // still fetched. A node that refuses immediately does not extend the timeout for a silent one.
 func TestTimeoutGrowsWithSilence(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		members := cluster.New(cluster.Config{Endpoints: []string{"a:1", "b:1"}, Log: slog.New(slog.DiscardHandler)})
 		nodes, begun := NewNodes(members, nil, ""), time.Now()
 		const takes = 5 * time.Second

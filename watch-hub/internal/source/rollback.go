@@ -3,15 +3,15 @@ package source
 import (
 	"context"
 
-	"github.com/holdfastdb/holdfast/services/cluster/rollback"
+	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
 // CheckRollbacks returns an error if the cluster has lost changes that the hub has seen, and nil when ctx is done.
 func (f *Feeder) CheckRollbacks(ctx context.Context) error {
-	seen := func() rollback.Position {
+	seen := func() cluster.Position {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		return rollback.Position{Revision: max(f.busHead, f.directHead, f.probed)}
+		return cluster.Position{Revision: max(f.busHead, f.directHead, f.probed)}
 	}
-	return rollback.Detector{Cluster: f.config.Topology, Own: f.config.Own, Seen: seen}.Run(ctx)
+	return cluster.RollbackDetector{Cluster: f.config.Topology, Own: f.config.Own, Seen: seen}.Run(ctx)
 }

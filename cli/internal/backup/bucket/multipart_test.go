@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // multipartBytes is enough for two parts.
@@ -69,7 +69,7 @@ func TestTheCompletionOfAnUploadMayBeSilent(t *testing.T) {
 		"the upload is lost":   {slowCompletion{silence: time.Hour}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				client, err := minio.New("s3.test", &minio.Options{
 					Creds: credentials.NewStaticV4("id", "secret", ""), Region: "test", MaxRetries: s3Attempts,
 					Transport: &silenceLimit{inner: &c.service},

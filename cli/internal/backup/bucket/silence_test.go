@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const emptyResponse = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
@@ -49,7 +49,7 @@ func uploader(t *testing.T, serve func(body io.Reader) (response string)) func(s
 }
 
 func TestASlowUploadSucceeds(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		upload := uploader(t, func(body io.Reader) string {
 			for err := error(nil); err == nil; time.Sleep(time.Second) {
 				_, err = io.CopyN(io.Discard, body, 64<<10)
@@ -63,7 +63,7 @@ func TestASlowUploadSucceeds(t *testing.T) {
 }
 
 func TestAnUploadThatABufferHidesSucceedsOnARetry(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		upload := uploader(t, func(body io.Reader) string {
 			_, _ = io.Copy(io.Discard, body)
 			time.Sleep(3 * silenceMax)
@@ -85,7 +85,7 @@ func TestSilenceEndsARequest(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				began := time.Now()
 				require.ErrorIs(t, uploader(t, serve)(1<<20), errSilent)
 				require.Equal(t, silenceMax, time.Since(began))

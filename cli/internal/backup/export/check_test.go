@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // pagedBucket lists sorted names in pages, each of which is a request that takes some time.
@@ -90,7 +90,7 @@ func TestEachCheckCostsTwoRequestsAndALossIsFoundInOneRound(t *testing.T) {
 }
 
 func TestACheckThatCannotFinishIsUnhealthyAndMakesProgress(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		b := &pagedBucket{pageNames: 10, delay: 1500 * time.Millisecond}
 		c := newChecker(b, 500)
 		for range failedChecksMax {

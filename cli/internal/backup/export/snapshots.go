@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 const (
@@ -135,7 +135,7 @@ func (s *session) storeSnapshot(ctx context.Context, snapshot *follow.Snapshot, 
 // the downloaded one.
 func (s *session) encodeSnapshot(snapshot *follow.Snapshot) (*os.File, error) {
 	defer snapshot.File.Close()
-	encoded, err := scratch.Create(s.Source.TempDir)
+	encoded, err := host.CreateScratch(s.Source.TempDir)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
@@ -58,7 +58,7 @@ func countKeys(file *os.File, revision int64) (count int, err error) {
 // compact replaces the database in file with one that is compacted at a revision and has no free pages, because
 // a quota limits the size of the file. Revision 0 keeps all history. It needs room for the result in dir.
 func compact(file *os.File, dir string, revision int64) error {
-	compacted, err := scratch.Create(dir)
+	compacted, err := host.CreateScratch(dir)
 	if err != nil {
 		return err
 	}

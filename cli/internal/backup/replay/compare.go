@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Comparison is a comparison of a timeline with a snapshot of its source.
@@ -82,7 +82,7 @@ func (r *Replayer) newestKeys(ctx context.Context, c Comparison) (base archive.S
 	if len(snapshots) == 0 {
 		return base, nil, archive.ErrEmpty
 	}
-	file, err := scratch.Create(c.TempDir)
+	file, err := host.CreateScratch(c.TempDir)
 	if err != nil {
 		return base, nil, err
 	}

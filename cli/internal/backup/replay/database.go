@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -48,7 +48,7 @@ func openDatabase(file *os.File) (*database, error) {
 func (d *database) open() error {
 	// Commits need no fsync, because appendHash syncs the finished file.
 	db, err := bbolt.Open(d.file.Name(), 0o600, &bbolt.Options{
-		NoSync: true, NoGrowSync: true, FreelistType: bbolt.FreelistMapType, OpenFile: scratch.Duplicate(d.file),
+		NoSync: true, NoGrowSync: true, FreelistType: bbolt.FreelistMapType, OpenFile: host.DuplicateScratch(d.file),
 	})
 	if err == nil {
 		d.db = db

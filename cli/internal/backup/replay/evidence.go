@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Takeover describes a cluster that wants to begin a timeline.
@@ -96,7 +96,7 @@ func (r *Replayer) generationOf(ctx context.Context, s archive.Snapshot) (uint64
 
 // generationInFile is generationOf for a snapshot whose segment cannot be read. It downloads the snapshot.
 func (r *Replayer) generationInFile(ctx context.Context, s archive.Snapshot, tempDir string) (uint64, error) {
-	file, err := scratch.Create(tempDir)
+	file, err := host.CreateScratch(tempDir)
 	if err != nil {
 		return 0, err
 	}
@@ -184,7 +184,7 @@ func oldestPut(s *follow.Snapshot) (revision int64, _ error) {
 // relate compares a timeline's keys at a revision with the cluster's at that revision or, if that is compacted, at
 // the first one that it has.
 func (r *Replayer) relate(ctx context.Context, c Takeover, t archive.Timeline, revision int64) (relation, error) {
-	file, err := scratch.Create(c.TempDir)
+	file, err := host.CreateScratch(c.TempDir)
 	if err != nil {
 		return contradicting, err
 	}

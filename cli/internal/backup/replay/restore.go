@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/bucket"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Result describes a restored state.
@@ -42,7 +42,7 @@ func (r *Replayer) Restore(ctx context.Context, t Target, path string) (Result, 
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return Result{}, unusable(path)
 	}
-	file, err := scratch.Create(filepath.Dir(path))
+	file, err := host.CreateScratch(filepath.Dir(path))
 	if err != nil {
 		return Result{}, err
 	}
@@ -75,7 +75,7 @@ func unusable(path string) error {
 // publish durably gives a file a name, unless the name is taken. It makes a copy where the system
 // cannot link a file without a name.
 func publish(file *os.File, to string) error {
-	if scratch.Link(file, to) == nil {
+	if host.LinkScratch(file, to) == nil {
 		return bucket.SyncDir(filepath.Dir(to))
 	}
 	named, err := os.CreateTemp(filepath.Dir(to), filepath.Base(to)+".*.part")

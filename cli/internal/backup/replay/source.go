@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -56,7 +56,7 @@ func (s Source) Open(ctx context.Context, at history.When) (history.Timeline, er
 }
 
 // View implements history.Source.
-func (s Source) View(ctx context.Context, at history.When, keys access.Range, use func(history.State) error) error {
+func (s Source) View(ctx context.Context, at history.When, keys api.Range, use func(history.State) error) error {
 	target := Target{Revision: at.Revision, Time: at.End(), Timeline: s.Timeline}
 	if !at.Time.After(s.lastTime) && at.End().After(s.lastTime) { // the timeline ends within that second
 		target.Time = s.lastTime

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -26,8 +26,8 @@ type State struct {
 
 // View restores the target to a file in tempDir, and calls use with a range of its keys. It keeps those keys in
 // memory, but not their values. An empty tempDir means the system's directory.
-func (r *Replayer) View(ctx context.Context, t Target, keys access.Range, tempDir string, use func(*State) error) error {
-	file, err := scratch.Create(tempDir)
+func (r *Replayer) View(ctx context.Context, t Target, keys api.Range, tempDir string, use func(*State) error) error {
+	file, err := host.CreateScratch(tempDir)
 	if err != nil {
 		return err
 	}

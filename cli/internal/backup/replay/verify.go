@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/segment"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/services/base/scratch"
+	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
 // Verified is the result of replaying from one snapshot as far as possible.
@@ -60,7 +60,7 @@ func (r *Replayer) verify(ctx context.Context, tempDir string) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	file, err := scratch.Create(tempDir)
+	file, err := host.CreateScratch(tempDir)
 	if err != nil {
 		return Report{}, err
 	}

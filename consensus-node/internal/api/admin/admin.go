@@ -16,8 +16,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/request"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Register adds the services to a server. With certAuth, a client's verified certificate names its user. If
@@ -26,7 +25,7 @@ func Register(registrar grpc.ServiceRegistrar, dispatcher *request.Dispatcher, c
 	for _, name := range []protoreflect.Name{"KV", "Cluster", "Maintenance", "Auth"} {
 		service := pb.File_rpc_proto.Services().ByName(name)
 		desc := &grpc.ServiceDesc{ServiceName: string(service.FullName()), HandlerType: (*any)(nil), Metadata: pb.File_rpc_proto.Path()}
-		for m := range methods.All() {
+		for m := range api.Methods() {
 			if m.Service != desc.ServiceName {
 				continue
 			}
@@ -58,7 +57,7 @@ type rpc struct {
 	dispatcher    *request.Dispatcher
 	memory        *Memory // may be nil
 	certAuth      bool
-	method        methods.Method
+	method        api.Method
 	input, output protoreflect.MessageType
 }
 
@@ -189,7 +188,7 @@ func (r rpc) newCall(ctx context.Context, in proto.Message) (*consensusv1.Call, 
 func (r rpc) credentials(ctx context.Context) *consensusv1.Credentials {
 	var commonName []byte
 	if client, ok := peer.FromContext(ctx); ok && r.certAuth {
-		commonName = access.CommonName(client.AuthInfo)
+		commonName = api.CommonName(client.AuthInfo)
 	}
-	return access.Credentials(ctx, commonName)
+	return api.Credentials(ctx, commonName)
 }

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestMemoryReturnsWhenAResponseIsWrittenOrDropped(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const bytes = 1 << 20
 		m := NewMemory(memory.NewBudget(budgetShare * bytes))
 		ctx := peer.NewContext(t.Context(), &peer.Peer{LocalAddr: &connection{}})

@@ -21,9 +21,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/methods"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func change(t *testing.T, table *auth.Table, requests ...*pb.InternalRaftRequest) *apply.View {
@@ -45,9 +44,9 @@ func enabled(t *testing.T) (*auth.Table, *apply.View) {
 }
 
 func TestEveryMethodHasItsRule(t *testing.T) {
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		if m.ID != consensusv1.Method_METHOD_UNSPECIFIED && m.ID != consensusv1.Method_METHOD_AUTHORIZE {
-			require.Equal(t, m.Access == methods.ByRequest, rules[m.ID] != nil, m.ID)
+			require.Equal(t, m.Access == api.ByRequest, rules[m.ID] != nil, m.ID)
 		}
 	}
 }
@@ -78,7 +77,7 @@ func TestAMemberThatMissedAChangeServesNoClient(t *testing.T) {
 	call := &consensusv1.Call{Method: consensusv1.Method_METHOD_RANGE, MinAuthVersion: uint64(later.Auth.Version())}
 	_, err := Checker{}.CheckLocal(stale, call)
 	require.Equal(t, rpctypes.ErrGRPCNoLeader, err)
-	call.Credentials = access.Internal()
+	call.Credentials = api.InternalCredentials()
 	_, err = Checker{}.CheckLocal(stale, call)
 	require.NoError(t, err, "health checks still work")
 }
@@ -89,7 +88,7 @@ func TestNoAllocationWhileAuthIsOff(t *testing.T) {
 }
 
 func TestASimpleTokenLastsWhileItIsUsed(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const ttl = 100 * time.Second
 		table, _ := enabled(t)
 		checker := Checker{Tokens: Tokens{Simple: NewSimpleTokens(ttl)}}
@@ -143,7 +142,7 @@ func TestAnOutdatedJWTGetsNoSession(t *testing.T) {
 }
 
 func TestRefusedLoginsDoNotFloodTheLog(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		_, state := enabled(t)
 		var log bytes.Buffer
 		s := &Service{Backend: &backend.Backend{Logger: slog.New(slog.NewTextHandler(&log, nil))}}

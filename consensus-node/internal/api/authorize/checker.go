@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Checker checks the credentials and permissions of calls against the applied state that it is given. It is
@@ -47,7 +47,7 @@ func (id Identity) Lasting(checked *consensusv1.Credentials) *consensusv1.Creden
 // CheckLocal is Check for a state that may be out of date. It also fails, with ErrGRPCNoLeader, if the
 // caller knows of a later auth change. After any error the caller should catch up and use Check.
 func (c Checker) CheckLocal(state *apply.View, call *consensusv1.Call) (Identity, error) {
-	known := access.Version(call.GetMinAuthVersion())
+	known := api.AuthVersion(call.GetMinAuthVersion())
 	if state != nil && known.Enabled() && state.Auth.Version() < known && !call.GetCredentials().GetInternal() {
 		return Identity{}, rpctypes.ErrGRPCNoLeader
 	}
@@ -108,7 +108,7 @@ func (c Checker) User(state *apply.View, credentials *consensusv1.Credentials) s
 // Authorization returns the response to an AUTHORIZE call that has passed Check on the same state.
 func (c Checker) Authorization(state *apply.View, call *consensusv1.Call) (*consensusv1.Authorization, error) {
 	response := &consensusv1.Authorization{}
-	readable := access.Everything()
+	readable := api.AllKeys()
 	if state.Auth.Enabled() {
 		id, err := c.identify(state, call.GetCredentials())
 		if err != nil {

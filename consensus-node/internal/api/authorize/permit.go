@@ -11,13 +11,13 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/unmarshal"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // rule returns nil if the caller may make the call's request.
 type rule func(c auth.Caller, state *apply.View, call *consensusv1.Call) error
 
-// rules has an entry for each method of class methods.ByRequest, except AUTHORIZE.
+// rules has an entry for each method of class api.ByRequest, except AUTHORIZE.
 var rules = map[consensusv1.Method]rule{
 	consensusv1.Method_METHOD_RANGE:        permitRange,
 	consensusv1.Method_METHOD_RANGE_STREAM: permitRange,
@@ -53,7 +53,7 @@ var rules = map[consensusv1.Method]rule{
 	}),
 }
 
-// permit checks the caller against the method's Access class in services/api/methods. A method that is not listed
+// permit checks the caller against the method's Access class in services/api. A method that is not listed
 // there, or is of class ByRequest and has no entry in rules, needs root.
 func permit(c auth.Caller, state *apply.View, call *consensusv1.Call) error {
 	if call.GetMethod() == consensusv1.Method_METHOD_AUTHORIZE {
@@ -63,12 +63,12 @@ func permit(c auth.Caller, state *apply.View, call *consensusv1.Call) error {
 		}
 		call = &consensusv1.Call{Method: call.GetChecked(), Request: call.GetRequest()}
 	}
-	switch class, byRequest := methods.ByID(call.GetMethod()).Access, rules[call.GetMethod()]; {
-	case class == methods.Public:
+	switch class, byRequest := api.MethodByID(call.GetMethod()).Access, rules[call.GetMethod()]; {
+	case class == api.Public:
 		return nil
-	case class == methods.AnyUser:
+	case class == api.AnyUser:
 		return c.Identified()
-	case class == methods.ByRequest && byRequest != nil:
+	case class == api.ByRequest && byRequest != nil:
 		return byRequest(c, state, call)
 	}
 	return c.Root()

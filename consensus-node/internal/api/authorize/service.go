@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/password"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
@@ -32,7 +31,7 @@ const (
 type Service struct {
 	Backend   *backend.Backend
 	Tokens    Tokens
-	Passwords *password.Hasher
+	Passwords *Hasher
 
 	refusals refusalLog
 }

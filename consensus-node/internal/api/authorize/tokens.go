@@ -8,12 +8,11 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/jwtauth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/host"
@@ -23,7 +22,7 @@ import (
 // only certificates identify users.
 type Tokens struct {
 	Simple *SimpleTokens
-	JWT    *jwtauth.Provider
+	JWT    *JWTProvider
 }
 
 func (t Tokens) verify(applied *apply.View, token []byte) (auth.Caller, error) {
@@ -158,7 +157,7 @@ func (s *SimpleTokens) Extend(
 			return err
 		}
 		// After a failure, the next use of each token makes it due again.
-		_, _ = send(ctx, &consensusv1.Call{Method: consensusv1.Method_METHOD_EXTEND_TOKENS, Request: request, Credentials: access.Internal()})
+		_, _ = send(ctx, &consensusv1.Call{Method: consensusv1.Method_METHOD_EXTEND_TOKENS, Request: request, Credentials: api.InternalCredentials()})
 	}
 	return nil
 }

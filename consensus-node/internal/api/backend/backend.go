@@ -25,9 +25,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/network"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
-	"github.com/holdfastdb/holdfast/services/observe/slowlog"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Limits are a node's request limits and timeouts. Most correspond to flags of etcd.
@@ -67,11 +67,11 @@ type Backend struct {
 	Raft                *raftnode.Node
 	Store               *store.Store
 	// Buffers supplies the memory of large responses. The last reader of a response may return it.
-	Buffers *buffers.Pool
+	Buffers *codec.Pool
 	// Memory is the budget of the process. It may be nil.
 	Memory   *memory.Budget
 	Observer Observer
-	Slow     *slowlog.Log     // logs slow reads; may be nil
+	Slow     *logging.SlowLog // logs slow reads; may be nil
 	Audit    *audit.Log       // may be nil
 	Network  *network.Network // may be nil
 	Limits   Limits

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // SendFunc sends one message of a streamed response and does not retain it. revision is the revision that the
@@ -33,7 +33,7 @@ func Decode[T any, M Message[T]](call *consensusv1.Call) (M, error) {
 
 // DecodeError returns the error that etcd's gRPC server gives for an undecodable request.
 func DecodeError(call *consensusv1.Call, err error) error {
-	if methods.ByID(call.GetMethod()).ServerStreams {
+	if api.MethodByID(call.GetMethod()).ServerStreams {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	return status.Errorf(codes.Internal, "grpc: error unmarshalling request: %v", err)

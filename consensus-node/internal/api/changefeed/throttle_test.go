@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // found is so many revisions with an event of 100 bytes each.
@@ -34,7 +34,7 @@ func TestHistoryReadsShareOnePause(t *testing.T) {
 		"while few come":                         {1, 1000, 1000, 1, read + busyWindow/pauseMax*pauseMax},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				head := int64(1)
 				p := newThrottle(func() int64 { return head }, test.cpus)
 				p.seen = head
@@ -59,7 +59,7 @@ func TestHistoryReadsShareOnePause(t *testing.T) {
 
 // A revision that deleted a million keys takes long to read, and the other hubs would take the node for one that hangs.
 func TestALongHistoryReadDelaysOthersBriefly(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		p := newThrottle(func() int64 { return 1 }, 1)
 		var long sync.WaitGroup
 		long.Go(func() {
@@ -77,7 +77,7 @@ func TestALongHistoryReadDelaysOthersBriefly(t *testing.T) {
 }
 
 func TestReadingsThatFoundLittleShareAMessage(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var sent []string
 		g := coalescer{bytesMax: 1000, send: func(from, to int64, revisions []*feedv1.Revision) error {
 			sent = append(sent, fmt.Sprintf("%d in (%d,%d]", len(revisions), from, to))

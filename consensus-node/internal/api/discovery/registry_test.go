@@ -7,11 +7,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // What a service says after its stream has ended does not bring it back.
 func TestALateAnnouncementDoesNotStay(t *testing.T) {
@@ -50,7 +49,7 @@ func TestHeartbeatsDoNotChangeTheTopology(t *testing.T) {
 }
 
 func TestEndedStreamsAreKeptWithinLimits(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := NewRegistry()
 		id := r.add(&consensusv1.Announcement{Name: "hub"})
 		time.Sleep(time.Hour)

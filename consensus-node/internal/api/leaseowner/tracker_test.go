@@ -12,10 +12,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // A re-elected leader does not know what another leader confirmed in between, so it counts from
 // the start of its new term, whichever caller reaches the tracker first.

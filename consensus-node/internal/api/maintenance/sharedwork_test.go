@@ -8,15 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // However many ask, and give up and ask again, no more than one run is under way and one waits.
 func TestSharedWorkMakesNoQueue(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var shared sharedWork
 		begun, goOn, atOnce := 0, make(chan error), 0
 		work := func() error {

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
@@ -179,7 +179,7 @@ func (a *Auto) record(ctx context.Context, d automember.Decision, err error) {
 func (a *Auto) audit(ctx context.Context, method string, details map[string]string, err error) {
 	var address, certificate string
 	if caller, ok := peer.FromContext(ctx); ok {
-		address, certificate = caller.Addr.String(), string(access.CommonName(caller.AuthInfo))
+		address, certificate = caller.Addr.String(), string(api.CommonName(caller.AuthInfo))
 	}
 	a.Manager.backend.Audit.Automatic(method, address, certificate, details, err)
 }

@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // origin is the way by which a call reached this node.
@@ -46,7 +46,7 @@ var errRedirect = errors.New("another member must serve the call")
 // before its request is decoded. Permissions depend on the request, and are checked later (authorize.go).
 // It is on the hot path and must not allocate.
 func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
-	serves := as == voter || methods.ByID(call.GetMethod()).ServedByLearner ||
+	serves := as == voter || api.MethodByID(call.GetMethod()).ServedByLearner ||
 		as == learner && d.backend.Replica && (readsKeys(call) || call.GetLocal())
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
@@ -71,7 +71,7 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 // usesKeys reports whether the outcome of the call depends on this member's keys or its revision.
 func usesKeys(call *consensusv1.Call) bool {
 	m := call.GetMethod()
-	return readsKeys(call) || methods.ByID(m).BarredByCorrupt || m == consensusv1.Method_METHOD_READ_BARRIER ||
+	return readsKeys(call) || api.MethodByID(m).BarredByCorrupt || m == consensusv1.Method_METHOD_READ_BARRIER ||
 		m == consensusv1.Method_METHOD_LIST_CHANGES || m == consensusv1.Method_METHOD_RESOLVE_TIME
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -63,7 +63,7 @@ func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer)
 
 func (a *arrival) logSlow(now stage.Time, call *consensusv1.Call, answer *consensusv1.Answer) {
 	b, p, method := a.dispatcher.backend, a.progress, call.GetMethod()
-	if write := b.Slow.Reserve(now.Sub(p.Began), methods.ByID(method).Name, method, call.GetRequest()); write != nil {
+	if write := b.Slow.Reserve(now.Sub(p.Began), api.MethodByID(method).Name, method, call.GetRequest()); write != nil {
 		longest, took := p.stages(b, now).Longest()
 		member, _ := b.Node.Members().Get(longest.Member)
 		attrs := stage.LogAttrs(longest.Name, cmp.Or(member.Name, b.Name), took)

@@ -6,8 +6,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
@@ -18,12 +17,12 @@ func (d *Dispatcher) Audit(ctx context.Context, call *consensusv1.Call, unread b
 	if d.backend.Audit == nil {
 		return func(*consensusv1.Answer, error) {}
 	}
-	entry, credentials := audit.Call{Method: methods.ByID(call.GetMethod()), Request: call.GetRequest(), Unread: unread}, call.GetCredentials()
+	entry, credentials := audit.Call{Method: api.MethodByID(call.GetMethod()), Request: call.GetRequest(), Unread: unread}, call.GetCredentials()
 	if call.GetMethod() == consensusv1.Method_METHOD_AUTHENTICATE { // clients send their old token with it
 		credentials = nil
 	}
 	if client, ok := peer.FromContext(ctx); ok {
-		entry.Client, entry.Certificate = client.Addr.String(), string(access.CommonName(client.AuthInfo))
+		entry.Client, entry.Certificate = client.Addr.String(), string(api.CommonName(client.AuthInfo))
 	}
 	covered := d.backend.Audit.Covers(entry.Method)
 	if covered { // the call may delete its user

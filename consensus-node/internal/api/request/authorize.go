@@ -10,7 +10,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // verdict is the outcome of a permission check.
@@ -83,7 +83,7 @@ func (a *arrival) retryUpToDate(call *consensusv1.Call, w *work) {
 // operator needs its status and its defragmentation.
 func (d *Dispatcher) leaderDecides(call *consensusv1.Call) bool {
 	method := call.GetMethod()
-	return methods.ByID(method).ServedByLearner && method != consensusv1.Method_METHOD_AUTHORIZE && d.lag.state() != current
+	return api.MethodByID(method).ServedByLearner && method != consensusv1.Method_METHOD_AUTHORIZE && d.lag.state() != current
 }
 
 // retryAtLeader runs askLeader in the background, unless too many calls are waiting.

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // This node has no log, so it would panic if it proposed anything.
@@ -24,7 +24,7 @@ func TestNothingIsRevokedWithoutABlock(t *testing.T) {
 		"older release": {Outcome: leasev1.Outcome_OUTCOME_DONE},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				d := newDispatcher(backend.Backend{})
 				d.askOwner = func(ctx context.Context, _ *leasev1.KeepAliveBatch) (*leasev1.KeepAliveAnswer, error) {
 					if owner == nil {

@@ -21,7 +21,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
@@ -33,7 +32,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // leaving is a database whose reader loses its client when it has given so many values.
@@ -68,9 +67,9 @@ func (unobserved) Ops(mvcc.Ops)               {}
 
 // readKeys runs a read of keys as a short or a long one.
 func readKeys(ctx context.Context, d *Dispatcher, view *node.View, k keyRead, long bool) (err error) {
-	var turn *longread.Read
+	var turn *pacedRead
 	if long {
-		if turn, err = longread.New(nil, 2, nil).Begin(ctx, memory.Claim{}); err != nil {
+		if turn, err = newScheduler(nil, 2, nil).Begin(ctx, memory.Claim{}); err != nil {
 			return err
 		}
 		defer turn.End()
@@ -218,7 +217,7 @@ func (r *taking) Term() uint64 { return 1 }
 
 // Large writes whose callers have gone, or have waited for half of their time while many do, do not get into the log any more.
 func TestLargeWritesEndWithTheirCallers(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		log := &taking{}
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: log, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
@@ -246,7 +245,7 @@ func TestLargeWritesEndWithTheirCallers(t *testing.T) {
 // However many wait for a compaction, and come again, the calls in flight do not run out: those who have gone leave their places, and what finds none
 // is answered at once.
 func TestCallsThatWaitForWorkAreBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		d := newDispatcher(backend.Backend{Packer: propose.New(propose.Config{Raft: &taking{}, Timeout: time.Minute, Now: func() time.Duration { return 0 }})})
 		var long Cancels
 		answered := make(chan *consensusv1.Answer, waitingMax+3)

@@ -7,7 +7,7 @@
 // go to the packer, which batches them into Raft entries. For a read, waitFor decides what it must wait for. It
 // then waits, alone or in a round with others, and runs on a read snapshot (node.View).
 //
-// To add an RPC, add a row to services/api/methods and an entry to Dispatcher.newHandlers.
+// To add an RPC, add a row to services/api and an entry to Dispatcher.newHandlers.
 package request
 
 import (
@@ -23,7 +23,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/maintenance"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/membership"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
@@ -31,8 +30,8 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
-	"github.com/holdfastdb/holdfast/services/base/highest"
-	"github.com/holdfastdb/holdfast/services/memory/fit"
+	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -54,7 +53,7 @@ type Config struct {
 // Dispatcher runs calls. It implements the Single and Stream calls of the Consensus service.
 type Dispatcher struct {
 	// LongReads schedules the reads of many keys.
-	LongReads *longread.Scheduler
+	LongReads *scheduler
 
 	backend      *backend.Backend
 	guard        *writeguard.Guard
@@ -79,12 +78,12 @@ type Dispatcher struct {
 	shortRead  atomic.Bool
 	shortReads atomic.Uint64
 	// adminAuthVersion is the highest auth version in an answer on the admin port.
-	adminAuthVersion highest.Value[uint64]
+	adminAuthVersion await.Highest[uint64]
 }
 
 // New returns a Dispatcher.
 func New(cfg Config) *Dispatcher {
-	fits := func(bytes int64) error { return fit.Now(cfg.Backend.Memory, bytes) }
+	fits := func(bytes int64) error { return memory.FitsNow(cfg.Backend.Memory, bytes) }
 	d := &Dispatcher{
 		backend: cfg.Backend, guard: cfg.Guard, maintenance: cfg.Maintenance, membership: cfg.Membership, forward: cfg.Forward,
 		askOwner: cfg.AskOwner, submitRevoke: cfg.SubmitRevoke,
@@ -94,7 +93,7 @@ func New(cfg Config) *Dispatcher {
 		leases:   leaseSizes{backend: cfg.Backend, pending: leaseGrowth{}},
 		checking: make(chan struct{}, runtime.GOMAXPROCS(0)), waiting: make(chan struct{}, waitingMax),
 	}
-	d.LongReads = longread.New(cfg.Backend.Memory, runtime.GOMAXPROCS(0), d.otherWork)
+	d.LongReads = newScheduler(cfg.Backend.Memory, runtime.GOMAXPROCS(0), d.otherWork)
 	d.handlers = d.newHandlers(cfg.Maintenance, cfg.Auth)
 	return d
 }

@@ -22,12 +22,11 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // present is the backend.Absence of a member that is never left out.
 type present struct{}
@@ -62,7 +61,7 @@ func TestEveryMethodHasAHandler(t *testing.T) {
 	d := newDispatcher(backend.Backend{})
 	for number, name := range consensusv1.Method_name {
 		if id := consensusv1.Method(number); id != consensusv1.Method_METHOD_UNSPECIFIED {
-			streams := methods.ByID(id).ServerStreams
+			streams := api.MethodByID(id).ServerStreams
 			require.Equal(t, streams, d.handler(id).stream != nil, name)
 			require.Equal(t, !streams, d.handler(id).parse != nil, name)
 		}
@@ -146,7 +145,7 @@ func TestALaterReadGetsALaterIndex(t *testing.T) {
 
 // Defragmenting a large database outlasts the request timeout. The caller still gets the answer.
 func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		d := newDispatcher(backend.Backend{Limits: backend.Limits{RequestTimeout: 7 * time.Second}})
 		work := func(ctx context.Context, _ *consensusv1.Call) (*consensusv1.Answer, error) {
 			select {
@@ -167,7 +166,7 @@ func TestWorkMayTakeLongerThanARequestWaits(t *testing.T) {
 // A client that stops reading, for example because its disk hangs, keeps its snapshot open only while there is
 // space: pages freed in the meantime cannot be reused.
 func TestAnUnreadSnapshotEndsWhenSpaceIsShort(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		closed := 0
 		n, database := newNode(t, store.Options{ObserveSnapshot: func(time.Duration) { closed++ }}, func(db node.Store) node.Store { return db })
 		var log bytes.Buffer

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // checkFencedRead refuses a client's read that promises the latest keys if the cluster is fenced, because another
 // cluster may have changed them. It also refuses a search for the holders of a lock that a standby cannot answer yet.
 func checkFencedRead(state *apply.View, call *consensusv1.Call, k keyRead) error {
 	if state.Alarms.Fenced() && !call.GetCredentials().GetInternal() && k.promisesLatest() {
-		return fenceid.ErrFenced
+		return api.ErrFenced
 	}
 	if migration.Active(state.Import) && searchesForHolders(k.one, state.KV.Revision()) {
 		return errBehindLock
@@ -65,7 +65,7 @@ func checkRenewals(state *apply.View) error {
 	case migration.Active(state.Import):
 		return migration.WriteError(state.Import)
 	case state.Alarms.Fenced():
-		return fenceid.ErrFenced
+		return api.ErrFenced
 	}
 	return nil
 }

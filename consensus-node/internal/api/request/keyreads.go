@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -69,7 +68,7 @@ func (k keyRead) eachRange(fn func(*pb.RangeRequest)) {
 // encodeKeys runs a keyRead and returns the encoded response. turn is set for a long read; any other may fail
 // with errLong. bytesMax and send are the fields of mvcc.Encoder.
 func (d *Dispatcher) encodeKeys(
-	ctx context.Context, view *node.View, k keyRead, turn *longread.Read, bytesMax int, send func([]byte, int) error,
+	ctx context.Context, view *node.View, k keyRead, turn *pacedRead, bytesMax int, send func([]byte, int) error,
 ) (data []byte, err error) {
 	keys, values := view.KV, mvcc.Rows(view.Values)
 	if turn == nil && k.visitsMany(keys, nil) { // keys were added since the call arrived
@@ -120,7 +119,7 @@ func withheldBytes(err error) int64 {
 type keyValues struct {
 	ctx    context.Context //nolint:containedctx // the read's context
 	values mvcc.Rows
-	turn   *longread.Read // nil for a short read
+	turn   *pacedRead // nil for a short read
 	bytes  int
 }
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/services/base/invariants"
-	"github.com/holdfastdb/holdfast/services/memory/fit"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // endingBytes returns the memory of a lease's keys while it ends: that of their deletion, and of their
@@ -34,7 +34,7 @@ func (p *parser) appendLeased(keys []leasedKey, put *pb.PutRequest) []leasedKey 
 	if put.GetLease() == 0 || p.backend.Memory.Limit() == math.MaxInt64 {
 		return keys
 	}
-	return append(keys, leasedKey{put.GetLease(), buffers.String(put.GetKey())})
+	return append(keys, leasedKey{put.GetLease(), codec.String(put.GetKey())})
 }
 
 // appendAllLeased is appendLeased for each put in either branch of a transaction.
@@ -80,7 +80,7 @@ func (l *leaseSizes) reserve(keys []leasedKey) (leaseGrowth, error) {
 		}
 	}
 	for id, bytes := range growth {
-		if endingBytes(view.Leases.KeySizes(id))+l.pending[id]+bytes > fit.Largest(l.backend.Memory) {
+		if endingBytes(view.Leases.KeySizes(id))+l.pending[id]+bytes > memory.LargestCall(l.backend.Memory) {
 			return nil, status.Errorf(codes.ResourceExhausted, "holdfast: with more keys, the expiry of lease "+
 				"%016x does not fit into the server's memory limit: use another lease", id)
 		}

@@ -3,11 +3,10 @@ package request
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/memory/fit"
+	"github.com/holdfastdb/holdfast/services/memory"
 )
 
 // Apply cannot wait for memory, and cannot refuse a write. So a write that loads key-values or deletes
@@ -66,7 +65,7 @@ func (a *arrival) submitWhenFree(call *consensusv1.Call, w *work) {
 	d := a.dispatcher
 	size, ok := d.measureFew(w.returns)
 	if !ok {
-		err := d.whenAdmitted(a.ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) error {
+		err := d.whenAdmitted(a.ctx, call, keyRead{}, func(view *node.View, turn *pacedRead) error {
 			size = view.KV.Paced(turn.Step).MeasureTxn(w.returns, view.Values)
 			return turn.Err()
 		})
@@ -118,7 +117,7 @@ func (a *arrival) submitSmallBranch(call *consensusv1.Call, w *work) bool {
 	}
 	holding := a.releasing(release)
 	var size mvcc.Size
-	err := d.whenAdmitted(a.ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) error {
+	err := d.whenAdmitted(a.ctx, call, keyRead{}, func(view *node.View, turn *pacedRead) error {
 		size = view.KV.Paced(turn.Step).MeasureTakenBranch(w.returns, view.Values)
 		return turn.Err()
 	})
@@ -140,7 +139,7 @@ func (a *arrival) submitSmallBranch(call *consensusv1.Call, w *work) bool {
 // can never fit. If only the caller's limit is too low, the caller repeats the write once it has the memory.
 func (a *arrival) withhold(call *consensusv1.Call, size mvcc.Size) bool {
 	b := a.dispatcher.backend
-	if err := fit.Ever(b.Memory, loadedBytes(size)); err != nil {
+	if err := memory.FitsEver(b.Memory, loadedBytes(size)); err != nil {
 		a.answer(call, b.Failed(a.ctx, call, err))
 		return true
 	}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -45,7 +44,7 @@ func (d *Dispatcher) memoryBytes(ctx context.Context, call *consensusv1.Call, k 
 		case r.GetSortTarget() != pb.RangeRequest_VALUE:
 			bytes += builtKeyBytes * keys.Collects(r)
 		case err == nil:
-			err = d.whenAdmitted(ctx, call, keyRead{}, func(view *node.View, turn *longread.Read) error {
+			err = d.whenAdmitted(ctx, call, keyRead{}, func(view *node.View, turn *pacedRead) error {
 				size := view.KV.Paced(turn.Step).MeasureRange(r, view.Values)
 				bytes += builtKeyBytes*size.Collected + size.SortedBytes
 				return turn.Err()
@@ -63,7 +62,7 @@ func claimOf(call *consensusv1.Call, bytes int64) memory.Claim {
 
 // whenAdmitted waits until a long read may run, and calls read with the current read snapshot. The caller must hold no
 // snapshot, because the wait can be long.
-func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *longread.Read) error) error {
+func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *pacedRead) error) error {
 	bytes, err := d.memoryBytes(ctx, call, k)
 	if err != nil {
 		return err
@@ -83,7 +82,7 @@ func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k
 
 // runLong answers a long read of keys.
 func (d *Dispatcher) runLong(r read) {
-	err := d.whenAdmitted(r.ctx, r.call, r.keys, func(view *node.View, turn *longread.Read) error {
+	err := d.whenAdmitted(r.ctx, r.call, r.keys, func(view *node.View, turn *pacedRead) error {
 		r.turn = turn
 		d.run(r, view)
 		return nil
@@ -110,7 +109,7 @@ func (d *Dispatcher) sendParts(ctx context.Context, call *consensusv1.Call, send
 	if err := send(&consensusv1.StreamPart{}, 0); err != nil { // ends the proxy's timeout for the first part
 		return err
 	}
-	err = d.whenAdmitted(ctx, call, w.keys, func(view *node.View, turn *longread.Read) error {
+	err = d.whenAdmitted(ctx, call, w.keys, func(view *node.View, turn *pacedRead) error {
 		revision := view.KV.Revision()
 		_, err := d.encodeKeys(ctx, view, w.keys, turn, 0, func(data []byte, total int) error {
 			part := &consensusv1.StreamPart{Response: data, Revision: revision, TotalBytes: int64(total)}

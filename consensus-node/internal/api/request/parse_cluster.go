@@ -12,14 +12,14 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // barrier parses the read barrier that a proxy uses for watches: a read that returns only the current
 // revision and the compact revision, with this member's IDs and term.
 func (p *parser) barrier(call *consensusv1.Call) (work, error) {
 	return work{linear: !call.GetLocal(), read: func(_ context.Context, view *node.View) (proto.Message, error) {
-		if call.GetChecked() == methods.PrimaryCheck {
+		if call.GetChecked() == api.PrimaryCheck {
 			if err := checkRenewals(view.View); err != nil {
 				return nil, err
 			}

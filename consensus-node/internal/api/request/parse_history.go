@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
@@ -46,7 +45,7 @@ func (d *Dispatcher) listChanges(call *consensusv1.Call, request *historyv1.List
 	}}, nil
 }
 
-func (d *Dispatcher) pageOfChanges(view *node.View, turn *longread.Read, request *historyv1.ListChangesRequest) (proto.Message, error) {
+func (d *Dispatcher) pageOfChanges(view *node.View, turn *pacedRead, request *historyv1.ListChangesRequest) (proto.Message, error) {
 	page := &historyv1.ListChangesResponse{Revision: view.KV.Revision(), CompactRevision: max(0, view.KV.CompactRevision())}
 	var undos map[int64]*historyv1.Undo
 	if request.GetGroupUndos() {
@@ -84,7 +83,7 @@ func (d *Dispatcher) pageOfChanges(view *node.View, turn *longread.Read, request
 	return page, turn.Err() // the scan may have ended early
 }
 
-func sizeOfValues(values mvcc.Values, turn *longread.Read, revisions []mvcc.Revision) (bytes int64, err error) {
+func sizeOfValues(values mvcc.Values, turn *pacedRead, revisions []mvcc.Revision) (bytes int64, err error) {
 	for _, revision := range revisions {
 		if err := turn.Step(); err != nil {
 			return 0, err

@@ -16,7 +16,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/host"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (work, error) {
@@ -66,7 +66,7 @@ func (p *parser) timeToLive(_ *consensusv1.Call, request *pb.LeaseTimeToLiveRequ
 				keys := view.Leases.KeyStrings(request.GetID())
 				response.Keys = make([][]byte, len(keys))
 				for i, key := range keys {
-					response.Keys[i] = buffers.Bytes(key)
+					response.Keys[i] = codec.Bytes(key)
 				}
 			}
 		}

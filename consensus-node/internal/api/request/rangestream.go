@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -47,7 +46,7 @@ func (d *Dispatcher) sendRange(ctx context.Context, call *consensusv1.Call, send
 			reserved.one = request
 		}
 		var part *consensusv1.StreamPart
-		err := d.whenAdmitted(ctx, call, reserved, func(view *node.View, turn *longread.Read) (err error) {
+		err := d.whenAdmitted(ctx, call, reserved, func(view *node.View, turn *pacedRead) (err error) {
 			began := time.Now()
 			part, err = r.next(view.KV.Paced(turn.Step), &keyValues{values: view.Values, turn: turn})
 			err = cmp.Or(turn.Err(), err)

@@ -8,7 +8,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/longread"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
@@ -23,9 +22,9 @@ type read struct {
 	memory  func(*node.View) int64 // see work
 	index   uint64                 // the read index of its round, or 0
 	wait    readWait
-	long    bool           // it runs on its own goroutine, and can be cancelled
-	turn    *longread.Read // set once a long read of keys has been admitted
-	allowed bool           // the permission has been checked; never set for a read of keys
+	long    bool       // it runs on its own goroutine, and can be cancelled
+	turn    *pacedRead // set once a long read of keys has been admitted
+	allowed bool       // the permission has been checked; never set for a read of keys
 }
 
 // from runs the read and returns the encoded response and its revision.

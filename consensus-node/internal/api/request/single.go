@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
@@ -48,7 +48,7 @@ func (d *Dispatcher) retry(
 	work := ctx
 	ctx, cancel := context.WithTimeout(ctx, d.backend.Limits.RequestTimeout)
 	defer cancel()
-	if !methods.ByID(call.GetMethod()).LongRunning {
+	if !api.MethodByID(call.GetMethod()).LongRunning {
 		work = ctx
 	}
 	answer, err := here(work, call)

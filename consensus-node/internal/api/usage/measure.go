@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // The index has no sizes, and reading every value would read the whole database. So sizes are sampled: the
@@ -56,7 +56,7 @@ type scan struct {
 func measure(ctx context.Context, index index, values values, prefix string, depth int) (*statusv1.StorageResponse, error) {
 	s, visited := scan{total: group{prefix: prefix}}, 0
 	index.EachRevision(prefix, func(key string, rev mvcc.Revision, current bool) bool {
-		g := s.groupOf(key, key[:len(prefix)+len(keys.Prefix(key[len(prefix):], depth))])
+		g := s.groupOf(key, key[:len(prefix)+len(api.KeyPrefix(key[len(prefix):], depth))])
 		if g.revisions++; current {
 			g.keys++
 		}

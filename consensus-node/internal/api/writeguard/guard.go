@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Guard checks writes before they are proposed. It is safe for concurrent use.
@@ -129,7 +129,7 @@ func (g *Guard) CheckAlarms(method consensusv1.Method, cost int64) error {
 // work. NOSPACE bars only writes that use space, so that entries which apply would reject do not fill
 // the disk.
 func barred(alarms apply.Alarms, method consensusv1.Method, cost int64) error {
-	if methods.ByID(method).BarredByCorrupt && alarms.Has(pb.AlarmType_CORRUPT) {
+	if api.MethodByID(method).BarredByCorrupt && alarms.Has(pb.AlarmType_CORRUPT) {
 		return rpctypes.ErrGRPCCorrupt
 	}
 	if cost > 0 && alarms.Has(pb.AlarmType_NOSPACE) {

@@ -7,13 +7,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/data/ancestry"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // predecessorKey is the row of feature.Bucket that holds the generation of the snapshot from which the database
 // was restored. Until the new generation has its number, that is all that identifies a member of the old one.
-const predecessorKey = ancestry.PredecessorKey
+const predecessorKey = schema.PredecessorKey
 
 // predecessorRows returns that row, or none for a snapshot of etcd.
 func predecessorRows(source *store.Foreign) ([]store.Row, error) {
@@ -34,7 +33,7 @@ func predecessorRows(source *store.Foreign) ([]store.Row, error) {
 // ancestorRows returns the rows that record the snapshot's generation, its ancestors, and the generation that it
 // has copied as a standby or the target of a migration.
 func ancestorRows(source *store.Foreign) ([]store.Row, error) {
-	generations, err := ancestry.Read(source.Rows)
+	generations, err := schema.Ancestry(source.Rows)
 	if err != nil {
 		return nil, err
 	}
@@ -47,14 +46,14 @@ func ancestorRows(source *store.Foreign) ([]store.Row, error) {
 	}
 	rows := make([]store.Row, len(generations))
 	for i, generation := range generations {
-		key, value := ancestry.Row(generation)
+		key, value := schema.AncestorRow(generation)
 		rows[i] = store.Row{Bucket: schema.OwnMeta, Key: key, Value: value}
 	}
 	return rows, nil
 }
 
 // Predecessor returns the generation from which a database was restored, or nil.
-func Predecessor(rows ancestry.Rows) (generation *uint64, _ error) {
+func Predecessor(rows schema.Rows) (generation *uint64, _ error) {
 	err := rows(schema.OwnMeta, func(key, value []byte) error {
 		if string(key) == predecessorKey && len(value) == 8 {
 			generation = new(binary.BigEndian.Uint64(value))

@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // rows are a database by bucket.
@@ -271,7 +271,7 @@ func TestAnInterruptedRestoreLeavesNothing(t *testing.T) {
 }
 
 func TestDamage(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rnd := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	good, err := os.ReadFile(write(t, sample("3.7.0")))
 	require.NoError(t, err)
 	refused := 0

@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 const (
@@ -54,7 +54,7 @@ type Log struct {
 	floorRevision int64
 	changes       []change
 	weight        int
-	authVersion   access.Version
+	authVersion   api.AuthVersion
 	authBytes     int64 // the AllocatedBytes of that version
 	times         []revisionTime
 	startedNs     int64 // the time of the first Reset

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func origin() outbox.Origin {
@@ -191,7 +191,7 @@ func TestResetComesBeforeAnythingElse(t *testing.T) {
 
 // A follower of the bus that is idle hears heartbeats; a publisher that may not speak is silent, and speaks at once when it may.
 func TestPublishHeartbeatsAndTurns(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		ring := outbox.NewRing(outbox.State{}, 1000)
 		var publishes atomic.Bool
 		turned := make(chan struct{}, 1)
@@ -245,7 +245,7 @@ type linger struct {
 
 func withLinger(t *testing.T, test func(g *linger)) {
 	t.Helper()
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		g := &linger{ring: outbox.NewRing(outbox.State{}, 1<<20), interest: outbox.NewInterest(), got: make(chan *feedv1.Message, 1000)}
 		ctx, cancel := context.WithCancel(t.Context())
 		always := func() (bool, <-chan struct{}) { return true, nil }

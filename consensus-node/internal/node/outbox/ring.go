@@ -16,7 +16,7 @@ type State struct {
 	Head, Compact int64
 	// LeaseSequence is the last applied lease sequence number.
 	LeaseSequence uint64
-	// AuthVersion is the last applied access.Version.
+	// AuthVersion is the last applied api.AuthVersion.
 	AuthVersion uint64
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func withID(id uint64) (raftpb.ConfChangeI, error) {
@@ -30,7 +30,7 @@ func change(ctx context.Context, packer *propose.Packer) <-chan propose.Outcome 
 // A membership change does not wait for writes in flight. It gets the apply outcome for its own ID,
 // separate from theirs.
 func TestAChangeGetsItsOutcome(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -54,7 +54,7 @@ func TestAChangeGetsItsOutcome(t *testing.T) {
 
 // What raft refused, and what was lost to another leader, was surely not done; time that ran out leaves it open.
 func TestAChangeThatIsNotMade(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3, err: errors.New("no leader")}
 		packer, _, _, cancel := start(t, r)
 		got := packer.Change(t.Context(), withID)

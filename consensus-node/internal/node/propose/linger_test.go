@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // crowd is a packer on saturated CPUs whose last writers were all just answered.
@@ -66,7 +66,7 @@ func (c *crowd) answer() []int {
 }
 
 func TestWritersThatWereAnsweredTogetherShareTheNextEntry(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newCrowd(t, 100)
 		c.puts(79)
 		require.Empty(t, c.answer())
@@ -81,7 +81,7 @@ func TestWritersThatWereAnsweredTogetherShareTheNextEntry(t *testing.T) {
 
 func TestWritersThatHaveGoneAreForgotten(t *testing.T) {
 	for writers, wait := range map[int]time.Duration{20: 20 * propose.LingerPerWriter, 1000: propose.LingerMax} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			c := newCrowd(t, writers)
 			c.puts(1)
 			time.Sleep(wait - time.Nanosecond)
@@ -101,7 +101,7 @@ func TestWritersThatHaveGoneAreForgotten(t *testing.T) {
 }
 
 func TestACrowdThatFellIntoHalvesComesTogetherAgain(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newCrowd(t, 100)
 		c.puts(50)
 		time.Sleep(propose.LingerMax)
@@ -133,7 +133,7 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 		"a full entry":            {100, func(c *crowd) { c.submit(propose.Write{Command: put(propose.PackBytesMax)}) }, []int{1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				c := newCrowd(t, test.writers)
 				test.do(c)
 				require.Equal(t, test.want, c.answer())
@@ -143,7 +143,7 @@ func TestWhatDoesNotWaitForOtherWriters(t *testing.T) {
 }
 
 func TestAnEntryIsExpectedForAMomentAfterWritersWaitedForEachOther(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		require.False(t, newCrowd(t, propose.LingerWritersMin-1).packer.Expects())
 		c := newCrowd(t, propose.LingerWritersMin)
 		time.Sleep(propose.LingerMax - 1)
@@ -158,7 +158,7 @@ func TestAnEntryIsExpectedForAMomentAfterWritersWaitedForEachOther(t *testing.T)
 
 // With far members or slow disks, many packs are in flight although the CPUs are idle.
 func TestAWriteWaitsForOtherPacksOnlyOnSaturatedCPUs(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newCrowd(t, 1)
 		spaced := func(writes int) {
 			for range writes {
@@ -177,7 +177,7 @@ func TestAWriteWaitsForOtherPacksOnlyOnSaturatedCPUs(t *testing.T) {
 }
 
 func TestABurstSharesAPackOnIdleCPUs(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newCrowd(t, 1)
 		c.spare.Store(true)
 		c.puts(10)

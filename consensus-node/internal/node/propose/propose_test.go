@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // raft takes entries, or refuses them while err is set.
@@ -116,7 +116,7 @@ func start(t *testing.T, r *raft) (*propose.Packer, func(bytes int, exclusive bo
 
 // An idle packer proposes at once; what arrives while two packs are in flight shares the next entry.
 func TestLoadFillsEntries(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -137,7 +137,7 @@ func TestLoadFillsEntries(t *testing.T) {
 }
 
 func TestEntriesAreCapped(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{}
 		_, submit, _, cancel := start(t, r)
 		defer cancel()
@@ -157,7 +157,7 @@ func TestEntriesAreCapped(t *testing.T) {
 
 // What raft refused is said to be not proposed, with the reason; nothing is tried again.
 func TestRefusalIsCertain(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		refusal := errors.New("not leader")
 		r := &raft{err: refusal}
 		_, submit, outcomes, cancel := start(t, r)
@@ -175,7 +175,7 @@ func TestRefusalIsCertain(t *testing.T) {
 
 // A write without an outcome ends with etcd's error, and that leaves open whether it happened; it is proposed once.
 func TestTimeoutLeavesTheOutcomeOpen(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -200,7 +200,7 @@ func TestTimeoutLeavesTheOutcomeOpen(t *testing.T) {
 }
 
 func TestTheEndAnswersEveryone(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{}
 		_, submit, outcomes, cancel := start(t, r)
 		for range 4 {
@@ -224,7 +224,7 @@ func TestTheEndAnswersEveryone(t *testing.T) {
 }
 
 func TestQueueIsBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		packer := propose.New(propose.Config{Raft: &raft{}, Timeout: timeout, Now: func() time.Duration { return 0 }}) // nobody runs it
 		refused := 0
 		for range propose.QueueBytesMax/(1<<20) + 3 {

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func put(bytes int) *journalv1.Command {
@@ -64,7 +64,7 @@ func (r *raft) kinds() []string {
 // Puts that nobody answers fill what may be in flight and then the queue, and are refused as too many requests. What leases need
 // is taken and proposed all the same.
 func TestLeaseWorkPassesPutsThatAreStuck(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -108,7 +108,7 @@ func always() bool { return true }
 
 // While the disk is behind puts wait, and are not refused. What leases need does not add much to it.
 func TestPutsWaitForTheDisk(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r, began := &raft{}, time.Now()
 		var full atomic.Bool
 		full.Store(true)
@@ -137,7 +137,7 @@ func TestPutsWaitForTheDisk(t *testing.T) {
 
 // Nor is it proposed without end while nothing is applied: raft keeps silent once too many entries wait for that.
 func TestEntriesInFlightAreBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r, began := &raft{}, time.Now()
 		packer := propose.New(propose.Config{
 			Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return time.Since(began) },
@@ -171,7 +171,7 @@ func TestNothingWaitsWhereAnotherNodeLeads(t *testing.T) {
 		"the disk":                  {0, 0, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				r, began := &raft{}, time.Now()
 				var leads atomic.Bool
 				leads.Store(true)
@@ -223,7 +223,7 @@ func queueAll(t *testing.T, r *raft, writes ...propose.Write) []string {
 
 // Urgent writes that go alone come first, and every fourth entry is for the others however many there are.
 func TestUrgentWritesStarveNobody(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var writes []propose.Write
 		for range 4 {
 			writes = append(writes, propose.Write{Command: put(propose.PackBytesMax - 200)})
@@ -238,7 +238,7 @@ func TestUrgentWritesStarveNobody(t *testing.T) {
 
 // One entry takes both kinds; the urgent ones leave half of it.
 func TestUrgentWritesShareAnEntry(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const size, count = 2 << 10, 200
 		var writes []propose.Write
 		for range count {
@@ -274,7 +274,7 @@ func TestUrgentQueueIsBounded(t *testing.T) {
 // A write that nobody waits for any more when its turn comes is not proposed, and those around it are; so is one that has waited for long, while few
 // do.
 func TestUnwantedWritesAreNotProposed(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -320,7 +320,7 @@ func (c *counting) Propose(context.Context, []byte) (raftnode.Position, error) {
 
 // What is in flight in a slow log is little enough for writes to be done in time that had to wait for their entry.
 func TestASlowLogWorksForThoseWhoWait(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const perSecond, lasts = 8, 10
 		r := &counting{}
 		began := time.Now()

@@ -17,12 +17,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // An entry of a later term says that what still waits from an earlier one is lost; what was applied has its outcome.
 func TestALaterTermSettlesWhatIsLost(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -53,7 +53,7 @@ func TestALaterTermSettlesWhatIsLost(t *testing.T) {
 
 // A snapshot brings results without outcomes: what lies below its index is open, what lies above is lost.
 func TestASnapshotLeavesOutcomesOpen(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3}
 		packer, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -83,7 +83,7 @@ func (r *raftLate) Propose(ctx context.Context, data []byte) (raftnode.Position,
 }
 
 func TestALossIsSeenThoughThePositionComesLate(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raftLate{term: 3}
 		r.packer = propose.New(propose.Config{Raft: r, FirstID: 1 << 32, Timeout: timeout, Now: func() time.Duration { return 0 }})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -100,7 +100,7 @@ func TestALossIsSeenThoughThePositionComesLate(t *testing.T) {
 
 // A write that was decided in a term is not proposed in another.
 func TestAWriteOfAnotherTermIsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3}
 		packer, _, _, cancel := start(t, r)
 		defer cancel()
@@ -121,7 +121,7 @@ func TestAWriteOfAnotherTermIsRefused(t *testing.T) {
 
 // While raft holds up a proposal (a disk that hangs), those behind it end in time, and with etcd's errors.
 func TestAHangingRaftHoldsUpNobodyForEver(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{hangs: true}
 		_, submit, outcomes, cancel := start(t, r)
 		defer cancel()
@@ -138,7 +138,7 @@ func TestAHangingRaftHoldsUpNobodyForEver(t *testing.T) {
 
 // A stop is no cancellation by the client.
 func TestTheEndOfAHangingProposalIsAStop(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{hangs: true}
 		_, submit, outcomes, cancel := start(t, r)
 		submit(1, false)
@@ -152,7 +152,7 @@ func TestTheEndOfAHangingProposalIsAStop(t *testing.T) {
 
 // What raft refuses, loses, or says nothing of in time has failed; what another node leads for, and what the end cuts short, has not.
 func TestFailuresAreCounted(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := &raft{term: 3, err: fmt.Errorf("%w: not I", propose.ErrElsewhere)}
 		packer, submit, outcomes, cancel := start(t, r)
 		answered := func(n int) {

@@ -69,7 +69,7 @@ type Flags struct {
 	Force    bool         // --force-new-cluster
 	Listed   bool         // the operator has set --initial-cluster
 	Election time.Duration
-	// RoutedURL, if set, may replace the default of PeerURLs; see advertise.Routed.
+	// RoutedURL, if set, may replace the default of PeerURLs; see config.RoutedURL.
 	RoutedURL string
 	// Discovery selects a source of the initial members other than Cluster.
 	Discovery initialcluster.Config

@@ -4,7 +4,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	"github.com/holdfastdb/holdfast/services/data/ancestry"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // stored is what the database says about its cluster.
@@ -28,7 +28,7 @@ func (d discovery) readStored() (s stored) {
 	}
 	meta, _ := store.ReadMeta(d.Dir.DatabasePath())
 	s.index = meta.Index
-	s.generation, _, _ = ancestry.Generation(d.storedRows)
+	s.generation, _, _ = schema.Generation(d.storedRows)
 	return s
 }
 

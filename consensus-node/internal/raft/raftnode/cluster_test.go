@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // faults is what the network does to messages.
@@ -341,5 +341,5 @@ func (c *cluster) agree() tables {
 
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
-	simtime.Test(t, f)
+	testutil.Simulate(t, f)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 var errTestFault = errors.New("test fault")
@@ -31,7 +31,7 @@ func TestAFaultyMemberLeavesLeadershipToOthers(t *testing.T) {
 	for _, condition := range []Condition{damagedCondition(), lowCondition()} {
 		for i := range uint64(10) {
 			bubble(t, func(t *testing.T) {
-				c := newCluster(t, testseed.For(t)+i, 5, nil)
+				c := newCluster(t, testutil.Seed(t)+i, 5, nil)
 				c.mustPut("first")
 				faulty, second := c.leader(), c.followers()[0]
 				second.node.SetCondition(condition)

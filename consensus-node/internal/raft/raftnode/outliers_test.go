@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // withSlowLeader runs the test on a cluster that takes writes and drops the messages that lost selects, 2.5 s after
@@ -15,7 +15,7 @@ import (
 func withSlowLeader(t *testing.T, tune func(*Config), lost func(m *raftpb.Message) bool, test func(t *testing.T, c *cluster, old *member)) {
 	t.Helper()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, testseed.For(t), 3, tune)
+		c := newCluster(t, testutil.Seed(t), 3, tune)
 		c.net.set(func() { c.net.filter = func(m *raftpb.Message) bool { return lost == nil || !lost(m) } })
 		c.mustPut("a")
 		defer c.write(8)()

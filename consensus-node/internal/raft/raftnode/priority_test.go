@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // withPriorities runs the test on three members that take writes. Their priorities are their IDs, and member 3 leads.
 func withPriorities(t *testing.T, test func(t *testing.T, c *cluster, preferred *member)) {
 	t.Helper()
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, testseed.For(t), 3, func(cfg *Config) { cfg.Priority = int64(cfg.ID) })
+		c := newCluster(t, testutil.Seed(t), 3, func(cfg *Config) { cfg.Priority = int64(cfg.ID) })
 		c.mustPut("a")
 		defer c.write(2)()
 		c.settlesOn(3, 8*time.Second)
@@ -39,7 +39,7 @@ func TestTheHighestPriorityLeads(t *testing.T) {
 			t.Run(fmt.Sprint(size, avoidDegraded), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					tune := func(cfg *Config) { cfg.Priority, cfg.AvoidDegraded = 1-int64(cfg.ID), avoidDegraded }
-					c := newCluster(t, testseed.For(t), size, tune, firstIsFar)
+					c := newCluster(t, testutil.Seed(t), size, tune, firstIsFar)
 					c.mustPut("a")
 					defer c.write(8)()
 					c.settlesOn(1, 8*time.Second)
@@ -150,7 +150,7 @@ func TestAMemberThatIsLeavingDoesNotTakeLeadershipBack(t *testing.T) {
 // An earlier release does not say whether it hands over for an operator or for its own upgrade.
 func TestTheChoiceOfAnEarlierReleaseHoldsUntilItIsUpgraded(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := newCluster(t, testseed.For(t), 3, func(cfg *Config) { cfg.Priority = int64(cfg.ID / 3) })
+		c := newCluster(t, testutil.Seed(t), 3, func(cfg *Config) { cfg.Priority = int64(cfg.ID / 3) })
 		c.drop(func(m *raftpb.Message) bool { return m.GetFrom() == 1 && m.GetType() == msgReport })
 		time.Sleep(8 * time.Second)
 		require.NoError(t, c.leader().node.TransferLeader(t.Context(), 1))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // history records the writes acknowledged to clients.
@@ -32,7 +32,7 @@ func (h *history) ack(index uint64, value string) {
 // killed and cut off. Every acknowledged write must stand where it was acknowledged, on all members, and no read index may lie below a
 // write that was acknowledged before the read began.
 func TestRandomFaults(t *testing.T) {
-	seed := testseed.For(t)
+	seed := testutil.Seed(t)
 	for round := range uint64(2) {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { randomRun(t, seed+round) })

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // bubbleClock is the clock of a bubble.
@@ -115,7 +115,7 @@ type confirmed struct {
 
 // Nothing that an earlier leader confirmed, however late, began after the moment which a later one has learned.
 func TestNothingIsConfirmedBehindASuccessor(t *testing.T) {
-	seed := testseed.For(t)
+	seed := testutil.Seed(t)
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { successorsRun(t, seed, size) })

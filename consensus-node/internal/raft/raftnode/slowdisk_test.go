@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // A disk that hangs gives no error. Its member leads no longer than that takes to show, and the others go on.
@@ -100,7 +100,7 @@ func TestALeaderWhoseDiskHesitatesStays(t *testing.T) {
 
 // If all disks are slow, the leader stays: no member would be faster, and elections take long.
 func TestALeaderStaysWhereAllDisksAreSlow(t *testing.T) {
-	first := testseed.For(t)
+	first := testutil.Seed(t)
 	for round := range uint64(5) {
 		seed := first + round
 		bubble(t, func(t *testing.T) {

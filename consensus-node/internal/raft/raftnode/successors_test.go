@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // withFarVoter returns a cluster whose leader is the member with the highest ID, and in which member 1, which wins all ties,
 // is a round trip of 120 ms away.
 func withFarVoter(t *testing.T, size int) (*cluster, *member) {
 	t.Helper()
-	c := newCluster(t, testseed.For(t), size, nil, firstIsFar)
+	c := newCluster(t, testutil.Seed(t), size, nil, firstIsFar)
 	c.mustPut("a")
 	require.NoError(t, c.leader().node.TransferLeader(t.Context(), uint64(size)))
 	time.Sleep(4 * time.Second)

@@ -9,7 +9,7 @@ import (
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 	"github.com/holdfastdb/holdfast/services/data/compression"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // A receiver offers encodingZstd under batchEncodingKey in the header of a Messages stream. The sender may then
@@ -25,7 +25,7 @@ const (
 // compressor compresses the batches of one stream.
 type compressor struct {
 	encoder      compression.Encoder
-	buffers      buffers.Pool
+	buffers      codec.Pool
 	always       bool        // Config.Compress
 	confidential func() bool // Config.Confidential
 }

@@ -6,11 +6,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestALargeEntryHasLongerToArrive(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		for bytes, want := range map[int]time.Duration{ackBytesMax: 50 * time.Second, 10 << 20: 410 * time.Second} {
 			s, began := newSender(nil, nil, 10*time.Second, nil), time.Now()
 			s.window.sent(bytes)

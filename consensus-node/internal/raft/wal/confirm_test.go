@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // countedLog is a new log that counts its writes and syncs.
@@ -66,7 +66,7 @@ func TestConfirmProtectsTheLastEntryWithoutASync(t *testing.T) {
 
 func TestCloseMakesEveryClaimDurable(t *testing.T) {
 	for _, sync := range []bool{true, false} {
-		l := newCountedLog(t, testseed.For(t))
+		l := newCountedLog(t, testutil.Seed(t))
 		require.NoError(t, l.Append([]*raftpb.Entry{entry(1, 1, "last")}, nil, sync))
 		require.NoError(t, l.Confirm())
 		require.NoError(t, l.Close())
@@ -79,7 +79,7 @@ func TestCloseMakesEveryClaimDurable(t *testing.T) {
 
 // A power cut keeps any parts of the unsynced groups. None of them may make the others look like corruption.
 func TestPowerCutAfterConfirmIsNoDamage(t *testing.T) {
-	first := testseed.For(t)
+	first := testutil.Seed(t)
 	for seed := first; seed < first+100; seed++ {
 		l := newCountedLog(t, seed)
 		data := string(bytes.Repeat([]byte("d"), int(seed%2000)))

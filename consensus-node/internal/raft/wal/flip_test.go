@@ -12,7 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // closedLog fills a log of several segments, with marks, releases and replaced entries, and closes it, so that all of it is
@@ -47,7 +47,7 @@ func reopen(t *testing.T, fsys *faultfs.FS) string {
 // TestFlips flips single bits all over a confirmed log, one at a time. Each is found as damage, or changes nothing: never
 // is anything cut. Damage leaves the files as they are.
 func TestFlips(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testseed.For(t), 2))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 2))
 	fsys, want := closedLog(t, rng)
 	names, err := fsys.List(dir)
 	require.NoError(t, err)
@@ -88,7 +88,7 @@ func TestFlips(t *testing.T) {
 // TestFlipAndPowerCut: a bit rots in what was durable while the power cut tears what was not. The first must not hide behind
 // the second.
 func TestFlipAndPowerCut(t *testing.T) {
-	s := testseed.For(t)
+	s := testutil.Seed(t)
 	for i := range uint64(100) {
 		rng := rand.New(rand.NewPCG(s+i, 3))
 		fsys := faultfs.New(s + i)

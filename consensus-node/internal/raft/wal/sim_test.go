@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 var roundsFlag = flag.Int("rounds", 80, "logs that TestCrash lives through")
@@ -23,7 +23,7 @@ var roundsFlag = flag.Int("rounds", 80, "logs that TestCrash lives through")
 // Open itself. After each, what Open returns must be the state after some call, none before the last that was acknowledged as
 // durable: so every synced group is there, unsynced ones are there only as a prefix, and nothing is invented.
 func TestCrash(t *testing.T) {
-	s := testseed.For(t)
+	s := testutil.Seed(t)
 	for round := range *roundsFlag {
 		sim := newSim(t, s+uint64(round))
 		for range 12 {
@@ -34,7 +34,7 @@ func TestCrash(t *testing.T) {
 
 // A group with large entries takes several writes, and the power can fail between any two.
 func TestCrashWhileWritingLargeEntries(t *testing.T) {
-	first, interrupted := testseed.For(t), 0
+	first, interrupted := testutil.Seed(t), 0
 	for calls := range 30 {
 		s := newSim(t, first+uint64(calls))
 		s.padding, s.opts.SegmentBytes = 1<<20, 8<<20

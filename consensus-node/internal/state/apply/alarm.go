@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -33,7 +33,7 @@ func (a Alarms) Has(t pb.AlarmType) bool {
 
 // Fenced reports whether a migration or a promotion has stopped this cluster's writes in favour of another cluster.
 func (a Alarms) Fenced() bool {
-	return slices.ContainsFunc(a, func(al Alarm) bool { return al.Type == pb.AlarmType_CORRUPT && fenceid.Is(al.Member) })
+	return slices.ContainsFunc(a, func(al Alarm) bool { return al.Type == pb.AlarmType_CORRUPT && api.IsFence(al.Member) })
 }
 
 // Holds reports whether al is active.

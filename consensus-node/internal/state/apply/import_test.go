@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func wire(t *testing.T, m proto.Message) []byte {
@@ -110,7 +110,7 @@ func storedRevisions(t *testing.T, n *node) (all []*migrationv1.Revision) {
 
 // A random history is copied in random batches and parts, with restarts and compaction steps in between.
 func TestImportReproducesTheSource(t *testing.T) {
-	s := testseed.For(t)
+	s := testutil.Seed(t)
 	for round := range uint64(4) {
 		g, source, im := &generator{Rand: rand.New(rand.NewPCG(s, round))}, newNode(), newImporter(t)
 		for range 200 {

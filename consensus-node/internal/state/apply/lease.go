@@ -10,7 +10,6 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/data/ancestry"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -154,7 +153,7 @@ func (s *step) changeView(cmd *journalv1.ViewChange) (Outcome, error) {
 	}
 	if change.GetView().GetLineage() != before.Generation() && !before.GenerationPending() {
 		s.res.Forced = true
-		key, value := ancestry.Row(before.Generation())
+		key, value := schema.AncestorRow(before.Generation())
 		s.res.Batch.Put(schema.OwnMeta, key, value)
 	}
 	return s.done(change.GetView()), s.putView(change)

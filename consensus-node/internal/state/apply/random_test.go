@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // node is a machine with its database.
@@ -65,7 +65,7 @@ func (n *node) restart(t *testing.T) {
 // says, and one on which nobody waits for outcomes. All must store the same
 // bytes for each entry and publish the same, and in the end hold the same.
 func TestNodesAgree(t *testing.T) {
-	s := testseed.For(t)
+	s := testutil.Seed(t)
 	for round := range uint64(4) {
 		t.Run(fmt.Sprintf("round%d", round), func(t *testing.T) {
 			g := &generator{Rand: rand.New(rand.NewPCG(s, round))}

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // database holds rows by bucket and key.
@@ -98,7 +98,7 @@ func TestRestoredTableAgrees(t *testing.T) {
 		`auth_role_delete:{role:"ROLE"}`, `auth_role_grant_permission:{name:"ROLE" perm:{permType:KIND key:"a" range_end:"END"}}`,
 		`auth_role_revoke_permission:{role:"ROLE" key:"a" range_end:"END"}`, "login", "login", "login", "extend",
 	}
-	seed := testseed.For(t)
+	seed := testutil.Seed(t)
 	for round := range uint64(10) {
 		random := rand.New(rand.NewPCG(seed, round))
 		pick := func(from ...string) string { return from[random.IntN(len(from))] }

@@ -6,8 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // Caller is the verified identity behind a request, with its permissions in one snapshot of the auth state.
@@ -21,7 +21,7 @@ type Caller struct {
 	user       *User
 }
 
-var unrestricted = &User{root: true, read: access.Everything(), write: access.Everything()}
+var unrestricted = &User{root: true, read: api.AllKeys(), write: api.AllKeys()}
 
 // Unrestricted returns a Caller without a name that passes every check.
 func Unrestricted() Caller { return Caller{identified: true, user: unrestricted} }
@@ -96,9 +96,9 @@ func (c Caller) RoleGet(role string) error {
 }
 
 // Readable returns the keys that the caller may read.
-func (c Caller) Readable() (access.Ranges, error) { return c.ranges(false) }
+func (c Caller) Readable() (api.Ranges, error) { return c.ranges(false) }
 
-func (c Caller) ranges(write bool) (access.Ranges, error) {
+func (c Caller) ranges(write bool) (api.Ranges, error) {
 	switch err := c.Identified(); {
 	case err != nil:
 		return nil, err
@@ -114,7 +114,7 @@ func (c Caller) ranges(write bool) (access.Ranges, error) {
 
 func (c Caller) covers(write bool, key, end []byte) error {
 	ranges, err := c.ranges(write)
-	if err == nil && !ranges.Covers(buffers.String(key), buffers.String(end)) {
+	if err == nil && !ranges.Covers(codec.String(key), codec.String(end)) {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return err

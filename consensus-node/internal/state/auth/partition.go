@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // Restricted reports whether auth is enabled and a user lacks the role root. Only then does the cluster have data, if only
@@ -25,12 +25,12 @@ type Partition struct {
 	// starts holds the first key of each interval but the first, in order.
 	starts []string
 	// writeOnly holds the keys that a user may write but not read.
-	writeOnly access.Ranges
+	writeOnly api.Ranges
 }
 
 // Partition returns the partition by the current permissions, whether or not auth is enabled.
 func (v *View) Partition() *Partition {
-	var writeOnly []access.Range
+	var writeOnly []api.Range
 	starts := map[string]bool{}
 	v.users.Scan(func(_ string, u *User) bool {
 		for _, r := range u.read {
@@ -41,14 +41,14 @@ func (v *View) Partition() *Partition {
 		}
 		return true
 	})
-	return &Partition{starts: slices.Sorted(maps.Keys(starts)), writeOnly: access.Merge(writeOnly)}
+	return &Partition{starts: slices.Sorted(maps.Keys(starts)), writeOnly: api.MergeRanges(writeOnly)}
 }
 
 // noLimit is the End of a range without an upper limit.
 const noLimit = "\x00"
 
 // appendUncovered appends the parts of r that are not in covered.
-func appendUncovered(parts []access.Range, r access.Range, covered access.Ranges) []access.Range {
+func appendUncovered(parts []api.Range, r api.Range, covered api.Ranges) []api.Range {
 	below := func(key, end string) bool { return end == noLimit || key < end }
 	for _, c := range covered {
 		if !below(c.Key, r.End) {
@@ -58,7 +58,7 @@ func appendUncovered(parts []access.Range, r access.Range, covered access.Ranges
 			continue
 		}
 		if r.Key < c.Key && c.Key != noLimit { // no key sorts below "\x00"
-			parts = append(parts, access.Range{Key: r.Key, End: c.Key})
+			parts = append(parts, api.Range{Key: r.Key, End: c.Key})
 		}
 		if c.End == noLimit || !below(c.End, r.End) {
 			return parts
@@ -71,7 +71,7 @@ func appendUncovered(parts []access.Range, r access.Range, covered access.Ranges
 // Together reports whether two keys are in one interval, and every user who may write one of them may also read it. A user
 // who can change or choose the value of one may then read the other.
 func (p *Partition) Together(a, b []byte) bool {
-	first, second := buffers.String(a), buffers.String(b)
+	first, second := codec.String(a), codec.String(b)
 	return p.interval(first) == p.interval(second) && !p.writeOnly.Covers(first, "") && !p.writeOnly.Covers(second, "")
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func mustChange(t *testing.T, table *auth.Table, format string, args ...any) {
@@ -38,7 +38,7 @@ func TestRestricted(t *testing.T) {
 
 // Keys are together only if that is safe, and always if no permission begins or ends between them.
 func TestPartitionAgainstThePermissions(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	bounds, users := []string{"\x00", "a", "b", "c", "d", "e"}, []string{"alice", "bob"}
 	keys := append([]string{"a1", "a2", "c1", "c2", "e1", "e2"}, bounds...)
 	for range 300 {

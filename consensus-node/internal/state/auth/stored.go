@@ -4,7 +4,7 @@ import (
 	"github.com/tidwall/btree"
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Stored is the part of a View that etcd's buckets hold. It has no tokens and no merged permissions, so a copy
@@ -38,11 +38,11 @@ func (s *Stored) Revision() uint64 { return s.revision }
 
 // Version returns the auth version: twice the auth revision, plus 1 while auth is enabled. Unlike the
 // revision, it also grows when auth is enabled.
-func (s *Stored) Version() access.Version {
+func (s *Stored) Version() api.AuthVersion {
 	if s.enabled {
-		return access.Version(2*s.revision + 1)
+		return api.AuthVersion(2*s.revision + 1)
 	}
-	return access.Version(2 * s.revision)
+	return api.AuthVersion(2 * s.revision)
 }
 
 // UserRows yields the rows of UsersBucket in order.

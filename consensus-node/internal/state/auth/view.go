@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Root is the name of the user that must exist while auth is enabled, and of the role that may do
@@ -32,7 +32,7 @@ type User struct {
 	// snapshot.
 	since       uint64
 	root        bool
-	read, write access.Ranges
+	read, write api.Ranges
 }
 
 // Roles returns the sorted names of the user's roles. The caller must not modify them.
@@ -85,14 +85,14 @@ func (v *View) Since(name string) (revision uint64, ok bool) {
 func (v *View) newUser(stored *authpb.User, since uint64) *User {
 	u := &User{name: string(stored.GetName()), stored: stored, since: since, root: slices.Contains(stored.GetRoles(), Root)}
 	if u.root {
-		u.read, u.write = access.Everything(), access.Everything()
+		u.read, u.write = api.AllKeys(), api.AllKeys()
 		return u
 	}
-	var read, write []access.Range
+	var read, write []api.Range
 	for _, name := range stored.GetRoles() {
 		role, _ := v.roles.Get(name)
 		for _, p := range role.GetKeyPermission() {
-			keys, kind := access.Range{Key: string(p.GetKey()), End: string(p.GetRangeEnd())}, p.GetPermType()
+			keys, kind := api.Range{Key: string(p.GetKey()), End: string(p.GetRangeEnd())}, p.GetPermType()
 			if kind == authpb.Permission_READ || kind == authpb.Permission_READWRITE {
 				read = append(read, keys)
 			}
@@ -101,6 +101,6 @@ func (v *View) newUser(stored *authpb.User, since uint64) *User {
 			}
 		}
 	}
-	u.read, u.write = access.Merge(read), access.Merge(write)
+	u.read, u.write = api.MergeRanges(read), api.MergeRanges(write)
 	return u
 }

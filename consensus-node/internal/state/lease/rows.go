@@ -8,14 +8,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/data/ancestry"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // The rows of schema.OwnLease, which hold the lease sequence and the lease-service membership.
 const (
 	SequenceKey = "sequence"
-	ViewKey     = ancestry.ViewKey
+	ViewKey     = schema.ViewKey
 )
 
 // ErrRow is returned, wrapped, for a row that cannot be parsed. The database is corrupt.

@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // largeOps is somewhat more than one request of 1.5 MB has room for. Where each operation looks at all others, that takes half a minute or more, in
@@ -112,7 +112,7 @@ func TestLargeTransactionsAreCheckedAtOnce(t *testing.T) {
 }
 
 func TestUnionOfIntervals(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 1000 {
 		var a, b, want intervals
 		for range rng.IntN(20) {

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func put(tb testing.TB, s *State, b *bucket, key, value string) {
@@ -297,7 +297,7 @@ func TestCheckRangeStream(t *testing.T) {
 
 // TestIntervals holds the merged list against every interval on its own.
 func TestIntervals(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rnd := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	point := func() string { return string([]byte{byte('a' + rnd.IntN(12))}) }
 	for range 500 {
 		var merged intervals

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // chance makes random requests over few keys, so that they meet.
@@ -125,7 +125,7 @@ func (c chance) txn(depth int) *pb.TxnRequest {
 // effects, views kept from earlier, history, and hashes that must not depend on
 // how far compaction is or on whether the State was restored.
 func TestModel(t *testing.T) {
-	s := testseed.For(t)
+	s := testutil.Seed(t)
 	for i := range uint64(30) {
 		p := &pair{t: t, b: newBucket(1, 2, 3), s: New()}
 		p.m = newModel(p.b)

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // summarize computes the summaries of a prefix from the stored changes, newest first.
@@ -60,7 +60,7 @@ func writeRandomly(t *testing.T, s *State, b *bucket, rng *rand.Rand) {
 }
 
 func TestPagesOfSummariesEqualTheStoredChanges(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	s, b := New(), newBucket()
 	for range 600 {
 		writeRandomly(t, s, b, rng)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func shape(e *feedv1.Event) packed.Event {
@@ -75,7 +75,7 @@ func size(revisions []*feedv1.Revision) (n int) {
 }
 
 func TestWhatIsWrittenIsDecodedWhateverWasExpected(t *testing.T) {
-	chance := rand.New(rand.NewPCG(testseed.For(t), 1))
+	chance := rand.New(rand.NewPCG(testutil.Seed(t), 1))
 	for range 300 {
 		revisions := drawn(chance)
 		runs := pack(revisions, func(int) packed.Ahead { return packed.Ahead{Revisions: chance.IntN(5), Bytes: chance.IntN(1 << 16)} })
@@ -92,7 +92,7 @@ func TestWhatIsWrittenIsDecodedWhateverWasExpected(t *testing.T) {
 }
 
 func TestSelectLeavesOutEventsAndEmptyRevisions(t *testing.T) {
-	chance := rand.New(rand.NewPCG(testseed.For(t), 3))
+	chance := rand.New(rand.NewPCG(testutil.Seed(t), 3))
 	wants := func(key []byte) bool { return key[len(key)-1]%3 == 0 }
 	for range 300 {
 		revisions := drawn(chance)

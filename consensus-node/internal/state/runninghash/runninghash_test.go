@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // disk is a member's record with the rows that store it.
@@ -108,7 +108,7 @@ func TestAnotherResultOfTheSameEntryIsFound(t *testing.T) {
 
 // Members with one log lag, restart, install snapshots and run an earlier release, which leaves the rows as they are.
 func TestEqualLogsNeverDiffer(t *testing.T) {
-	random := rand.New(rand.NewPCG(testseed.For(t), 0))
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	terms := []uint64{0, 2}
 	for range 3 * recentMax {
 		terms = append(terms, terms[len(terms)-1]+uint64(random.IntN(300)/299))

@@ -14,7 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/api/undolabel"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -62,7 +62,7 @@ func Load(rows func(bucket string, fn func(key, value []byte) error) error) (Log
 // Add records that an encoded TxnRequest wrote a revision. If the request has a label, Add appends a
 // row to the batch.
 func (l *Log) Add(revision int64, txn []byte, batch *dbformat.Batch) {
-	row := undolabel.Find(txn)
+	row := api.FindUndoLabel(txn)
 	if row == nil {
 		return
 	}

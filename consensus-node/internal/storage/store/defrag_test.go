@@ -15,7 +15,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/services/data/schema"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // applyEntries applies and commits the entries from from to to.
@@ -394,7 +394,7 @@ func TestHash(t *testing.T) {
 
 // While entries come the copy rests after each chunk, for a multiple of what the chunk took; otherwise it does not.
 func TestDefragmentYieldsToWrites(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		s := &Store{applied: 7}
 		w := &chunkWriter{d: &defragmentation{store: s, ctx: t.Context()}}
 		paused := func(took time.Duration) time.Duration {

@@ -14,8 +14,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestMain(m *testing.M) {
@@ -23,12 +22,12 @@ func TestMain(m *testing.M) {
 		crashChild()
 		return
 	}
-	leaks.Main(m)
+	testutil.MainWithoutLeaks(m)
 }
 
 func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
-	return rand.New(rand.NewPCG(testseed.For(t), 0))
+	return rand.New(rand.NewPCG(testutil.Seed(t), 0))
 }
 
 // never is an interval after which no commit begins.

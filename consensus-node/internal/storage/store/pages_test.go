@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 	"github.com/holdfastdb/holdfast/services/data/schema"
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // large makes a database with branch pages, pages of several, and free ones, and returns its bytes.
@@ -232,7 +232,7 @@ func TestADamagedRowIsLocated(t *testing.T) {
 
 // Damage anywhere is refused as such, or a start sees what it would have seen without: no panic, no fault, and nothing that is missing.
 func TestRandomDamage(t *testing.T) {
-	rnd := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rnd := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	good := large(t)
 	want, err := contents(writeDamaged(t, good))
 	require.NoError(t, err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const mapStart = 1 << 30
@@ -41,7 +41,7 @@ func TestPrefetchPrecedesASequence(t *testing.T) {
 
 func TestPrefetchFollowsConcurrentWriters(t *testing.T) {
 	const rows, rowBytes, writers, driftRows = 20_000, 5000, 64, 2000
-	lead := rand.New(rand.NewPCG(testseed.For(t), 0)).Perm(driftRows)
+	lead := rand.New(rand.NewPCG(testutil.Seed(t), 0)).Perm(driftRows)
 	missed := unfetched(t, rows, rowBytes, func(i uintptr) uintptr {
 		return (i + uintptr(lead[i%writers])) * rowBytes
 	})
@@ -49,7 +49,7 @@ func TestPrefetchFollowsConcurrentWriters(t *testing.T) {
 }
 
 func TestPrefetchIgnoresScatteredLookups(t *testing.T) {
-	random := rand.New(rand.NewPCG(testseed.For(t), 0))
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	scattered := func(uintptr) uintptr { return uintptr(random.IntN(1 << 30)) }
 	require.Len(t, unfetched(t, 10_000, 1000, scattered), 10_000)
 	oneKey := func(uintptr) uintptr { return 0 }

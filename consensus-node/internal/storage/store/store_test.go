@@ -18,7 +18,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/services/data/schema"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // hold keeps the committer from finishing: bbolt has one writer at a time.
@@ -132,7 +132,7 @@ func TestCommitsByIntervalOpsAndBytes(t *testing.T) {
 // Stores that take the same changes at the same time commit them one after the other, as far apart as can be.
 func TestCommitsInSlots(t *testing.T) {
 	const stores, interval = 3, 300 * time.Millisecond
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		began := make([]chan time.Time, stores)
 		for i := range began {
 			opts := testOptions()
@@ -170,7 +170,7 @@ func TestFewChangesWaitLonger(t *testing.T) {
 		"flag":    {Options{CommitInterval: DefaultCommitInterval}, write(1), DefaultCommitInterval},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				committed := make(chan time.Time, 2)
 				c.options.MapBytes, c.options.OnDurable = testOptions().MapBytes, func(uint64) { committed <- time.Now() }
 				s := open(t, filepath.Join(t.TempDir(), "db"), c.options)

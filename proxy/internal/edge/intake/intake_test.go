@@ -23,7 +23,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/intake"
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 const limit, requestBytesMax = 64 << 20, 2 << 20 // the queue holds 4 MiB
@@ -75,7 +75,7 @@ func serve(t *testing.T, in *intake.Intake, kv *store, sent *atomic.Int64) *grpc
 }
 
 func TestLargeRequestsWaitUnread(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const puts, valueBytes = 40, 1_000_000
 		in, kv := newIntake(), &store{proceed: make(chan struct{})}
 		var sent atomic.Int64
@@ -108,7 +108,7 @@ func TestCompressedRequestsWaitAndThenHoldTheirSize(t *testing.T) {
 	rand.Read(random)
 	for name, value := range map[string][]byte{"small on the wire": make([]byte, valueBytes), "large on the wire": random} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				in, kv := newIntake(), &store{proceed: make(chan struct{})}
 				var sent atomic.Int64
 				client, request := pb.NewKVClient(serve(t, in, kv, &sent)), &pb.PutRequest{Value: value}
@@ -138,7 +138,7 @@ func TestCompressedRequestsWaitAndThenHoldTheirSize(t *testing.T) {
 }
 
 func TestAStoppedSenderBlocksNoOther(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		in, arrived, done := newIntake(), make(chan struct{}), make(chan func())
 		whole := in.Queue.Capacity()
 		go func() {

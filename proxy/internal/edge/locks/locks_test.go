@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/locks"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // registered records whether each registered method streams, by full name.
@@ -26,7 +26,7 @@ func (r registered) RegisterService(desc *grpc.ServiceDesc, _ any) {
 func TestEveryMethodHasARow(t *testing.T) {
 	served, rows := registered{}, registered{}
 	locks.Register(served, locks.API{})
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		if m.Service != "" && !strings.HasPrefix(m.Service, "etcdserverpb.") && !strings.HasPrefix(m.Service, "holdfast.") {
 			rows[m.FullName()] = m.ServerStreams
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
@@ -33,7 +33,7 @@ type Authorizer struct {
 	started  time.Time
 	// confirmed is the start of the latest successful linearizable read, as a time.Duration since started,
 	// or 0 if there was none.
-	confirmed highest.Value[time.Duration]
+	confirmed await.Highest[time.Duration]
 	fetches   singleflight.Group
 	names     *names
 
@@ -46,7 +46,7 @@ func New(caller Caller, follower *topology.Follower) *Authorizer {
 	return &Authorizer{caller: caller, topology: follower, started: time.Now().Add(-1), streams: map[*Stream]struct{}{}, names: newNames()}
 }
 
-func (a *Authorizer) version() access.Version { return a.topology.Table().AuthVersion }
+func (a *Authorizer) version() api.AuthVersion { return a.topology.Table().AuthVersion }
 
 func (a *Authorizer) wait(w timing.Wait) time.Duration { return a.topology.Timing().Of(w) }
 
@@ -75,7 +75,7 @@ func Question(call *calls.Call) *calls.Call {
 	}
 }
 
-func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv1.Authorization, access.Version, error) {
+func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv1.Authorization, api.AuthVersion, error) {
 	answer, err := a.read(ctx, question)
 	if err != nil {
 		return nil, 0, err
@@ -87,7 +87,7 @@ func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv
 	if token := question.Credentials.GetToken(); len(token) > 0 && response.GetUser() != "" {
 		a.names.remember(token, response.GetUser())
 	}
-	return response, access.Version(answer.GetAuthVersion()), nil
+	return response, api.AuthVersion(answer.GetAuthVersion()), nil
 }
 
 // read makes a linearizable read, which proves that the proxy has missed no earlier auth change: the Caller

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/rights"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // nodes answers calls after a millisecond, unless it is cut off. Only the token "good" is valid.
@@ -41,7 +41,7 @@ func (n *nodes) Do(ctx context.Context, call *calls.Call) (*consensusv1.Answer, 
 	case !c.GetInternal() && string(c.GetToken()) != "good":
 		return nil, rpctypes.ErrGRPCInvalidAuthToken
 	}
-	n.follower.SawAuth(access.Version(n.version.Load()))
+	n.follower.SawAuth(api.AuthVersion(n.version.Load()))
 	response, err := (&consensusv1.Authorization{
 		Credentials: &consensusv1.Credentials{Session: &consensusv1.Session{User: "u"}},
 		Readable:    []*consensusv1.KeyRange{{Key: []byte("a"), RangeEnd: []byte("b")}},
@@ -53,7 +53,7 @@ func start(t *testing.T, version uint64) (*rights.Authorizer, *nodes) {
 	t.Helper()
 	n := &nodes{follower: topology.New(topology.Config{Log: slog.New(slog.DiscardHandler)})}
 	n.version.Store(version)
-	n.follower.SawAuth(access.Version(version))
+	n.follower.SawAuth(api.AuthVersion(version))
 	a, done := rights.New(n, n.follower), make(chan struct{})
 	go func() { a.Run(t.Context()); close(done) }()
 	t.Cleanup(func() { <-done })
@@ -66,7 +66,7 @@ func token(text string) *consensusv1.Credentials {
 }
 
 func TestNoNodeIsAskedWhileAuthIsOff(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		a, n := start(t, 2)
 		s := a.Open(nil, func() {})
 		time.Sleep(time.Minute)
@@ -80,14 +80,14 @@ func TestNoNodeIsAskedWhileAuthIsOff(t *testing.T) {
 }
 
 func TestConfirmationLapsesWithinASecond(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		a, n := start(t, 7)
 		var changes atomic.Int64
 		s := a.Open(token("good"), func() { changes.Add(1) })
 		require.False(t, s.Confirmed())
 		held, err := s.Fetch(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, access.Ranges{{Key: "a", End: "b"}}, held.Readable)
+		require.Equal(t, api.Ranges{{Key: "a", End: "b"}}, held.Readable)
 		for range 100 {
 			time.Sleep(100 * time.Millisecond)
 			require.True(t, s.Confirmed() && s.Current(held))
@@ -113,7 +113,7 @@ func TestConfirmationLapsesWithinASecond(t *testing.T) {
 }
 
 func TestStreamsOfOneSessionShareARequest(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		a, n := start(t, 7)
 		streams := []*rights.Stream{a.Open(token("bad"), func() {})}
 		for range 100 {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
@@ -95,7 +95,7 @@ func (s *Stream) Fetch(ctx context.Context) (*watch.Rights, error) {
 	a, credentials := s.authorizer, s.credentials.Load()
 	version := a.version()
 	if !version.Enabled() {
-		return &watch.Rights{Version: version, Readable: access.Everything()}, nil
+		return &watch.Rights{Version: version, Readable: api.AllKeys()}, nil
 	}
 	encoded, err := credentials.MarshalVT()
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *Stream) Fetch(ctx context.Context) (*watch.Rights, error) {
 	}
 }
 
-func (a *Authorizer) fetch(ctx context.Context, credentials *consensusv1.Credentials, known access.Version) (fetched, error) {
+func (a *Authorizer) fetch(ctx context.Context, credentials *consensusv1.Credentials, known api.AuthVersion) (fetched, error) {
 	response, version, err := a.ask(ctx, Question(&calls.Call{Credentials: credentials}))
 	for _, refusal := range []error{rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision} {
 		if errors.Is(err, refusal) {
@@ -126,7 +126,7 @@ func (a *Authorizer) fetch(ctx context.Context, credentials *consensusv1.Credent
 	}
 	rights := &watch.Rights{Version: max(version, known)}
 	for _, r := range response.GetReadable() {
-		rights.Readable = append(rights.Readable, access.Range{Key: string(r.GetKey()), End: string(r.GetRangeEnd())})
+		rights.Readable = append(rights.Readable, api.Range{Key: string(r.GetKey()), End: string(r.GetRangeEnd())})
 	}
 	return fetched{rights, response.GetCredentials()}, nil
 }
@@ -137,7 +137,7 @@ func (a *Authorizer) Run(ctx context.Context) {
 	var confirming sync.WaitGroup
 	defer confirming.Wait()
 	confirming.Go(func() { a.confirm(ctx) })
-	var last access.Version
+	var last api.AuthVersion
 	for {
 		table, ok := await.Until(ctx, a.topology.Changed, func(t *routing.Table) bool { return t.AuthVersion != last })
 		if !ok {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // The number of rounds in a period, with the default timeouts.
@@ -22,7 +22,7 @@ type fleet struct {
 
 func newFleet(t *testing.T, counts ...int) *fleet {
 	t.Helper()
-	return &fleet{slices.Clone(counts), make([]plan, len(counts)), rand.New(rand.NewPCG(testseed.For(t), 0))}
+	return &fleet{slices.Clone(counts), make([]plan, len(counts)), rand.New(rand.NewPCG(testutil.Seed(t), 0))}
 }
 
 // run plays rounds in which the load balancer uses the first proxies.

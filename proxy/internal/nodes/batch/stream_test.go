@@ -11,7 +11,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // fake is the far end: it records batches and answers by hand.
@@ -104,7 +104,7 @@ func (r *rig) outcomes() outcomes {
 }
 
 func TestLoadFormsBatchesAndAnswersMatch(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		for _, name := range []string{"a", "b", "c", "d"} {
 			r.call(t, name)
@@ -126,7 +126,7 @@ func TestLoadFormsBatchesAndAnswersMatch(t *testing.T) {
 }
 
 func TestBreakDistinguishesSentFromUnsent(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		for _, name := range []string{"a", "b", "c"} {
 			r.call(t, name)
@@ -142,7 +142,7 @@ func TestBreakDistinguishesSentFromUnsent(t *testing.T) {
 }
 
 func TestFailedSendLeavesItsCallsUnknown(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		r.far.fail = errors.New("wire cut")
 		r.call(t, "a")
@@ -153,7 +153,7 @@ func TestFailedSendLeavesItsCallsUnknown(t *testing.T) {
 }
 
 func TestCancel(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		a, _, c := r.call(t, "a"), r.call(t, "b"), r.call(t, "c")
 		r.call(t, "d")
@@ -171,7 +171,7 @@ func TestCancel(t *testing.T) {
 
 // The other side hears of calls that it need not answer any more, also when there are no further ones: once for all that go together.
 func TestCancelsGoAloneOnAnIdleStream(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		a, b := r.call(t, "a"), r.call(t, "b")
 		<-r.far.sent
@@ -188,7 +188,7 @@ func TestCancelsGoAloneOnAnIdleStream(t *testing.T) {
 // What was cancelled in time is never sent, for its caller may have made the call elsewhere. It must not eat the credit either: the far end counts
 // batches with calls.
 func TestCancelledCallsAreNotSent(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		r := open(t, batch.DefaultLimits())
 		a := r.call(t, "a")
 		r.call(t, "b")
@@ -210,7 +210,7 @@ func TestCancelledCallsAreNotSent(t *testing.T) {
 }
 
 func TestInFlightIsBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		limits := batch.Limits{
 			QueueItems: 8, QueueBytes: 8, BatchItems: 8, BatchBytes: 8,
 			InFlight: 2,
@@ -226,7 +226,7 @@ func TestInFlightIsBounded(t *testing.T) {
 
 // Calls that were sent count until they are answered: the other side takes no batch while it is full, and small calls would wait for that.
 func TestSmallCallsFindCapacityBesideLargeOnes(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		limits := batch.DefaultLimits()
 		r := open(t, limits)
 		call := func(bytes int) error {

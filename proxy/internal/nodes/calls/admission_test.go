@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // crowded is a node that has capacity for so many calls, and answers them at once.
@@ -65,7 +65,7 @@ func write(ctx context.Context, c *Client, name string) <-chan error {
 
 // Writes that find no capacity wait for it for half of their time, and get it in the order in which they came.
 func TestWritesWaitForCapacityInOrder(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := newCrowded()
 		c.nodes.Store("old", node)
@@ -91,7 +91,7 @@ func TestWritesWaitForCapacityInOrder(t *testing.T) {
 
 // Who waits for capacity at a leader that was deposed goes to the next one.
 func TestNoCallWaitsForCapacityAtADeposedLeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		before, after := newCrowded(), newCrowded()
 		c.nodes.Store("old", before)
@@ -127,7 +127,7 @@ func (p *packed) Go(call *consensusv1.Call, bytes int, waiter batch.Waiter[*cons
 
 // A write that the leader had no capacity for, and surely did not propose, waits too. It is carried out once.
 func TestWritesWaitForCapacityInTheLeadersQueue(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := &packed{}
 		node.admission, node.capacity = newAdmissionQueue(), 10
@@ -146,7 +146,7 @@ func TestWritesWaitForCapacityInTheLeadersQueue(t *testing.T) {
 
 // Large writes that the leader refuses are not sent again and again, whole, by everybody who waits: one at a time asks for capacity.
 func TestOneWriteAtATimeAsksAFullLeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		const writers, refuses = 90, 1000
 		node := &packed{}
@@ -170,7 +170,7 @@ func TestOneWriteAtATimeAsksAFullLeader(t *testing.T) {
 
 // What waits in line is held here whole, so there is a bound to it: who comes later is refused at once.
 func TestAdmissionQueueIsBounded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := newCrowded()
 		c.nodes.Store("old", node)
@@ -240,7 +240,7 @@ func (s *slow) Cancel(id uint64) bool {
 
 // More writers than a node can serve in time get what it can do, and not time-outs for writes that it carries out too late.
 func TestTooManyWritersGetWhatTheNodeCanDo(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		const takes, lasts = 100 * time.Millisecond, 30 * time.Second
 		node := &slow{admission: newAdmissionQueue(), work: make(chan func(), 1000), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
@@ -270,7 +270,7 @@ func TestTooManyWritersGetWhatTheNodeCanDo(t *testing.T) {
 
 // A transaction that only reads goes the way of writes and may take any time there. Writes that wait for capacity do not wait for its end.
 func TestALongTransactionHoldsUpNoWrites(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		node := &slow{admission: newAdmissionQueue(), work: make(chan func(), 2), waiting: map[uint64]batch.Waiter[*consensusv1.Answer]{}}
 		node.admission.refused.Store(true)

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
@@ -201,7 +201,7 @@ func (a *attempts) judge(f *flight) (*consensusv1.Answer, routing.Outcome) {
 		a.client.answers.record(f.Endpoint, a.call.Class, answer.GetRevision())
 	}
 	a.client.countTraffic(f.Endpoint, len(a.call.Request)+len(answer.GetResponse()))
-	a.client.config.Topology.SawAuth(access.Version(answer.GetAuthVersion()))
+	a.client.config.Topology.SawAuth(api.AuthVersion(answer.GetAuthVersion()))
 	a.admission.answered(f.node, outcome)
 	a.recordFlight(f, answer, outcome)
 	if outcome != routing.Answered {
@@ -223,7 +223,7 @@ func (a *attempts) confirms(known topology.Position, answer *consensusv1.Answer)
 	if a.call.Method != consensusv1.Method_METHOD_READ_BARRIER || a.call.local || answer.GetCode() != 0 {
 		return true
 	}
-	return a.client.config.Topology.Confirm(known, topology.Position{Revision: answer.GetRevision(), Auth: access.Version(answer.GetAuthVersion())})
+	return a.client.config.Topology.Confirm(known, topology.Position{Revision: answer.GetRevision(), Auth: api.AuthVersion(answer.GetAuthVersion())})
 }
 
 // after returns the time after a duration, or the zero time for 0.

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func newClient() *Client {
@@ -33,7 +33,7 @@ func attempt(ctx context.Context, c *Client, call *Call, table *routing.Table) (
 // A call that has nowhere else to go ends in time.
 func TestAwaitEnds(t *testing.T) {
 	for _, class := range []routing.Class{routing.Serializable, routing.Linearizable, routing.Write} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			c := newClient()
 			silent(c, "own")
 			for _, pause := range []time.Duration{0, 25 * time.Millisecond, time.Second} {
@@ -53,7 +53,7 @@ func TestAwaitEnds(t *testing.T) {
 
 // A call whose node cannot answer it any more hears of it at once, also if that was before it began to wait.
 func TestAwaitFollowsTheTopology(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, call := newClient(), &Call{Class: routing.Linearizable, Request: []byte("0s")}
 		silent(c, "own")
 		before := c.config.Topology.Table()
@@ -70,7 +70,7 @@ func TestAwaitFollowsTheTopology(t *testing.T) {
 
 // A write waits for one election timeout for a deposed leader to report its outcome.
 func TestAWriteWaitsForADeposedLeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newClient()
 		c.nodes.Store("own", &member{})
 		before := c.config.Topology.Table()
@@ -85,7 +85,7 @@ func TestAWriteWaitsForADeposedLeader(t *testing.T) {
 
 // A late result of one call never reaches the next.
 func TestAnAbandonedRoundIsNotReused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newClient()
 		c.nodes.Store("own", &member{})
 		for range 100 {
@@ -102,7 +102,7 @@ func TestAnAbandonedRoundIsNotReused(t *testing.T) {
 
 // Without a leader, the quorum counts as lost after three election timeouts, or once a call has waited for two.
 func TestTheQuorumIsLostAndFound(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		silent(c, "old")
 		waits := func() time.Duration {
@@ -130,7 +130,7 @@ func TestTheQuorumIsLostAndFound(t *testing.T) {
 
 // A call that may take any time ends soon all the same where no node takes it.
 func TestTimeoutIsForWork(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newClient()
 		began := time.Now()
 		_, err := c.Do(t.Context(), &Call{Class: routing.Write, NoServerTimeout: true})
@@ -159,7 +159,7 @@ func (r *restarted) Go(_ *consensusv1.Call, _ int, waiter batch.Waiter[*consensu
 
 // A read that a node has worked for longer than others may last is made again when the node ends.
 func TestALongReadIsMadeAgainWhenItsNodeEnds(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		c.nodes.Store("old", &restarted{after: c.timeout() + time.Second})
 		voters["old"].report(1, 1)

@@ -5,7 +5,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // check asks any node to validate a call for which there is no leader, so that an invalid request
@@ -34,5 +34,5 @@ func proposed(call *Call) bool {
 	if call.Method == consensusv1.Method_METHOD_AUTHENTICATE { // etcd begins it with a linearizable read
 		return false
 	}
-	return call.Class == routing.Write || call.Work == routing.Control && methods.ByID(call.Method).MayWrite // even listing alarms is proposed
+	return call.Class == routing.Write || call.Work == routing.Control && api.MethodByID(call.Method).MayWrite // even listing alarms is proposed
 }

@@ -13,7 +13,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // strict is a node that finds something wrong with empty requests, and carries out the others.
@@ -36,7 +36,7 @@ func (s *strict) Go(call *consensusv1.Call, _ int, waiter batch.Waiter[*consensu
 
 // Without a leader a node looks at each call once. Only the leader gets it, once there is one.
 func TestCallsAreCheckedWithoutALeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		follower, leader := &strict{}, &strict{}
 		c.nodes.Store("old", follower)

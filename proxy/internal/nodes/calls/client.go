@@ -26,8 +26,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/memory"
 )
@@ -77,7 +76,7 @@ type Call struct {
 func Barrier(work routing.Work) *Call {
 	return &Call{
 		Method: consensusv1.Method_METHOD_READ_BARRIER,
-		Class:  routing.Linearizable, Work: work, Credentials: access.Internal(),
+		Class:  routing.Linearizable, Work: work, Credentials: api.InternalCredentials(),
 	}
 }
 
@@ -85,7 +84,7 @@ func Barrier(work routing.Work) *Call {
 // of a migration, or fenced. It is sent as a read barrier with a mark.
 func PrimaryCheck() *Call {
 	call := Barrier(routing.Barrier)
-	call.Checked = methods.PrimaryCheck
+	call.Checked = api.PrimaryCheck
 	return call
 }
 

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/compression"
 )
 
@@ -29,7 +29,7 @@ func (c *requestCompressor) admits(call *consensusv1.Call) bool {
 		c.owner, c.started = proto.CloneOf(call.GetCredentials()), true
 	}
 	own := !c.mixed && proto.Equal(c.owner, call.GetCredentials())
-	if access.Version(call.GetMinAuthVersion()).Enabled() {
+	if api.AuthVersion(call.GetMinAuthVersion()).Enabled() {
 		return own
 	}
 	c.mixed = !own

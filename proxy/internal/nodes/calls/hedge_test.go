@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // member is a node that takes as long for a call as its request says, and says who leads until it hangs.
@@ -138,7 +138,7 @@ func silent(c *Client, endpoint string) *member {
 }
 
 func TestAMemberThatWasOvertakenIsSpared(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, _, _ := followed(t)
 		follower, call := silent(c, "follower"), Call{Class: routing.Linearizable, Work: routing.Key}
 		require.Equal(t, "leader 2.001s", read(t, c, call, "1ms"))
@@ -152,7 +152,7 @@ func TestAMemberThatWasOvertakenIsSpared(t *testing.T) {
 // The first member keeps its head start, and a read that takes long anywhere says nothing about it.
 func TestAHedgeDoesNotRestartTheRead(t *testing.T) {
 	for _, class := range readClasses {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			c, leader, _ := followed(t)
 			require.Equal(t, "follower 3s", read(t, c, Call{Class: class, Work: routing.Range}, "3s"))
 			require.EqualValues(t, 1, leader.got.Load())
@@ -176,7 +176,7 @@ func TestALongReadStaysWithAMemberAtWork(t *testing.T) {
 		{Call{Class: routing.Serializable, Work: routing.Range, MinRevision: 1}, routing.Serializable, 1},
 		{Call{Class: routing.Serializable, Work: routing.Key}, routing.Serializable, 1},
 	} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			c, leader, _ := followed(t)
 			long := start(t, c, test.long, "3s")
 			require.Equal(t, "follower 1ms", read(t, c, Call{Class: test.other, Work: routing.Key}, "1ms"))
@@ -189,7 +189,7 @@ func TestALongReadStaysWithAMemberAtWork(t *testing.T) {
 // A follower that hangs after it has answered others is left when it is found lost.
 func TestALongReadLeavesALostFollower(t *testing.T) {
 	for _, class := range readClasses {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			c, leader, follower := followed(t)
 			long := start(t, c, Call{Class: class, Work: routing.Range}, "3s")
 			require.Equal(t, "follower 1ms", read(t, c, Call{Class: class, Work: routing.Key}, "1ms"))
@@ -201,7 +201,7 @@ func TestALongReadLeavesALostFollower(t *testing.T) {
 }
 
 func TestABarrierSoonGoesToEveryVoter(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, _, _ := followed(t)
 		require.Equal(t, "leader 1ms", read(t, c, Call{Class: routing.Linearizable, Work: routing.Barrier}, "1ms"))
 		silent(c, "leader")
@@ -220,7 +220,7 @@ func TestAHedgeReturnsToAMemberThatHasRecovered(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				c, leader, follower := followed(t)
 				leader.leader.Store(1)
 				silent(c, "leader")

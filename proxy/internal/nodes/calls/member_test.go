@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // held is a node that answers every call while its holder has a stream.
@@ -25,7 +25,7 @@ func (h *held) transport(bool) (transport, error) {
 
 // `holdfast status` asks a member twice, and the member may return in between.
 func TestAskReachesAMemberThatHasJustReturned(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, _ := voted(t)
 		running := false
 		node := &held{holder: batch.NewHolder(func() (*callStream, error) {

@@ -11,7 +11,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/network/codec"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // answering is a stream that one batch of answers comes over, decoded as it is from a network.
@@ -47,7 +47,7 @@ func TestAnswersOfOneBatchShareNoCapacity(t *testing.T) {
 
 // What is known of a member goes when another address takes its place.
 func TestReplacedAddressesAreForgotten(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		voters["old"].report(1, 1)
 		for _, endpoint := range []string{"replaced", "new"} {

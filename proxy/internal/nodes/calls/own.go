@@ -5,7 +5,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Taker is an optional interface of a connection to a node in the same process. It accepts calls
@@ -68,7 +68,7 @@ func (c *Client) OwnRevision() int64 {
 	var revision atomic.Int64
 	if o, ok := c.node(table.Own).(*own); ok {
 		call := &consensusv1.Call{
-			Method: consensusv1.Method_METHOD_READ_BARRIER, Local: true, Credentials: access.Internal(),
+			Method: consensusv1.Method_METHOD_READ_BARRIER, Local: true, Credentials: api.InternalCredentials(),
 		}
 		o.taker.Take(call, func(_ *consensusv1.Call, answer *consensusv1.Answer) { revision.Store(answer.GetRevision()) })
 	}

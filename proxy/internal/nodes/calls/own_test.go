@@ -11,7 +11,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // reading is a node that is at work for each call until that is cancelled.
@@ -28,7 +28,7 @@ func (r *reading) Cancel(id uint64) { r.calls[id-1]() }
 
 // The node of this process hears when a client has gone, and what it does for others goes on.
 func TestTheOwnNodeHearsOfCancelledCalls(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, _, _ := followed(t)
 		limits := batch.DefaultLimits()
 		node := &own{taker: &reading{}, limits: &limits}

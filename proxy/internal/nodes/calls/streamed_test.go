@@ -9,7 +9,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // Stream sends two parts with the member's ID, 5 s apart. It waits with the first while the member refuses calls.
@@ -32,7 +32,7 @@ func (m *member) Stream(_ *consensusv1.StreamCall, stream consensusv1.Consensus_
 func TestAStreamedReadLeavesAFormerLeaderThatSendsNothing(t *testing.T) {
 	for firstPartAfter, sender := range map[time.Duration]int64{time.Second: 1, 3 * time.Second: 1, time.Hour: 2} {
 		t.Run(firstPartAfter.String(), func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				c, former, next := followed(t)
 				former.leader.Store(1)
 				former.refuses.Store(true)

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // voter is a member that reports the leader on demand and repeats the report every second.
@@ -130,7 +130,7 @@ func voted(t *testing.T) (c *Client, voters map[string]*voter) {
 // Writes that wait here for a leader that hangs go to the next one, and nowhere else, also when the old one wakes up. Those that it may
 // have got are not made again.
 func TestUnsentWritesGoToTheNextLeader(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c, voters := voted(t)
 		connect := func(endpoint string, awake bool) *wire {
 			ctx, cancel := context.WithCancel(t.Context())

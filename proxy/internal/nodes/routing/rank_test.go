@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // TestRank runs testdata/rank. "table" takes one member per line, with its endpoint and state; the first is
@@ -94,7 +94,7 @@ func TestReplicasTakeTurns(t *testing.T) {
 
 // In any cluster, a replica leaves the voters' order as it is, and comes before one only if it keeps up and is not slow.
 func TestAReplicaOnlyAddsACandidate(t *testing.T) {
-	random := rand.New(rand.NewPCG(testseed.For(t), 0))
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	coin := func() bool { return random.IntN(2) == 0 }
 	rarely := func() bool { return random.IntN(4) == 0 }
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }

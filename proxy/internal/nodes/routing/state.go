@@ -7,7 +7,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
 
@@ -23,7 +23,7 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 	for _, report := range state.Reports {
 		next.LeaseMembership = NewerLeaseMembership(next.LeaseMembership, report.GetLeaseMembership())
 		next.Fenced = next.Fenced || report.GetFenced()
-		next.AuthVersion = max(next.AuthVersion, access.Version(report.GetAuthVersion()))
+		next.AuthVersion = max(next.AuthVersion, api.AuthVersion(report.GetAuthVersion()))
 	}
 	for _, member := range state.Members {
 		report, up := state.Reports[member.Address]

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
@@ -36,7 +36,7 @@ type Table struct {
 	// LeaseMembership is the lease-service membership with the highest epoch, or nil if none is known yet.
 	LeaseMembership *feedv1.View
 	// AuthVersion is the highest auth version that the proxy has seen.
-	AuthVersion access.Version
+	AuthVersion api.AuthVersion
 	// Fenced is set if a member, which may lag, reports the fence of a migration or a promotion.
 	Fenced bool
 }

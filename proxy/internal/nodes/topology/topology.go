@@ -14,8 +14,8 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/base/highest"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
@@ -31,9 +31,9 @@ type Follower struct {
 
 	log  *slog.Logger
 	now  atomic.Pointer[moment]
-	term highest.Value[uint64]
+	term await.Highest[uint64]
 	// confirmed is the highest revision passed to Committed. rolledBack has capacity 1.
-	confirmed  highest.Value[int64]
+	confirmed  await.Highest[int64]
 	rolledBack chan error
 
 	mu     sync.Mutex
@@ -85,7 +85,7 @@ func (f *Follower) ObserveLeaseMembership(view *feedv1.View) {
 func (f *Follower) RaiseTerm(term uint64) uint64 { return f.term.Raise(term) }
 
 // SawAuth records an auth version that came in an answer.
-func (f *Follower) SawAuth(version access.Version) {
+func (f *Follower) SawAuth(version api.AuthVersion) {
 	if version > f.Table().AuthVersion {
 		f.update(func(t *routing.Table) { t.AuthVersion = max(t.AuthVersion, version) })
 	}

@@ -26,7 +26,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/verdict"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
 )
@@ -145,11 +145,11 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 	barrier := make(chan error, 1)
 	go func() {
 		_, err := s.Calls.Ask(ctx, m.Address,
-			&calls.Call{Method: consensusv1.Method_METHOD_READ_BARRIER, Credentials: access.Internal()})
+			&calls.Call{Method: consensusv1.Method_METHOD_READ_BARRIER, Credentials: api.InternalCredentials()})
 		barrier <- err
 	}()
 	askStatus := sync.OnceValues(func() (*consensusv1.Answer, error) {
-		return s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: access.Internal()})
+		return s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: api.InternalCredentials()})
 	})
 	if m.Err == nil { // one round trip for both calls
 		go func() { _, _ = askStatus() }()

@@ -3,11 +3,11 @@ package spans
 import (
 	"go.opentelemetry.io/otel/attribute"
 
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // Keys describes messages, and shows as much of their keys as the embedded setting says.
-type Keys struct{ spanattr.Keys }
+type Keys struct{ stage.Keys }
 
 // Watch returns the attributes that identify a watch on its stream.
 func (k Keys) Watch(id int64, key, end string) []attribute.KeyValue {

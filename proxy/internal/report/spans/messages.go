@@ -8,9 +8,8 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/keys"
-	"github.com/holdfastdb/holdfast/services/api/methods"
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
 // field is an integer or Boolean field of an encoded message that becomes an attribute. Messages are not
@@ -24,12 +23,12 @@ type field struct {
 
 // The attributes that several kinds of call have.
 const (
-	keyName  = spanattr.Key
+	keyName  = stage.KeyAttribute
 	rangeEnd = "holdfast.range_end"
 	asked    = "holdfast.request.revision"
 	previous = "holdfast.request.prev_kv"
-	leaseID  = spanattr.LeaseID
-	leaseTTL = spanattr.LeaseTTL
+	leaseID  = stage.LeaseIDAttribute
+	leaseTTL = stage.LeaseTTLAttribute
 )
 
 var (
@@ -76,7 +75,7 @@ func number(name string, value int64) []attribute.KeyValue {
 		return nil
 	}
 	if name == leaseID {
-		return spanattr.Lease(value)
+		return stage.LeaseAttributes(value)
 	}
 	return []attribute.KeyValue{attribute.Int64(name, value)}
 }
@@ -87,11 +86,11 @@ func (k Keys) keyRange(key, end []byte) []attribute.KeyValue {
 
 // Request returns the attributes of an encoded request, which may be malformed.
 func (k Keys) Request(method consensusv1.Method, request []byte) []attribute.KeyValue {
-	attrs := append(k.keyRange(keys.First(method, request)), peek(request, requestFields[method]...)...)
+	attrs := append(k.keyRange(api.FirstRange(method, request)), peek(request, requestFields[method]...)...)
 	if method == consensusv1.Method_METHOD_TXN {
 		attrs = append(attrs, k.txn(request)...)
 	}
-	if methods.ByID(method).Service != "etcdserverpb.Auth" { // the size would give the length of a password
+	if api.MethodByID(method).Service != "etcdserverpb.Auth" { // the size would give the length of a password
 		attrs = append(attrs, attribute.Int("holdfast.request.bytes", len(request)))
 	}
 	return attrs
@@ -136,8 +135,8 @@ var operations = map[protowire.Number]consensusv1.Method{
 func (k Keys) operation(branch string, op []byte) (attrs []attribute.KeyValue) {
 	wire.EachBytes(op, func(kind protowire.Number, request []byte) bool {
 		method := operations[kind]
-		key, _ := keys.First(method, request)
-		attrs = append(k.Attribute(branch+".key", key), attribute.String(branch+".type", methods.ByID(method).Name))
+		key, _ := api.FirstRange(method, request)
+		attrs = append(k.Attribute(branch+".key", key), attribute.String(branch+".type", api.MethodByID(method).Name))
 		if method == consensusv1.Method_METHOD_PUT {
 			attrs = append(attrs, peek(request, field{3, branch + ".lease", false})...)
 		}

@@ -13,7 +13,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/observe/spanattr"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 	"github.com/holdfastdb/holdfast/services/observe/telemetry"
 )
@@ -109,7 +108,7 @@ func (w Writer) attributes(s *stage.Stage) []attribute.KeyValue {
 // SetOutcome records how a call has ended. A client's own mistake does not make the span an error.
 func SetOutcome(span trace.Span, err error) {
 	attrs := telemetry.RPCStatusAttributes(status.Code(err))
-	message := spanattr.Text(status.Convert(err).Message())
+	message := stage.AttributeText(status.Convert(err).Message())
 	if stage.ServerFault(err) {
 		span.SetStatus(otelcodes.Error, message)
 	} else if err != nil {
@@ -126,10 +125,10 @@ func Client(user, address string) (attrs []attribute.KeyValue) {
 		attrs = append(attrs, attribute.Int("client.port", int(parsed.Port())))
 	}
 	if address != "" {
-		attrs = append(attrs, attribute.String("client.address", spanattr.Text(address)))
+		attrs = append(attrs, attribute.String("client.address", stage.AttributeText(address)))
 	}
 	if user != "" {
-		attrs = append(attrs, attribute.String("user.name", spanattr.Text(user)))
+		attrs = append(attrs, attribute.String("user.name", stage.AttributeText(user)))
 	}
 	return attrs
 }

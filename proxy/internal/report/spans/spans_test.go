@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 func FuzzAttributesAreValidText(f *testing.F) {
@@ -19,7 +19,7 @@ func FuzzAttributesAreValidText(f *testing.F) {
 		f.Add(txn[:size])
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
-		for m := range methods.All() {
+		for m := range api.Methods() {
 			for _, a := range append(Keys{"full"}.Request(m.ID, message), Response(m.ID, message, 0, 0)...) {
 				require.True(t, utf8.ValidString(a.Value.AsString()), a.Key)
 			}

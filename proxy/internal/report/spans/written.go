@@ -7,7 +7,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // The field numbers of TxnRequest, TxnResponse and ResponseOp.
@@ -37,7 +37,7 @@ func eachWritten(txn, response []byte, depth int, yield func([]byte) bool) bool 
 	visit := func(kind protowire.Number, request []byte) bool {
 		switch method := operations[kind]; method {
 		case consensusv1.Method_METHOD_PUT, consensusv1.Method_METHOD_DELETE_RANGE:
-			key, _ := keys.First(method, request)
+			key, _ := api.FirstRange(method, request)
 			return yield(key)
 		case consensusv1.Method_METHOD_TXN:
 			var inner []byte

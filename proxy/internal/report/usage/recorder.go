@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 const (
@@ -149,7 +149,7 @@ func (r *Recorder) Add(now time.Time, s Sample) {
 	}
 	r.current.clients.add(s.Client, load)
 	if len(s.Key) > 0 && string(s.Key) != LowestKey {
-		r.current.prefixes.add(string(keys.Prefix(s.Key, r.depth)), load)
+		r.current.prefixes.add(string(api.KeyPrefix(s.Key, r.depth)), load)
 	}
 	if s.Method != "" {
 		r.periods[0].add(s)

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/api/keys"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // watchGroupsMax is the number of groups of watches in a report.
@@ -27,7 +27,7 @@ func groupWatches(watches Watches, depth int) []*statusv1.WatchGroup {
 		if key == LowestKey {
 			key = ""
 		}
-		groups.add(client, keys.Prefix(key, depth), 1, lag)
+		groups.add(client, api.KeyPrefix(key, depth), 1, lag)
 	})
 	return groups.worst()
 }

@@ -4,14 +4,14 @@ import (
 	"slices"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/api/fenceid"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // corruptAlarm explains the CORRUPT alarms with these member IDs. A migration's fence takes
 // precedence, because disarming another alarm would lift it too.
 func corruptAlarm(memberIDs []uint64) *statusv1.Finding {
 	const manual = `see "A CORRUPT alarm" in docs/troubleshooting.md.`
-	if slices.ContainsFunc(memberIDs, fenceid.Is) {
+	if slices.ContainsFunc(memberIDs, api.IsFence) {
 		step := "Do not disarm it while the other side can accept writes. After a promotion, see docs/standby.md. " +
 			"Otherwise run `holdfast migrate status`, and "
 		return finding(failed, step+manual,

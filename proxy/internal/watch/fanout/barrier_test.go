@@ -10,12 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // Barriers overlap up to a limit. Further callers wait for the next one, which all of them share.
 func TestBarriersAreShared(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		var rounds atomic.Int64
 		release := make(chan error)
 		f := NewBarriers(func(context.Context) (watch.Barrier, error) {

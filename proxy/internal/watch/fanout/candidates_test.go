@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // choices is a Hubs with a link to each of two hubs that nobody runs; what is heard of them is made up.
@@ -72,7 +72,7 @@ func TestTheOwnNodesHubIsPreferred(t *testing.T) {
 // A hub that is idle at a revision that others passed long ago gets no watches until it catches up,
 // unless there is no other hub.
 func TestAHubThatIsBehind(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		runOnce := func(a, b int64) []routing.Hub {
@@ -102,7 +102,7 @@ func TestAHubThatIsBehind(t *testing.T) {
 
 // A hub that says its last interval again holds changes back, and is at work on them.
 func TestAHubThatHoldsChangesBackIsNotBehind(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(7, c.a, c.b)
@@ -121,7 +121,7 @@ func TestAHubThatHoldsChangesBackIsNotBehind(t *testing.T) {
 
 // A hub that is silent gets no new watches.
 func TestUnresponsiveHub(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.hears(5, c.a, c.b)
@@ -157,7 +157,7 @@ func TestBrieflyUnhealthyHubTakesItsShare(t *testing.T) {
 
 // Watches leave a hub that reports itself unhealthy, but only for a healthy one.
 func TestWatchesLeaveAnUnhealthyHubOnlyForAHealthyOne(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		c.links[c.a].regs[1] = registration{watch: &watch.Watch{}}
@@ -181,7 +181,7 @@ func TestWatchesLeaveAnUnhealthyHubOnlyForAHealthyOne(t *testing.T) {
 
 // A hub that advances, but more slowly than the cluster, is left too.
 func TestAHubThatFallsBehind(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := newChoices(t.Context())
 		table := &routing.Table{Hubs: []routing.Hub{c.a, c.b}}
 		for second := range int64(4) {

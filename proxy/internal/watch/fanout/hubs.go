@@ -19,7 +19,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/base/highest"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
 	"github.com/holdfastdb/holdfast/services/memory"
@@ -92,7 +91,7 @@ type Hubs struct {
 
 	// known is the highest revision learned from any hub or barrier, and reached the highest from a hub. They and
 	// the fields below are maintained by hubhealth.go.
-	known, reached highest.Value[int64]
+	known, reached await.Highest[int64]
 	samples        []sampled
 	// present is the set of healthy hubs, steady is when that set last changed, and balanced is
 	// whether registrations have been rebalanced since. misplaced holds those that still have to

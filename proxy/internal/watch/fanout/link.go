@@ -16,10 +16,9 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )
@@ -85,7 +84,7 @@ func (r *hubRequest) register(c change) {
 		registration = &watchv1.Registration{}
 	}
 	registration.Id, registration.NextRevision = c.id, c.next
-	registration.Key, registration.RangeEnd = buffers.Bytes(c.watch.Key), buffers.Bytes(c.watch.End)
+	registration.Key, registration.RangeEnd = codec.Bytes(c.watch.Key), codec.Bytes(c.watch.End)
 	registration.NoPut, registration.NoDelete, registration.PreviousKv = c.watch.NoPut, c.watch.NoDelete, c.watch.PreviousKV
 	r.Register = append(r.Register, registration)
 }
@@ -295,7 +294,7 @@ func (l *link) send(ctx context.Context, stream watchv1.Hub_WatchClient) {
 // revision interval does not advance a watch that the hub has dropped. Registrations that have just caught up
 // (joined) are last. Nothing may refer to the response afterwards, unless it is too large for responseCodec to reuse.
 func (l *link) take(r *watchv1.HubResponse) {
-	if version := access.Version(r.GetAuthVersion()); version.Enabled() { // only a node can turn the checks off
+	if version := api.AuthVersion(r.GetAuthVersion()); version.Enabled() { // only a node can turn the checks off
 		l.hubs.config.Topology.SawAuth(version)
 	}
 	l.observeTimes(r.GetTimes())

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // gRPC holds a response that a client does not read. It leaves the queue if it can, and otherwise its
@@ -30,7 +30,7 @@ func TestAnUnreadResponseMakesRoom(t *testing.T) {
 		"it is too large to be kept": {overdueBytes: bytes - 1, waited: untilStopped, evicted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				process := memory.NewBudget(8 * bytes)
 				overdue := process.Queue("overdue", tc.overdueBytes)
 				budget := NewMemory(process, &unsent.Tracker{Overdue: overdue, MovedBytesMax: tc.overdueBytes})

@@ -7,12 +7,12 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/network/buffers"
+	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // eventBuffers holds the buffers of hubs' responses and of encoded events. With values of several kilobytes, they would
 // otherwise be most of a proxy's garbage.
-var eventBuffers = &buffers.Pool{}
+var eventBuffers = &codec.Pool{}
 
 // reusedLeast is the size that events need for each of their watches for their buffer to be reused. Every stream
 // must then learn when gRPC has written them, which costs more than a smaller buffer does.
@@ -21,7 +21,7 @@ const reusedLeast = 4 << 10
 // encodePiece returns charged events. With reuse, their buffer is reused after the last Release, so a stream that
 // passes them to gRPC must hold them until gRPC has written them, or call preventReuse.
 func encodePiece(revisions []*feedv1.Revision, previous bool, copiedMax int, reuse bool) *wire.Events {
-	var pool *buffers.Pool
+	var pool *codec.Pool
 	if reuse {
 		pool = eventBuffers
 	}
@@ -62,7 +62,7 @@ type responseCodec struct {
 func (c *responseCodec) Unmarshal(data mem.BufferSlice, message any) error {
 	response, ok := message.(*watchv1.HubResponse)
 	size := data.Len()
-	if !ok || !buffers.Lent(size) || size > reusedResponseMax {
+	if !ok || !codec.Lent(size) || size > reusedResponseMax {
 		return c.CodecV2.Unmarshal(data, message)
 	}
 	c.buffer = eventBuffers.Take(size)[:size]

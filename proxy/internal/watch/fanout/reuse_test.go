@@ -14,7 +14,7 @@ import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/network/codec"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func filledRevision(filler byte, size int) []*feedv1.Revision {
@@ -31,7 +31,7 @@ func TestABufferIsReusedOnlyAfterGRPCHasWrittenIt(t *testing.T) {
 		"the stream ends before": {size: reusedLeast, streamEnds: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simtime.Test(t, func(t *testing.T) {
+			testutil.Simulate(t, func(t *testing.T) {
 				server, c, _ := serve(t, 0, new(true))
 				c.requests <- createRequest(t, "a")
 				<-c.sent

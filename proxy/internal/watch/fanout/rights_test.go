@@ -20,8 +20,8 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/api/access"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // fakeGuard permits everything until rights is set.
@@ -59,7 +59,7 @@ func newGuarded(ctx context.Context, t *testing.T) *guarded {
 			return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 		}),
 	})
-	g.guard.rights.Store(&watch.Rights{Readable: access.Everything()})
+	g.guard.rights.Store(&watch.Rights{Readable: api.AllKeys()})
 	go func() { //nolint:contextcheck // the stream carries ctx
 		g.ended <- g.server.Serve(g.client, nil, func(revision int64) int64 { return revision }, func(changed func()) Guard {
 			g.guard.changed = changed
@@ -83,8 +83,8 @@ func (g *guarded) next() *pb.WatchResponse {
 	return response
 }
 
-func (g *guarded) permit(keys ...access.Range) {
-	g.guard.rights.Store(&watch.Rights{Readable: access.Merge(keys)})
+func (g *guarded) permit(keys ...api.Range) {
+	g.guard.rights.Store(&watch.Rights{Readable: api.MergeRanges(keys)})
 	g.guard.changed()
 }
 
@@ -103,14 +103,14 @@ func (g *guarded) deliver() {
 }
 
 func TestARevokedWatchLosesItsBufferedEvents(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		g := newGuarded(t.Context(), t)
 		g.guard.unconfirmed.Store(true)
 		g.deliver()
 		time.Sleep(requestTimeout / 2)
 		require.Nil(t, g.next(), "events wait for confirmation")
 
-		g.permit(access.Range{Key: "b"})
+		g.permit(api.Range{Key: "b"})
 		synctest.Wait()
 		g.guard.unconfirmed.Store(false)
 		time.Sleep(progressPoll)
@@ -131,7 +131,7 @@ func TestARevokedWatchLosesItsBufferedEvents(t *testing.T) {
 }
 
 func TestOnlyWaitingEventsEndAnUnconfirmedStream(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		g := newGuarded(t.Context(), t)
 		g.guard.unconfirmed.Store(true)
 		time.Sleep(time.Hour)
@@ -145,9 +145,9 @@ func TestOnlyWaitingEventsEndAnUnconfirmedStream(t *testing.T) {
 }
 
 func TestTheGoClientReconnectsToLearnWhyItsWatchesEnded(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs(rpctypes.MetadataClientAPIVersionKey, "3.7")), t)
-		g.permit(access.Range{Key: "b"})
+		g.permit(api.Range{Key: "b"})
 		require.True(t, g.next().GetCanceled(), "a reconnection would disturb the other watch")
 		g.permit()
 		require.Equal(t, errRightsChanged, <-g.ended)
@@ -158,12 +158,12 @@ func TestAPythonClientLosesItsStreamWithARevokedWatch(t *testing.T) {
 	for header, agent := range map[string]string{
 		"user-agent": "grpc-python/1.51.1 grpc-c/29.0.0", "grpcgateway-user-agent": "Patroni/3.0.2 Python/3.11.2 Linux",
 	} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs(header, agent)), t)
-			g.permit(access.Range{Key: "a"}, access.Range{Key: "b"})
+			g.permit(api.Range{Key: "a"}, api.Range{Key: "b"})
 			require.Nil(t, g.next())
 			require.Empty(t, g.ended)
-			g.permit(access.Range{Key: "b"})
+			g.permit(api.Range{Key: "b"})
 			require.True(t, g.next().GetCanceled())
 			synctest.Wait()
 			require.Len(t, g.ended, 1)
@@ -174,11 +174,11 @@ func TestAPythonClientLosesItsStreamWithARevokedWatch(t *testing.T) {
 
 // The barrier of the new watch shows that its permission was revoked. Cancelling it would end this client's stream.
 func TestAPythonClientKeepsItsWatchesIfANewOneIsRefused(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs("user-agent", "grpc-python")), t)
 		g.server.config.Known = func() (wire.Header, bool) { return wire.Header{Revision: 9}, true }
 		g.server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {
-			g.guard.rights.Store(&watch.Rights{Readable: access.Merge([]access.Range{{Key: "a"}, {Key: "b"}})})
+			g.guard.rights.Store(&watch.Rights{Readable: api.MergeRanges([]api.Range{{Key: "a"}, {Key: "b"}})})
 			return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 		})
 		request := createRequest(t, "c")

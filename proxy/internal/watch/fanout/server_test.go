@@ -24,7 +24,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // client is the other end of a stream.
@@ -108,7 +108,7 @@ func TestAStreamEndsWhereNoWatchCanBeCreated(t *testing.T) {
 // endsWithout asks for watches without a leader.
 func endsWithout(t *testing.T, watches int) {
 	t.Helper()
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		leader := true
 		server, c, ended := serve(t, 8, &leader)
 		c.requests <- createRequest(t, "a")
@@ -152,7 +152,7 @@ func TestAWatchCancelledBehindItsCreationIsLetGo(t *testing.T) {
 
 // A stream that always has something to send ends no later.
 func TestABusyStreamEndsWhereNoWatchCanBeCreated(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		leader := true
 		server, c, ended := serve(t, 0, &leader)
 		c.requests <- createRequest(t, "a")
@@ -184,7 +184,7 @@ func TestABusyStreamEndsWhereNoWatchCanBeCreated(t *testing.T) {
 
 // A stream still accepts requests while more watches than the backlog limit have events pending.
 func TestABusyStreamTakesRequests(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		const watches = backlogMax + 100
 		leader := true
 		server, c, _ := serve(t, 0, &leader)
@@ -225,7 +225,7 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 // Without a leader, progress is reported as far as it is known. It is reported again if a leader
 // appears while the barrier waits.
 func TestProgressWithoutABarrier(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		leader := true
 		server, c, ended := serve(t, 0, &leader)
 		c.requests <- createRequest(t, "a")

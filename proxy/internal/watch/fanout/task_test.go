@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // What is asked for while a turn ends is done, and no worker has two turns at the same time.
@@ -97,7 +97,7 @@ func TestBusyTasksAlternate(t *testing.T) {
 
 // Turns that do not end hold up the others once, and for a moment, however many they are.
 func TestStuckWorkersAreLeft(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		c := &workerPool{most: 2}
 		release := make(chan struct{})
 		stuck := make([]task, 100)

@@ -21,7 +21,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // transfer is how long a delivery of a largeHub takes to arrive.
@@ -101,7 +101,7 @@ func (s slowly) RecvMsg(m any) error {
 // A revision that takes long to arrive, as one that deleted a million keys, is waited for: another hub would be no faster.
 func TestAHubThatSendsIsNotSilent(t *testing.T) {
 	for _, count := range []int{1, 2} {
-		simtime.Test(t, func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			hubs, table := map[string]*largeHub{}, &routing.Table{}

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 const keysPerPage = 100
@@ -37,7 +37,7 @@ func entryOf(kv *mvccpb.KeyValue) entry {
 }
 
 // readable returns the parts of the request's prefix that the viewer may read, from the key from on.
-func (c console) readable(ctx context.Context, r *http.Request, from []byte) ([]access.Range, error) {
+func (c console) readable(ctx context.Context, r *http.Request, from []byte) ([]api.Range, error) {
 	prefix, err := keyParameter(r, "prefix")
 	if err != nil {
 		return nil, err

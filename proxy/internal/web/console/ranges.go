@@ -3,7 +3,7 @@ package console
 import (
 	"bytes"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -11,7 +11,7 @@ import (
 const openEnd = "\x00"
 
 // within returns the parts of the ranges that have the prefix, from the key from on.
-func within(ranges access.Ranges, prefix, from []byte) (parts []access.Range) {
+func within(ranges api.Ranges, prefix, from []byte) (parts []api.Range) {
 	end := history.Prefix(string(prefix)).End
 	for _, part := range ranges {
 		part.Key = max(part.Key, string(prefix), string(from), "\x00")

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -85,7 +85,7 @@ func (c console) revision(ctx context.Context, r *http.Request) (any, error) {
 }
 
 // revisionParameters returns the parameter revision, and the readable parts of the parameter prefix.
-func (c console) revisionParameters(ctx context.Context, r *http.Request) (int64, []access.Range, error) {
+func (c console) revisionParameters(ctx context.Context, r *http.Request) (int64, []api.Range, error) {
 	revision, err := numberParameter(r, "revision")
 	if err != nil || revision == 0 {
 		return 0, nil, status.Error(codes.InvalidArgument, "query parameter revision must be a positive number")

@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -75,8 +75,8 @@ func (c console) tree(ctx context.Context, r *http.Request) (any, error) {
 }
 
 // scan adds a range of keys to the page. The number of reads depends on the children, not on the keys below them.
-func (c console) scan(ctx context.Context, page *listing, part access.Range) error {
-	read := func(r access.Range, countOnly bool) (*pb.RangeResponse, error) {
+func (c console) scan(ctx context.Context, page *listing, part api.Range) error {
+	read := func(r api.Range, countOnly bool) (*pb.RangeResponse, error) {
 		return pb.NewKVClient(c.Conn).Range(ctx, &pb.RangeRequest{
 			Key: []byte(r.Key), RangeEnd: []byte(r.End), Limit: keysPerRead, KeysOnly: true, CountOnly: countOnly, Serializable: true,
 		})
@@ -92,7 +92,7 @@ func (c console) scan(ctx context.Context, page *listing, part access.Range) err
 		}
 		part.Key = string(kvs[len(kvs)-1].GetKey()) + "\x00"
 		if last := &page.Children[len(page.Children)-1]; last.Folder {
-			for _, rest := range within(access.Ranges{part}, last.path, nil) {
+			for _, rest := range within(api.Ranges{part}, last.path, nil) {
 				if response, err = read(rest, true); err != nil {
 					return err
 				}

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -102,7 +102,7 @@ func (c console) undo(w http.ResponseWriter, r *http.Request) {
 	_ = writeJSON(w, last) // fails only if the browser has gone
 }
 
-func (u *undoer) run(ctx context.Context, past *history.Cluster, ranges []access.Range, revision int64) error {
+func (u *undoer) run(ctx context.Context, past *history.Cluster, ranges []api.Range, revision int64) error {
 	parts, err := history.Find(ctx, past, ranges, revision)
 	for _, part := range parts {
 		u.ofUndo = part.Change.Undo != nil

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/holdfastdb/holdfast/services/api/methods"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // Refusals receives the requests that are refused before they become a call, for the audit log. method is
@@ -35,7 +35,7 @@ func (f Refusals) deny(w http.ResponseWriter, r *http.Request, text string, code
 // methodsByPath maps each path of the JSON API to the name of its method.
 var methodsByPath = sync.OnceValue(func() map[string]string {
 	names := map[string]string{}
-	for m := range methods.All() {
+	for m := range api.Methods() {
 		schema, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(m.Service + "." + m.Name))
 		if err != nil { // an internal call
 			continue

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
-	"github.com/holdfastdb/holdfast/services/api/access"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
@@ -71,7 +71,7 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 	}
 	request, err := proto.Marshal(&pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
 	if err == nil {
-		_, err = a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_RANGE, Class: class, Request: request, Credentials: access.Internal()})
+		_, err = a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_RANGE, Class: class, Request: request, Credentials: api.InternalCredentials()})
 	}
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, rpctypes.ErrGRPCTimeout) {
 		return cause
@@ -110,7 +110,7 @@ func (a *API) member(ctx context.Context) (*pb.StatusResponse, error) {
 	if err := a.disconnected(); err != nil {
 		return nil, err
 	}
-	answer, err := a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Class: a.memberClass(), Credentials: access.Internal()})
+	answer, err := a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Class: a.memberClass(), Credentials: api.InternalCredentials()})
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/holdfastdb/holdfast/services/testutil/testseed"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 // fill sets random fields of a message.
@@ -62,7 +62,7 @@ func randomLike(t *testing.T, rng *rand.Rand, zero protoreflect.Value, depth int
 
 // Each input is two concatenated messages, which a decoder merges, in buffers of random sizes.
 func TestEveryResponseEqualsProtoJSON(t *testing.T) {
-	rng := rand.New(rand.NewPCG(testseed.For(t), 0))
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	schemas := pb.File_rpc_proto.Messages()
 	for i := range 20 * schemas.Len() {
 		schema := schemas.Get(i % schemas.Len())

@@ -24,12 +24,11 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/holdfastdb/holdfast/services/network/certs/issue"
-	"github.com/holdfastdb/holdfast/services/testutil/leaks"
-	"github.com/holdfastdb/holdfast/services/testutil/simtime"
+	"github.com/holdfastdb/holdfast/services/network/certs"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-func TestMain(m *testing.M) { leaks.Main(m) }
+func TestMain(m *testing.M) { testutil.MainWithoutLeaks(m) }
 
 // scripted is a client that sends fixed bytes and records what it gets.
 type scripted struct {
@@ -164,7 +163,7 @@ func TestOutputInPartsIsUnchanged(t *testing.T) {
 
 // nghttp2 applies its own settings, such as a larger window, only when they are acknowledged.
 func TestAResponseWaitsForTheSettingsAcknowledgement(t *testing.T) {
-	simtime.Test(t, func(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
 		input, open := io.Pipe()
 		defer open.Close()
 		client := &scripted{input: io.MultiReader(bytes.NewReader(append([]byte(http2.ClientPreface), requests("a")...)), input)}
@@ -198,7 +197,7 @@ func (l wrapping) Accept() (net.Conn, error) {
 
 // BenchmarkGRPC reports the CPU time of a client and a server for a small call with a deadline, over TLS.
 func BenchmarkGRPC(b *testing.B) {
-	pair, err := issue.SelfSigned(issue.Request{})
+	pair, err := certs.SelfSigned(certs.Request{})
 	require.NoError(b, err)
 	certificate, err := pair.TLS()
 	require.NoError(b, err)

@@ -1,0 +1,41 @@
+package host
+
+import (
+	"cmp"
+	"errors"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file creates temporary files that have no name. The system frees such a file when its
+// process ends, however that happens, so keys and decrypted backups never stay behind on disk.
+
+// CreateScratch returns a new file in dir, or in the system's temporary directory if dir is empty. Closing
+// the file frees it. Its Name cannot be opened; see [Duplicate].
+func CreateScratch(dir string) (*os.File, error) {
+	if file, err := createUnnamed(cmp.Or(dir, os.TempDir())); err == nil {
+		return file, nil
+	}
+	// On other systems and file systems the file has a name for a moment, while it is empty.
+	file, err := os.CreateTemp(dir, "holdfast-*.tmp")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(file.Name()); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// DuplicateScratch returns a replacement for os.OpenFile that ignores its arguments and returns a new
+// descriptor of file. It is for libraries that open and close a file themselves, such as bbolt.
+func DuplicateScratch(file *os.File) func(string, int, os.FileMode) (*os.File, error) {
+	return func(string, int, os.FileMode) (*os.File, error) {
+		descriptor, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+		if err != nil {
+			return nil, err
+		}
+		return os.NewFile(uintptr(descriptor), file.Name()), nil
+	}
+}

@@ -1,0 +1,174 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
+)
+
+// This file notices that the nodes have returned with an older copy of their data. Such a cluster keeps its
+// generation, but uses revisions and other numbers again, so whatever a service remembers may be wrong.
+//
+// All services follow one rule: a service exits if a linearizable read lacks something that it saw before the read
+// began. That cannot detect a rollback after which the cluster has caught up by the time of the read.
+
+// readTimeout limits the reads of one attempt, and retryPause is the wait after a failed one.
+const (
+	readTimeout = 3 * timing.T
+	retryPause  = timing.T / 10
+)
+
+var errRolledBack = errors.New("the cluster has lost changes that this process has seen, as when data directories " +
+	"are put back from a copy: restart all proxies, watch-hubs and lease-services")
+
+// Position is how far the cluster's history reaches. No field ever decreases, and 0 means that nothing is known.
+type Position struct {
+	Revision int64
+	Auth     api.AuthVersion
+	// LeaseSequence counts the changes of leases, and Epoch those of the lease-service membership.
+	LeaseSequence, Epoch uint64
+}
+
+// CheckRollback returns an error if the result of a linearizable read is behind what was seen before that read began.
+func CheckRollback(seen, result Position) error {
+	behind := func(what string, is, was any) error {
+		return fmt.Errorf("%w (%s %d, was %d)", errRolledBack, what, is, was)
+	}
+	switch {
+	case result.Revision < seen.Revision:
+		return behind("revision", result.Revision, seen.Revision)
+	case result.Auth != 0 && result.Auth < seen.Auth: // the first release reports no auth version
+		return behind("auth version", result.Auth, seen.Auth)
+	case result.LeaseSequence < seen.LeaseSequence:
+		return behind("lease sequence", result.LeaseSequence, seen.LeaseSequence)
+	case result.Epoch < seen.Epoch:
+		return behind("lease-service epoch", result.Epoch, seen.Epoch)
+	}
+	return nil
+}
+
+// RollbackDetector applies the rule whenever the nodes may have restarted.
+type RollbackDetector struct {
+	Cluster *Client
+	// Own is the address of the node in this process, or empty.
+	Own string
+	// Seen returns what the service has seen. The Detector adds what leaders have reported.
+	Seen func() Position
+}
+
+// Run reads the cluster's position in each new term and after each period without a leader. It returns an error
+// after a rollback, and nil when ctx is done.
+func (d RollbackDetector) Run(ctx context.Context) error {
+	if d.Own != "" { // the data of that node cannot be replaced while this process runs
+		<-ctx.Done()
+		return nil
+	}
+	var reported Position
+	var checkedTerm uint64
+	for attempt := 0; ctx.Err() == nil; {
+		state, changed := d.Cluster.State()
+		leader := state.Reports[state.Member(state.Leader).Address]
+		reported.Auth = max(reported.Auth, api.AuthVersion(leader.GetAuthVersion()))
+		reported.Epoch = max(reported.Epoch, leader.GetLeaseMembership().GetEpoch())
+		if state.Leader == 0 {
+			checkedTerm, attempt = 0, 0 // older data can reach the same term again
+		} else if state.Term != checkedTerm {
+			seen := d.Seen()
+			seen.Auth, seen.Epoch = max(seen.Auth, reported.Auth), max(seen.Epoch, reported.Epoch)
+			err := d.check(ctx, state, chooseNode(state, attempt), seen)
+			if errors.Is(err, errRolledBack) {
+				return err
+			}
+			if err != nil {
+				attempt++
+				_ = clock.Pause(ctx, state.Timing.Of(retryPause)) // the loop checks ctx
+				continue
+			}
+			checkedTerm, attempt = state.Term, 0
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// chooseNode returns the address for an attempt: first the leader's, and then each reachable member's in turn.
+func chooseNode(state *State, attempt int) string {
+	var reachable []string
+	for _, m := range state.Members {
+		if state.Reports[m.Address] == nil {
+			continue
+		}
+		if attempt == 0 && m.ID == state.Leader {
+			return m.Address
+		}
+		reachable = append(reachable, m.Address)
+	}
+	if len(reachable) == 0 {
+		return ""
+	}
+	return reachable[attempt%len(reachable)]
+}
+
+// check compares seen with linearizable reads at one node. It returns Check's error, or that of a read.
+func (d RollbackDetector) check(ctx context.Context, state *State, address string, seen Position) error {
+	if address == "" {
+		return errors.New("no member is reachable")
+	}
+	conn, err := d.Cluster.Pool().Get(address)
+	if err != nil {
+		return err
+	}
+	node := consensusv1.NewConsensusClient(conn)
+	ctx, cancel := context.WithTimeout(ctx, state.Timing.Of(readTimeout))
+	defer cancel()
+	result, err := readBarrier(ctx, node, state.ClusterID)
+	if err != nil {
+		return err
+	}
+	if seen.LeaseSequence > 0 || seen.Epoch > 0 {
+		if result.LeaseSequence, result.Epoch, err = readLeases(ctx, node); err != nil {
+			return err
+		}
+	}
+	return CheckRollback(seen, result)
+}
+
+// readBarrier returns the revision and the auth version.
+func readBarrier(ctx context.Context, node consensusv1.ConsensusClient, clusterID uint64) (Position, error) {
+	call := &consensusv1.Call{Method: consensusv1.Method_METHOD_READ_BARRIER, Credentials: api.InternalCredentials()}
+	answer, err := node.Single(ctx, call)
+	if err != nil {
+		return Position{}, err
+	}
+	if answer.GetCode() != 0 {
+		return Position{}, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
+	}
+	var response consensusv1.ReadBarrierResponse
+	if err := response.UnmarshalVT(answer.GetResponse()); err != nil {
+		return Position{}, err
+	}
+	if response.GetClusterId() != clusterID {
+		return Position{}, errors.New("the node belongs to another cluster")
+	}
+	return Position{Revision: response.GetRevision(), Auth: api.AuthVersion(answer.GetAuthVersion())}, nil
+}
+
+func readLeases(ctx context.Context, node consensusv1.ConsensusClient) (sequence, epoch uint64, _ error) {
+	current, err := node.ReadLeases(ctx, &consensusv1.ReadLeasesRequest{})
+	if err != nil {
+		return 0, 0, err
+	}
+	page, err := node.LeaseTable(ctx, &consensusv1.LeaseTableRequest{MinSequence: current.GetSequence(), Limit: 1})
+	return current.GetSequence(), page.GetLeaseMembership().GetEpoch(), err
+}
