@@ -16,9 +16,9 @@ LDFLAGS := -s -w -X $(VERSION_PACKAGE).GitSHA=$(shell git rev-parse --short HEAD
 export CGO_ENABLED := 0
 export GOFLAGS := $(filter-out -trimpath -buildvcs=false,$(shell go env GOFLAGS)) -trimpath -buildvcs=false
 
-# The latest release is the only one that the tests build. tests/upgrade has recorded data of all releases.
-LATEST_RELEASE := $(shell cat tests/framework/release.txt 2>/dev/null)
-RELEASE_ABBREVIATED := $(shell cut -c1-8 tests/framework/release.txt 2>/dev/null)
+# The latest release is the only one that the tests build. tests/data/upgrade has recorded data of all releases.
+LATEST_RELEASE := $(shell cat tests/internal/framework/release.txt 2>/dev/null)
+RELEASE_ABBREVIATED := $(shell cut -c1-8 tests/internal/framework/release.txt 2>/dev/null)
 RELEASED := bin/released-$(RELEASE_ABBREVIATED)
 RELEASED_SOURCE := bin/source-$(RELEASE_ABBREVIATED)
 # The other programs that the tests run.
@@ -174,12 +174,12 @@ clean-data:
 ## docs: Regenerate the flag reference in docs/flags.md
 .PHONY: docs
 docs: build
-	go run ./tests/docs/docgen -reference docs/flags.md
+	go run ./tests/repo/docs/docgen -reference docs/flags.md
 
 ## man: Generate man pages into bin/man/man1
 .PHONY: man
 man: build
-	go run ./tests/docs/docgen -man bin/man/man1
+	go run ./tests/repo/docs/docgen -man bin/man/man1
 
 # ---- Packages -----------------------------------------------------------------------------------
 
@@ -251,7 +251,7 @@ test-compose compose-ci test-balancers test-compose-update test-chart: export HO
 ## manifests: Regenerate deploy/kubernetes from the Helm chart
 .PHONY: manifests
 manifests:
-	cd tests/manifests && GOWORK=off go test -count=1 -run TestGeneratedFiles . -rewrite
+	cd tests/external/manifests && GOWORK=off go test -count=1 -run TestGeneratedFiles . -rewrite
 
 # ---- Tests ----------------------------------------------------------------------------------------
 
@@ -260,11 +260,10 @@ test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
 
 # The race detector would find nothing of ours in the suites that only drive binaries, or in the simulations that
 # have one goroutine. The longest come first, so that they do not end the run alone.
-SUITES := $(addprefix tests/,e2e robustness backup upgrade migrate automember operator auth snapshot overload \
-	reachability tls identity observe catchup replica differential trace status gateway docs badinput locks flags console undo deps) \
+SUITES := $(filter-out tests/faults/model,$(foreach g,faults data api operate repo,$(wildcard tests/$(g)/*))) \
 	consensus-node/internal/sim lease-service/internal/decider
 # These have their own targets.
-SEPARATE_SUITES := tests/compose tests/packages tests/patroni tests/kubernetes tests/clients tests/dropin tests/upstream/kills
+SEPARATE_SUITES := $(patsubst %/upstream,%/upstream/kills,$(wildcard tests/external/*))
 
 # The other packages have Holdfast's code in the process of their tests.
 RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfastdb/holdfast/%,%,$(shell go list $(PATTERNS))))
@@ -274,8 +273,8 @@ RACE_OPTIONS := atexit_sleep_ms=0 no_huge_pages_for_shadow=0 clear_shadow_mmap_t
 GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" $(GO_TEST) -race
 
 # The quick set. With -short, it must not need root, etcd or a released build.
-QUICK_RACED = tests/watchsim $(filter-out tests/% consensus-node/app,$(RACED))
-QUICK_SUITES := tests/robustness tests/tls tests/docs consensus-node/internal/sim lease-service/internal/decider
+QUICK_RACED = tests/components/watchsim $(filter-out tests/% consensus-node/app,$(RACED))
+QUICK_SUITES := tests/faults/robustness tests/api/tls tests/repo/docs consensus-node/internal/sim lease-service/internal/decider
 
 # The race detector compiles everything a second time, so only test-all turns it on for the quick set.
 RACE ?= $(filter test-all,$(MAKECMDGOALS))
@@ -321,7 +320,7 @@ FUZZ_DURATION ?= 1m
 # $(call test_files,PATTERN) lists the test files that match, and $(call directories,FILES) their packages.
 test_files = $(shell grep -rlE --include='*_test.go' '$(1)' $(MODULES))
 directories = $(sort $(patsubst %/,%,$(dir $(1))))
-# The test files that take a seed. tests/deps checks that a scheduled target gives each of them new ones.
+# The test files that take a seed. tests/repo/deps checks that a scheduled target gives each of them new ones.
 SEEDED := testutil\.(Seed|Simulate)\(|framework\.Seed\(
 # The packages that take -duration, and then use new seeds.
 DURATION_FLAG := = flag\.Duration\("duration"
@@ -371,19 +370,19 @@ ROUNDS ?= 1
 ## test-faults: Play generated faults on CLUSTERS (half the CPUs) clusters of each shape at once, ROUNDS (1) times for DURATION
 .PHONY: test-faults
 test-faults: test-programs
-	@failed=0; for round in $(call rounds,ROUNDS); do go test -count=1 -v -vet=off -timeout 0 ./tests/robustness \
+	@failed=0; for round in $(call rounds,ROUNDS); do go test -count=1 -v -vet=off -timeout 0 ./tests/faults/robustness \
 	-run TestAvailability -clusters $(CLUSTERS) -duration $(DURATION) || failed=1; done; exit $$failed
 
 ## test-sim: Play generated faults on clusters in simulated time for DURATION (10m), with new seeds or from SEED on
 .PHONY: test-sim
 test-sim: test-programs
-	$(GO_TEST) -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
+	$(GO_TEST) -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/faults/robustness \
 	-run TestSimulatedAvailability -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 
 ## test-majority: Play every hung disk together with every link fault, in simulated time
 .PHONY: test-majority
 test-majority: test-programs
-	@failed=0; for voters in 3 5; do $(GO_TEST) -count=1 -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/robustness \
+	@failed=0; for voters in 3 5; do $(GO_TEST) -count=1 -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/faults/robustness \
 	-run TestSimulatedAvailability -clusters 1 -config plain,voters=$$voters \
 	-only 'hung:leader+*:*:*,hung:follower+*:*:*' || failed=1; done; exit $$failed
 
@@ -397,14 +396,14 @@ test-fuzz:
 .PHONY: test-model
 test-model:
 	@$(call need,command -v spin,spin) $(call need,command -v gcc,gcc) $(needed)
-	@tests/model/check.sh
+	@tests/faults/model/check.sh
 
 POWER_LOSS_ROUNDS ?= 20
 
 ## test-power-loss: Cut the power of a loop-mounted volume under three members; needs Linux, root and mkfs.ext4
 .PHONY: test-power-loss
 test-power-loss: test-programs
-	go test -count=1 -v -timeout 0 ./tests/robustness -run PowerLoss -power-loss-rounds $(POWER_LOSS_ROUNDS) -seed "$${HOLDFAST_SEED:-$$(date +%s)}"
+	go test -count=1 -v -timeout 0 ./tests/faults/robustness -run PowerLoss -power-loss-rounds $(POWER_LOSS_ROUNDS) -seed "$${HOLDFAST_SEED:-$$(date +%s)}"
 
 # ---- Checks and generated code --------------------------------------------------------------------
 
@@ -498,7 +497,7 @@ bin/promtool:
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
 manifests-check: build bin/certs bin/enable-auth
-	cd tests/manifests && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
+	cd tests/external/manifests && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
 
 ## ci: Run every check that a change must pass
 .PHONY: ci
@@ -530,7 +529,7 @@ figures: build bin/cluster bin/nats-server bin/etcd bin/haproxy bin/jaeger bin/r
 ## recording: Record a real Kubernetes control plane's writes for the replay rows of bench; RECORD_FLAGS='-seed=2' adds flags
 .PHONY: recording
 recording: bin/holdfast bin/kube-apiserver bin/kube-controller-manager bin/kube-scheduler
-	GOWORK=off go build -C tests/clientgo -mod=readonly -o '$(CURDIR)/bin/record' ./record
+	GOWORK=off go build -C tests/external/clientgo -mod=readonly -o '$(CURDIR)/bin/record' ./record
 	bin/record $(RECORD_FLAGS)
 bin/recording.jsonl:
 	@$(MAKE) --no-print-directory recording
@@ -546,7 +545,7 @@ bench-large: build bin/nats-server $(if $(findstring -recording,$(BENCH_FLAGS)),
 .PHONY: test-compose
 test-compose: images bin/certs bin/docker-compose
 	@$(THIRD_PARTY_IMAGES) nats jaeger haproxy
-	cd tests && go test -count=1 -v -timeout 20m ./compose -compose -skip 'Balancers|Update' $(COMPOSE_TEST_FLAGS)
+	cd tests && go test -count=1 -v -timeout 20m ./external/compose -compose -skip 'Balancers|Update' $(COMPOSE_TEST_FLAGS)
 
 BALANCERS ?= haproxy nginx
 
@@ -554,15 +553,15 @@ BALANCERS ?= haproxy nginx
 .PHONY: test-balancers
 test-balancers: images test-programs bin/nginx bin/docker-compose
 	TESTS_BALANCER=nginx $(GO_TEST) $(GO_TEST_FLAGS) -count=1 -run 'TestBalanced|TestMatrixWithTokens/balanced' \
-	./tests/differential ./tests/e2e ./tests/auth
+	./tests/api/differential ./tests/api/e2e ./tests/api/auth
 	@$(THIRD_PARTY_IMAGES) nats haproxy nginx
-	cd tests && go test -count=1 -v -timeout 1h ./compose -compose -jaeger=false -run Balancers -balancers '$(BALANCERS)'
+	cd tests && go test -count=1 -v -timeout 1h ./external/compose -compose -jaeger=false -run Balancers -balancers '$(BALANCERS)'
 
 ## test-compose-update: Test compose-update under clients, with both Compose files; needs Docker
 .PHONY: test-compose-update
 test-compose-update: images bin/certs bin/docker-compose $(RELEASED)
 	@$(THIRD_PARTY_IMAGES) nats haproxy
-	cd tests && go test -count=1 -v -timeout 40m ./compose -compose -jaeger=false -run Update \
+	cd tests && go test -count=1 -v -timeout 40m ./external/compose -compose -jaeger=false -run Update \
 	$(COMPOSE_TEST_FLAGS)
 
 ## test-dockerfile: Test `docker compose up --build` in a fresh copy, on base images made locally; needs root and debootstrap
@@ -570,9 +569,9 @@ test-compose-update: images bin/certs bin/docker-compose $(RELEASED)
 test-dockerfile: bin/docker-compose
 	@deploy/images/builder.sh
 	@HOLDFAST_TAG=test deploy/images/offline.sh --missing nats
-	cd tests && go test -count=1 -v -timeout 40m -tags dockerfile -run TestBuildFromSource ./compose -compose
+	cd tests && go test -count=1 -v -timeout 40m -tags dockerfile -run TestBuildFromSource ./external/compose -compose
 
-# What tests/clientgo/internal/realnode needs.
+# What tests/external/clientgo/internal/realnode needs.
 NODE_PROGRAMS := node-installed $(addprefix bin/,$(KUBERNETES_COMMANDS) coredns pause etcd etcdctl etcdutl)
 .PHONY: node-installed
 node-installed:
@@ -583,12 +582,12 @@ node-installed:
 .PHONY: test-chart
 test-chart: $(NODE_PROGRAMS) images bin/certs bin/helm bin/golangci-lint $(RELEASED_SOURCE)
 	@$(THIRD_PARTY_IMAGES) nats haproxy
-	cd tests/clientgo && export GOWORK=off && go vet ./... && ../../bin/golangci-lint run ./... && \
+	cd tests/external/clientgo && export GOWORK=off && go vet ./... && ../../../bin/golangci-lint run ./... && \
 	go test -count=1 -v -vet=off -parallel 2 -timeout 60m ./chart -run 'TestChart/$(STEPS)'
 
 test-kubeadm test-conformance: export HOLDFAST_TAG := test
 KUBEADM_TEST = image=$$(VERSION='$(VERSION)' deploy/images/ours.sh etcd); \
-	GOWORK=off go test -C tests/clientgo -count=1 -v -vet=off -timeout 90m ./kubeadm -image "$$image"
+	GOWORK=off go test -C tests/external/clientgo -count=1 -v -vet=off -timeout 90m ./kubeadm -image "$$image"
 
 ## test-kubeadm: Run the commands of docs/kubeadm.md on real nodes; needs Docker and root; STEPS=three/move selects
 .PHONY: test-kubeadm
@@ -605,10 +604,10 @@ test-conformance: $(NODE_PROGRAMS) bin/conformance bin/ginkgo bin/agnhost bin/sa
 OLD_ETCD ?= $(shell command -v etcd)
 test-old-etcd: build bin/etcd bin/etcd-3.5 bin/etcd-3.6 bin/etcdctl bin/etcdutl bin/nats-server
 	@$(call need,test -x '$(OLD_ETCD)',etcd-server) $(needed)
-	cd tests && go test -count=1 -v -timeout 10m ./undo -run TestOtherVersionsOfEtcd \
+	cd tests && go test -count=1 -v -timeout 10m ./data/undo -run TestOtherVersionsOfEtcd \
 		-etcd '$(abspath $(OLD_ETCD)),$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6,$(CURDIR)/bin/etcd'
-	cd tests && go test -count=1 -v ./migrate -run TestStandbyCopiesTheAuthOfEtcd -etcd '$(abspath $(OLD_ETCD))'
-	cd tests && go test -count=1 -v ./snapshot -run TestBackToEachEtcd -etcd '$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6'
+	cd tests && go test -count=1 -v ./data/migrate -run TestStandbyCopiesTheAuthOfEtcd -etcd '$(abspath $(OLD_ETCD))'
+	cd tests && go test -count=1 -v ./data/snapshot -run TestBackToEachEtcd -etcd '$(CURDIR)/bin/etcd-3.5,$(CURDIR)/bin/etcd-3.6'
 
 ## test-drop-in: Run set-ups that were written for etcd's image on Holdfast's, and on real etcd; needs Docker
 .PHONY: test-drop-in
@@ -616,26 +615,26 @@ test-drop-in: export HOLDFAST_TAG := $(or $(HOLDFAST_TAG),test)
 test-drop-in: $(RELEASED)
 	@deploy/images/drop-in-controls.sh $<
 	@VERSION='$(VERSION)' deploy/images/ours.sh etcd
-	cd tests && go test -count=1 -v -vet=off -timeout 30m ./dropin -image "holdfast/etcd:$$HOLDFAST_TAG" \
+	cd tests && go test -count=1 -v -vet=off -timeout 30m ./external/dropin -image "holdfast/etcd:$$HOLDFAST_TAG" \
 	-control "holdfast/etcd-control:$$HOLDFAST_TAG" -earlier "holdfast/etcd-earlier:$$HOLDFAST_TAG"
 
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients
 test-clients: build bin/etcd bin/nats-server bin/haproxy
-	$(GO_TEST) -count=1 -v -vet=off -timeout 10m ./tests/clients -clients
+	$(GO_TEST) -count=1 -v -vet=off -timeout 10m ./tests/external/clients -clients
 
 ## test-s3: Test backup, retention, takeover and restore on Ceph's S3 gateway; needs Docker, root and debootstrap
 .PHONY: test-s3
 test-s3: bin/holdfast
 	@deploy/images/debian.sh ceph ceph-mon ceph-osd radosgw
-	TESTS_BIN='$(CURDIR)/bin' go test -count=1 -v -vet=off -timeout 15m -tags ceph ./tests/backup -run TestCeph -ceph holdfast-offline/ceph
+	TESTS_BIN='$(CURDIR)/bin' go test -count=1 -v -vet=off -timeout 15m -tags ceph ./tests/data/backup -run TestCeph -ceph holdfast-offline/ceph
 
 ## test-systemd: Install, restart and upgrade the packages under systemd, and replace Debian's etcd; needs Docker, root and debootstrap
 .PHONY: test-systemd
 test-systemd: $(RELEASED).deb
 	@$(MAKE) --no-print-directory dist VERSION= PLATFORMS="linux/$$(go env GOARCH)"
 	@deploy/images/debian.sh systemd systemd dbus etcd-server etcd-client
-	go test -count=1 -v -vet=off -timeout 30m -tags systemd ./tests/systemd -image holdfast-offline/systemd -earlier '$(CURDIR)/$<'
+	go test -count=1 -v -vet=off -timeout 30m -tags systemd ./tests/external/systemd -image holdfast-offline/systemd -earlier '$(CURDIR)/$<'
 $(RELEASED).deb: $(RELEASED_SOURCE)
 	@tools/cached.sh $@ "$$(git hash-object tools/released-deb.sh)" tools/released-deb.sh $<
 
@@ -644,19 +643,19 @@ $(RELEASED).deb: $(RELEASED_SOURCE)
 patroni-installed:
 	@$(call need,command -v patroni,patroni python3-etcd) $(call need,ls /usr/lib/postgresql/*/bin/initdb,postgresql) $(needed)
 test-patroni: patroni-installed build bin/cluster bin/etcdctl bin/nats-server
-	cd tests && go test -count=1 -v -timeout 10m ./patroni -patroni
+	cd tests && go test -count=1 -v -timeout 10m ./external/patroni -patroni
 
 ## test-kubernetes: Test client-go's informers on a real kube-apiserver through kills, an upgrade, a migration and a restore
 .PHONY: test-kubernetes
 test-kubernetes: build bin/etcd bin/nats-server bin/kube-apiserver $(RELEASED)
-	GOWORK=off go build -C tests/clientgo -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
-	cd tests && go test -count=1 -v -timeout 20m ./kubernetes -kubernetes
+	GOWORK=off go build -C tests/external/clientgo -mod=readonly -o '$(CURDIR)/bin/informer' ./informer
+	cd tests && go test -count=1 -v -timeout 20m ./external/kubernetes -kubernetes
 
 SERVER ?= holdfast
 UPSTREAM_SUITES = $(or $(SUITE),common e2e robustness storage)
 .PHONY: bin/robustness.test
 bin/robustness.test: bin/traffic.test
-	@go test -c -vet=off -o $@ ./tests/upstream/kills
+	@go test -c -vet=off -o $@ ./tests/external/upstream/kills
 
 ## test-upstream: Run etcd's and Kubernetes' own tests; needs Linux and root; SERVER=etcd is the control; SUITE=e2e RUN=Watch selects
 .PHONY: test-upstream
@@ -664,7 +663,7 @@ test-upstream: build bin/etcd bin/etcdctl bin/etcdutl bin/nats-server bin/golang
 	@$(call need,command -v unshare,util-linux) $(call need,command -v ip,iproute2) $(call need,command -v curl,curl) $(needed)
 	@GOWORK=off go -C tools/etcd-tests mod download go.etcd.io/etcd/tests/v3
 	@for m in etcd-tests kubernetes/etcd-server; do (cd tools/$$m && GOWORK=off '$(CURDIR)/bin/golangci-lint' run ./...); done
-	@tools/in-memory.sh go run ./tests/upstream -server '$(SERVER)' -run '$(value RUN)' $(UPSTREAM_FLAGS) \
+	@tools/in-memory.sh go run ./tests/external/upstream -server '$(SERVER)' -run '$(value RUN)' $(UPSTREAM_FLAGS) \
 	-etcd-tests "$$(GOWORK=off go list -C tools/etcd-tests -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" $(UPSTREAM_SUITES)
 
 ## test-console: Test the web console; needs Chromium and TypeScript; SCREENSHOTS=DIR saves pictures
@@ -673,7 +672,7 @@ browser-installed:
 	@$(call need,command -v chromium,chromium fonts-dejavu-core) $(call need,command -v tsc,node-typescript) $(needed)
 test-console: browser-installed build bin/nats-server
 	tsc --allowJs --checkJs --strict --noEmit --target es2022 --moduleResolution node --lib es2022,dom,dom.iterable proxy/internal/web/console/static/main.js
-	cd tests && go test -count=1 -timeout 10m -tags browser ./console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
+	cd tests && go test -count=1 -timeout 10m -tags browser ./operate/console -screenshots='$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))'
 
 # The smoke test itself is not emulated. It starts the arm64 programs through scripts.
 # One storage test checks the effect of madvise hints, which do not reach the kernel under qemu-user.
@@ -685,7 +684,7 @@ test-arm64: bin/qemu-aarch64 bin/etcdctl bin/nats-server
 	$(addprefix ./consensus-node/internal/,storage/... raft/wal state/mvcc state/packed)
 	@cd bin/arm64 && ln -sf ../etcdctl ../nats-server . && for p in $(OURS); do \
 	printf '#!/bin/sh\nexec "%s" "%s" "$$@"\n' '$(CURDIR)/bin/qemu-aarch64' "$$PWD/programs/$$p" >$$p; chmod +x $$p; done
-	TESTS_BIN='$(CURDIR)/bin/arm64' go test -count=1 -vet=off -parallel 1 -short ./tests/tls
+	TESTS_BIN='$(CURDIR)/bin/arm64' go test -count=1 -vet=off -parallel 1 -short ./tests/api/tls
 # Installing Debian's package would register the emulator for the whole machine, so it is only unpacked.
 bin/qemu-aarch64:
 	@mkdir -p bin; if found=$$(command -v qemu-aarch64 || command -v qemu-aarch64-static); then ln -s "$$found" $@; exit; fi; \
@@ -699,7 +698,7 @@ test-packages:
 	@command -v dpkg-deb >/dev/null || $(call skip,dpkg-deb is not installed); \
 	$(MAKE) --no-print-directory bin/modsum dist PLATFORMS="linux/$$(go env GOARCH)"; \
 	GOWORK=off go -C deploy mod download; \
-	cd tests && $(GO_TEST) -count=1 -vet=off -timeout 30m ./packages -packages
+	cd tests && $(GO_TEST) -count=1 -vet=off -timeout 30m ./external/packages -packages
 
 # Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
 ## compose-ci: Run test-compose without Jaeger
@@ -707,4 +706,4 @@ test-packages:
 compose-ci:
 	@if ! docker version >/dev/null 2>&1; then $(call skip,Docker is not available); \
 	else $(MAKE) --no-print-directory images bin/certs bin/docker-compose && $(THIRD_PARTY_IMAGES) nats haproxy && \
-	cd tests && go test -count=1 -v -vet=off -timeout 15m ./compose -compose -jaeger=false -skip 'Balancers|Update'; fi
+	cd tests && go test -count=1 -v -vet=off -timeout 15m ./external/compose -compose -jaeger=false -skip 'Balancers|Update'; fi

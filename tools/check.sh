@@ -52,10 +52,10 @@ cached=$(only "$units" <<<"$affected")
 if grep -qFx ./deploy/holdfast <<<"$affected"; then
 	short=$(only "$suites" <<<"$packages")
 else
-	short=$({ echo "$affected" && echo ./tests/docs; } | only "$suites" | sort -u)
+	short=$({ echo "$affected" && echo ./tests/repo/docs; } | only "$suites" | sort -u)
 fi
-# tests/deps checks the rules for all source files.
-whole=$({ echo "$changed" && echo ./tests/deps; } | except "$units $suites $separate" | sort -u)
+# tests/repo/deps checks the rules for all source files.
+whole=$({ echo "$changed" && echo ./tests/repo/deps; } | except "$units $suites $separate" | sort -u)
 
 failed=
 step() {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: drop-in-controls.sh RELEASE
-# Builds the images with which tests/dropin compares the etcd image, and needs no registry:
+# Builds the images with which tests/external/dropin compares the etcd image, and needs no registry:
 #   holdfast/etcd-control  real etcd, laid out as in etcd's own image
 #   holdfast/etcd-earlier  the program holdfast from the directory RELEASE, laid out as in the image of 0.7
 set -euo pipefail

@@ -17,4 +17,4 @@ for program in "$links"/*; do
 	"$program" completion zsh >"bin/share/zsh/site-functions/_$name"
 	"$program" completion fish >"bin/share/fish/vendor_completions.d/$name.fish"
 done
-go run ./tests/docs/docgen -bin "$links" -prefix holdfast- -man bin/share/man/man1
+go run ./tests/repo/docs/docgen -bin "$links" -prefix holdfast- -man bin/share/man/man1

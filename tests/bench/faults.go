@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/tests/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/balancer"
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/impair"
-	"github.com/holdfastdb/holdfast/tests/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
 )
 
 // faultSettings holds the flags of the rows that slow members down.

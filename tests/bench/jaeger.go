@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 )
 
 // jaegerPorts moves each listener of the shipped configuration to a port on one host.

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/tests/internal/impair"
-	"github.com/holdfastdb/holdfast/tests/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
 )
 
 // steps runs alongside a row's load. It opens and shuts the stage around each interval to be

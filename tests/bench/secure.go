@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/tests/workload"
+	"github.com/holdfastdb/holdfast/tests/internal/workload"
 )
 
 // identity is how a row's clients prove which user they are. Every value but anonymous turns on

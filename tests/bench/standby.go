@@ -14,7 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfastdb/holdfast/tests/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
 )
 
 // siteRoundTrip is the round trip between the primary and the standby's site, where the commands run.

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfastdb/holdfast/tests/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
-// all returns the commands of holdfast, except for ctl, which tests/operator covers.
+// all returns the commands of holdfast, except for ctl, which tests/operate/operator covers.
 func all() []command.Command {
 	return cli.Commands(consensus.Commands(), []command.Command{dev.Command()})
 }

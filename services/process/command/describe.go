@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// description is a command in the output of the hidden __describe command. tests/docs/docgen turns
+// description is a command in the output of the hidden __describe command. tests/repo/docs/docgen turns
 // it into man pages and the flag reference, which keeps the Markdown and roff libraries out of the
 // servers. The format is not a stable interface.
 type description struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/tests/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 )
 
 // GRPCProxy starts a real `etcd grpc-proxy` in front of a cluster without TLS, and returns its URL.

@@ -1,5 +1,5 @@
 // Package traffic runs the traffic and the validators of etcd's robustness suite on a running, empty
-// cluster. The traffic ends when the standard input does. tests/upstream/kills starts the cluster and
+// cluster. The traffic ends when the standard input does. tests/external/upstream/kills starts the cluster and
 // injects the faults.
 package traffic
 

@@ -159,7 +159,7 @@ func TestAStoppedSenderBlocksNoOther(t *testing.T) {
 	})
 }
 
-// tests/e2e compares calls with no request, or with several, against etcd.
+// tests/api/e2e compares calls with no request, or with several, against etcd.
 func TestAnOversizedRequestGetsTheErrorOfGRPC(t *testing.T) {
 	requests := []any{&pb.PutRequest{Value: make([]byte, requestBytesMax)}}
 	for _, compressor := range []string{encoding.Identity, gzip.Name} {

@@ -1,0 +1,101 @@
+// Package e2e holds one suite of what clients may ask, through clientv3, etcdctl and bare gRPC, and runs it on every
+// runtime, real etcd included: what fails there is wrong in the suite. What may differ between etcd and Holdfast stands in
+// differences_test.go and nowhere else.
+//
+// The other tests are scenarios with clusters of their own. They run in simulated time, unless they need etcd, etcdctl
+// or a request that takes CPU time.
+package e2e
+
+import (
+	"flag"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/testctx"
+)
+
+var runtimeFlag = flag.String("runtime", "", "run the suite on this runtime alone: etcd, standalone, standalone-cluster or split")
+
+func TestMain(m *testing.M) {
+	os.Exit(framework.Main(m, append(framework.SplitPrograms(), "holdfast", "etcd", "etcdctl", "etcdutl")...))
+}
+
+// system is what a case asks.
+type system struct {
+	*framework.Cluster
+	client *clientv3.Client
+	// oracle is set if the system is etcd.
+	oracle bool
+	// front is the URL of a grpc-proxy in front of the cluster, or empty.
+	front string
+}
+
+// Endpoints returns the URLs that clients use.
+func (s *system) Endpoints() []string {
+	if s.front != "" {
+		return []string{s.front}
+	}
+	return s.Cluster.Endpoints()
+}
+
+// testCase is one thing that clients may ask.
+type testCase struct {
+	name string
+	run  func(t *testing.T, s *system)
+	// parallel cases wait for time to pass and run concurrently after the others. They must not
+	// depend on what other cases write.
+	parallel bool
+}
+
+// notifyInterval is the interval between progress notifications for idle watches that request them.
+const notifyInterval = time.Second
+
+// The runtimes take turns: together their large values can stall a slow disk for longer than a request may take.
+func TestSuite(t *testing.T) {
+	cases := slices.Concat(kvCases(), txnCases(), errorCases(), halfCloseCases(), watchCases(), watchResumeCases(),
+		watchStreamCases(), watchEdgeCases(), leaseCases(), memberCases(), streamCases(), etcdctlCases(), alarmCases())
+	for _, runtime := range framework.Runtimes() {
+		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
+			continue
+		}
+		t.Run(runtime.Name, func(t *testing.T) {
+			startSystem(t, runtime).run(t, cases)
+		})
+	}
+}
+
+func startSystem(t *testing.T, runtime framework.Runtime) *system {
+	t.Helper()
+	c := runtime.Start(t, framework.Options{Args: []string{"--watch-progress-notify-interval", notifyInterval.String()}})
+	return &system{Cluster: c, client: c.Client(t), oracle: runtime.Oracle}
+}
+
+// run runs each case as a subtest.
+func (s *system) run(t *testing.T, cases []testCase) {
+	t.Helper()
+	for _, one := range cases {
+		t.Run(one.name, func(t *testing.T) {
+			if one.parallel {
+				t.Parallel()
+			}
+			one.run(t, s)
+		})
+	}
+}
+
+// timeout bounds each case.
+const timeout = 10 * time.Second
+
+var bounded = testctx.Factory(timeout)
+
+// key is a key that no other case uses.
+func key(t *testing.T, suffix string) string {
+	t.Helper()
+	return strings.ReplaceAll(t.Name(), "/", ".") + "/" + suffix
+}

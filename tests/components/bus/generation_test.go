@@ -1,0 +1,49 @@
+package bus
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/proto"
+
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	"github.com/holdfastdb/holdfast/services/bus"
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
+)
+
+// A cluster that was restored under its old token shares its subjects with any old leader that still runs.
+func TestChangesOfAnotherGenerationAreIgnored(t *testing.T) {
+	c := framework.Split(t, framework.Options{Without: []string{"hub2", "lease2"}})
+	client := c.Client(t)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
+	watch := client.Watch(ctx, "k", clientv3.WithCreatedNotify())
+	header := (<-watch).Header
+	old := connect(t, fmt.Sprintf("127.0.0.1:%d", c.Ports["nats"].Client), bus.Limits{})
+	defer func() { require.NoError(t, old.Close()) }()
+	require.Eventually(t, old.Connected, waitTimeout, tick)
+	f := follow(t, old, header.GetClusterId())
+	generation := f.next(ctx).GetLineage()
+	require.Positive(t, generation)
+
+	next := header.GetRevision() + 1
+	kv, err := proto.Marshal(&mvccpb.KeyValue{Key: []byte("k"), Value: []byte("old"), CreateRevision: next, ModRevision: next, Version: 1})
+	require.NoError(t, err)
+	require.NoError(t, old.PublishValue(bus.ChangesSubject(header.GetClusterId()), nil, &feedv1.Message{
+		Version: 1, ClusterId: header.GetClusterId(), Lineage: new(generation - 1), Publisher: 1, PublisherRun: 1, HasLeader: true,
+		HeadRevision: next, PreviousRevision: next - 1, LastRevision: next,
+		Revisions: []*feedv1.Revision{{Revision: next, Events: []*feedv1.Event{{Key: []byte("k"), Kv: kv}}}},
+	}))
+	for f.next(ctx).GetLineage() == generation { // the server has then sent it to the hub too
+		continue
+	}
+	_, err = client.Put(ctx, "k", "new")
+	require.NoError(t, err)
+	events := (<-watch).Events
+	require.Len(t, events, 1)
+	require.Equal(t, "new", string(events[0].Kv.Value))
+}

@@ -1,0 +1,66 @@
+package reachability
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
+	"github.com/holdfastdb/holdfast/tests/internal/workload"
+)
+
+// A proxy that reaches no node still gets events, so the news that auth is on must come with them.
+func TestEnablingAuthEndsWatchesBehindACutLink(t *testing.T) {
+	t.Parallel()
+	for name, cut := range map[string][]string{"proxy": {"proxy1"}, "proxy and hubs": {"proxy1", "hub1", "hub2"}} {
+		sim.Run(t, name, func(t *testing.T) {
+			r := startRig(t, framework.Split)
+			writer := r.ClientAt(t, r.ClientURL(r.writer))
+			anonymous := r.outcomes(t.Context(), t, r.put(t, writer, "public"))
+			require.Equal(t, "public", nextBy(time.Now().Add(timeout), anonymous))
+
+			for _, process := range cut {
+				r.cut(relay.Refused, process, r.leader, r.follower, r.other)
+			}
+			user := workload.User{Name: "writer", Password: "secret", Key: "k"}
+			require.NoError(t, workload.EnableAuth(bounded(t), writer.ActiveConnection(), user))
+			login, err := writer.Authenticate(bounded(t), user.Name, user.Password)
+			require.NoError(t, err)
+			r.token = login.Token
+			r.put(t, writer, "private")
+			require.Contains(t, nextBy(time.Now().Add(3*timeout), anonymous), "no consensus node confirmed the permissions")
+		})
+	}
+}
+
+// Such a proxy also still reaches the owners of leases.
+func TestEnablingAuthEndsKeepAlivesBehindACutLink(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		r := startRig(t, framework.Split)
+		writer := r.ClientAt(t, r.ClientURL(r.writer))
+		lease, err := writer.Grant(bounded(t), 600)
+		require.NoError(t, err)
+		renew := func() error {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*timeout)
+			defer cancel()
+			stream, err := pb.NewLeaseClient(r.Conn(t, r.ClientURL(r.watched))).LeaseKeepAlive(ctx)
+			if err == nil {
+				_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease.ID)}) // Recv reports a failure
+				_, err = stream.Recv()
+			}
+			return err
+		}
+		require.Eventually(t, func() bool { return renew() == nil }, timeout, poll)
+		r.cut(relay.Refused, r.watched, r.leader, r.follower, r.other, "hub1", "hub2")
+		require.Eventually(t, func() bool { return renew() == nil }, timeout, poll, "while auth is off, the owner is enough")
+
+		require.NoError(t, workload.EnableAuth(bounded(t), writer.ActiveConnection(), workload.User{Name: "writer", Password: "secret", Key: "k"}))
+		require.Eventually(t, func() bool { return renew() != nil }, 4*timeout, poll)
+		require.Error(t, renew())
+	})
+}
