@@ -31,7 +31,7 @@ CACHEABLE_TEST_FLAGS := -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
 GO_TEST_FLAGS := -shuffle=on $(CACHEABLE_TEST_FLAGS)
 # The tests of `make ci` keep their data in memory, so that their results do not depend on the speed of the disk. Each
 # run has a new TMPDIR, so Go does not reuse cached results.
-GO_TEST = '$(CURDIR)/tools/in-memory.sh' $(if $(TEST_REPORTS),$(RECORDED_TEST),go test)
+GO_TEST = '$(CURDIR)/tools/scripts/in-memory.sh' $(if $(TEST_REPORTS),$(RECORDED_TEST),go test)
 # `make ci` sets TEST_REPORTS to a directory, in which each target records the output of `go test -json`.
 RECORDED_TEST = '$(CURDIR)/bin/gotestsum' --format pkgname --format-hide-empty-pkg --hide-summary skipped --jsonfile '$(TEST_REPORTS)/$@.json' --
 
@@ -50,7 +50,7 @@ needed = [ -z "$${missing:-}" ] || { echo "install these Debian packages or thei
 # Lists these six targets, and then each other one with a "## " comment under the title of its section.
 .PHONY: help
 help:
-	@awk -v first='build run cluster check test ci' -f tools/help.awk $(MAKEFILE_LIST)
+	@awk -v first='build run cluster check test ci' -f tools/scripts/help.awk $(MAKEFILE_LIST)
 
 # ---- Building -----------------------------------------------------------------------------------
 
@@ -86,57 +86,57 @@ bin/certs:
 # for all checkouts, and again when its go.mod or go.sum changes.
 define tool # name of the program, directory in tools/, package, and "test" for the package's test binary
 $(OUT)/$(1): tools/$(2)/go.mod tools/$(2)/go.sum
-	@GOWORK=off tools/cached.sh $$@ "$$$$(tools/hash.sh $$^)" sh -c 'go $(or $(4),build) -C tools/$(2) -mod=readonly -o "$$$$0" $(3)'
+	@GOWORK=off tools/scripts/cached.sh $$@ "$$$$(tools/scripts/hash.sh $$^)" sh -c 'go $(or $(4),build) -C tools/$(2) -mod=readonly -o "$$$$0" $(3)'
 endef
-$(eval $(call tool,etcdctl,etcdctl,go.etcd.io/etcd/etcdctl/v3))
-$(eval $(call tool,etcdutl,etcdutl,go.etcd.io/etcd/etcdutl/v3))
-$(eval $(call tool,etcd,etcd,go.etcd.io/etcd/server/v3))
-$(eval $(call tool,etcd-3.5,etcd-3.5,go.etcd.io/etcd/server/v3))
-$(eval $(call tool,etcd-3.6,etcd-3.6,go.etcd.io/etcd/server/v3))
-$(eval $(call tool,etcd-benchmark,etcd-benchmark,go.etcd.io/etcd/v3/tools/benchmark))
-$(eval $(call tool,nats-server,nats-server,github.com/nats-io/nats-server/v2))
-$(eval $(call tool,jaeger,jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
-$(eval $(call tool,golangci-lint,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
-$(eval $(call tool,deadcode,deadcode,golang.org/x/tools/cmd/deadcode))
-$(eval $(call tool,gotestsum,gotestsum,gotest.tools/gotestsum))
-$(eval $(call tool,apidiff,apidiff,golang.org/x/exp/cmd/apidiff))
-$(eval $(call tool,nfpm,nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
+$(eval $(call tool,etcdctl,peers/etcdctl,go.etcd.io/etcd/etcdctl/v3))
+$(eval $(call tool,etcdutl,peers/etcdutl,go.etcd.io/etcd/etcdutl/v3))
+$(eval $(call tool,etcd,peers/etcd,go.etcd.io/etcd/server/v3))
+$(eval $(call tool,etcd-3.5,peers/etcd-3.5,go.etcd.io/etcd/server/v3))
+$(eval $(call tool,etcd-3.6,peers/etcd-3.6,go.etcd.io/etcd/server/v3))
+$(eval $(call tool,etcd-benchmark,peers/etcd-benchmark,go.etcd.io/etcd/v3/tools/benchmark))
+$(eval $(call tool,nats-server,peers/nats-server,github.com/nats-io/nats-server/v2))
+$(eval $(call tool,jaeger,peers/jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
+$(eval $(call tool,golangci-lint,build/golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
+$(eval $(call tool,deadcode,build/deadcode,golang.org/x/tools/cmd/deadcode))
+$(eval $(call tool,gotestsum,build/gotestsum,gotest.tools/gotestsum))
+$(eval $(call tool,apidiff,build/apidiff,golang.org/x/exp/cmd/apidiff))
+$(eval $(call tool,nfpm,build/nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
 # Compose compiles faster without inlining and debug information. It shares the standard library with other builds.
-COMPOSE_VERSION := $(shell awk '$$1 == "github.com/docker/compose/v5" {print $$2}' tools/compose/go.mod 2>/dev/null)
-$(eval $(call tool,docker-compose,compose,-gcflags="all=-l -dwarf=false" -gcflags=std= \
+COMPOSE_VERSION := $(shell awk '$$1 == "github.com/docker/compose/v5" {print $$2}' tools/peers/compose/go.mod 2>/dev/null)
+$(eval $(call tool,docker-compose,peers/compose,-gcflags="all=-l -dwarf=false" -gcflags=std= \
 	-ldflags="-s -w -X=github.com/docker/compose/v5/internal.Version=$(COMPOSE_VERSION)" github.com/docker/compose/v5/cmd))
-$(eval $(call tool,modsum,modsum,.))
-$(OUT)/modsum: tools/modsum/main.go
-$(eval $(call tool,buf,buf,github.com/bufbuild/buf/cmd/buf))
-$(eval $(call tool,protoc-gen-go,protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
-$(eval $(call tool,protoc-gen-go-grpc,protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
-$(eval $(call tool,protoc-gen-go-vtproto,protoc-gen,github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto))
+$(eval $(call tool,modsum,build/modsum,.))
+$(OUT)/modsum: tools/build/modsum/main.go
+$(eval $(call tool,buf,build/buf,github.com/bufbuild/buf/cmd/buf))
+$(eval $(call tool,protoc-gen-go,build/protoc-gen,google.golang.org/protobuf/cmd/protoc-gen-go))
+$(eval $(call tool,protoc-gen-go-grpc,build/protoc-gen,google.golang.org/grpc/cmd/protoc-gen-go-grpc))
+$(eval $(call tool,protoc-gen-go-vtproto,build/protoc-gen,github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto))
 # The Kubernetes programs share one compilation, which is much faster without inlining and debug information.
 # kubeadm and a chart's kubeVersion need their version.
-KUBERNETES_VERSION := $(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools/kubernetes/go.mod 2>/dev/null)
+KUBERNETES_VERSION := $(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools/peers/kubernetes/go.mod 2>/dev/null)
 KUBERNETES_FLAGS := -gcflags="all=-l -dwarf=false" -ldflags="-s -w $(addprefix -X=k8s.io/component-base/version.,\
 	gitVersion=$(KUBERNETES_VERSION) gitMajor=1 gitMinor=$(word 2,$(subst ., ,$(KUBERNETES_VERSION))))"
 KUBERNETES_COMMANDS := kube-apiserver kube-controller-manager kube-scheduler kubeadm kubelet kubectl kube-proxy
 $(foreach p,$(addprefix k8s.io/kubernetes/cmd/,$(KUBERNETES_COMMANDS)) helm.sh/helm/v4/cmd/helm ./coredns ./conformance \
 	k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver github.com/onsi/ginkgo/v2/ginkgo ./pause,\
-	$(eval $(call tool,$(notdir $(p)),kubernetes,$(KUBERNETES_FLAGS) $(p))))
-$(foreach p,coredns conformance pause,$(eval $(OUT)/$(p): tools/kubernetes/$(p)/main.go))
-$(eval $(call tool,storage.test,kubernetes,-c -vet=off $(KUBERNETES_FLAGS) k8s.io/apiserver/pkg/storage/etcd3,test))
-$(OUT)/storage.test: tools/kubernetes/etcd-server/embed/embed.go
-$(foreach p,common e2e,$(eval $(call tool,$(p).test,etcd-tests,-c -vet=off -tags=e2e go.etcd.io/etcd/tests/v3/$(p),test)))
-$(eval $(call tool,traffic.test,etcd-tests,-c -vet=off ./traffic,test))
-$(OUT)/traffic.test: $(wildcard tools/etcd-tests/traffic/*.go)
+	$(eval $(call tool,$(notdir $(p)),peers/kubernetes,$(KUBERNETES_FLAGS) $(p))))
+$(foreach p,coredns conformance pause,$(eval $(OUT)/$(p): tools/peers/kubernetes/$(p)/main.go))
+$(eval $(call tool,storage.test,peers/kubernetes,-c -vet=off $(KUBERNETES_FLAGS) k8s.io/apiserver/pkg/storage/etcd3,test))
+$(OUT)/storage.test: tools/peers/kubernetes/etcd-server/embed/embed.go
+$(foreach p,common e2e,$(eval $(call tool,$(p).test,peers/etcd-tests,-c -vet=off -tags=e2e go.etcd.io/etcd/tests/v3/$(p),test)))
+$(eval $(call tool,traffic.test,peers/etcd-tests,-c -vet=off ./traffic,test))
+$(OUT)/traffic.test: $(wildcard tools/peers/etcd-tests/traffic/*.go)
 GEN_TOOLS := bin/buf bin/protoc-gen-go bin/protoc-gen-go-grpc bin/protoc-gen-go-vtproto
 
 bin/haproxy bin/nginx:
-	@tools/debian-program.sh $@ || $(call skip,$(@F) is not available)
+	@tools/scripts/debian-program.sh $@ || $(call skip,$(@F) is not available)
 
 $(RELEASED):
-	@tools/cached.sh $@ "$(LATEST_RELEASE) $$(git hash-object tools/released.sh)" tools/released.sh $(LATEST_RELEASE)
+	@tools/scripts/cached.sh $@ "$(LATEST_RELEASE) $$(git hash-object tools/scripts/released.sh)" tools/scripts/released.sh $(LATEST_RELEASE)
 
 $(RELEASED_SOURCE): bin/source-%:
 	@git cat-file -e '$*^{commit}' || { echo "released commit $* is not in this clone: run 'git fetch --unshallow'" >&2; exit 1; }
-	@tools/cached.sh $@ $* bash -o pipefail -c 'mkdir "$$0" && git archive $* | tar -x -C "$$0"'
+	@tools/scripts/cached.sh $@ $* bash -o pipefail -c 'mkdir "$$0" && git archive $* | tar -x -C "$$0"'
 
 # ---- Running ------------------------------------------------------------------------------------
 
@@ -204,7 +204,7 @@ dist: bin/share bin/nfpm
 .PHONY: release
 release: bin/modsum
 	@test '$(origin VERSION)' != file || { echo 'VERSION is required, for example: make release VERSION=v0.2.0' >&2; exit 1; }
-	@tools/release.sh "$$VERSION" $(MODULES)
+	@tools/scripts/release.sh "$$VERSION" $(MODULES)
 
 # The programs never run, so the compiler need not optimize them. Only holdfast is linked; it contains the others.
 ## cross-check: Compile the programs and the quick tests for every platform in PLATFORMS
@@ -295,7 +295,7 @@ BASE ?= HEAD
 ## check: Lint the packages that you have changed, and run the quick tests that they affect; BASE=main compares with that commit
 .PHONY: check
 check: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server bin/golangci-lint
-	@tools/check.sh '$(BASE)' '$(QUICK_RACED)' '$(QUICK_SUITES)' '$(SEPARATE_SUITES)' $(CACHEABLE_TEST_FLAGS)
+	@tools/scripts/check.sh '$(BASE)' '$(QUICK_RACED)' '$(QUICK_SUITES)' '$(SEPARATE_SUITES)' $(CACHEABLE_TEST_FLAGS)
 
 # `make test test-all` also runs each test once.
 ## test-all: Run all tests of all modules: the quick ones with the race detector, and then the others
@@ -416,11 +416,11 @@ lint: bin/golangci-lint bin/buf modules dead-code line-length
 	bin/golangci-lint run $(PATTERNS)
 
 # The analysis starts at the programs outside tests/, so code that only tests reach counts as dead.
-## dead-code: Check that the programs can reach every function, except tools/deadcode/test-support.txt
+## dead-code: Check that the programs can reach every function, except tools/build/deadcode/test-support.txt
 .PHONY: dead-code
 dead-code: bin/deadcode
 	@found=$$(bin/deadcode -filter '^github.com/holdfastdb/holdfast/' $(DEAD_CODE_FORMAT) $(filter-out ./tests/%,$(PATTERNS))); \
-	allowed=$$(grep '^[^#]' tools/deadcode/test-support.txt | paste -s -d '|' -); \
+	allowed=$$(grep '^[^#]' tools/build/deadcode/test-support.txt | paste -s -d '|' -); \
 	! printf '%s' "$$found" | grep -Ev " ($$allowed)\$$" >&2 || { echo 'no program reaches these functions: delete them' >&2; exit 1; }
 DEAD_CODE_FORMAT := -f '{{range .Funcs}}{{.Position}}: {{$$.Name}}.{{.Name}}{{"\n"}}{{end}}'
 
@@ -442,7 +442,7 @@ modules: versions
 ## versions: Check that all modules use the same version of each dependency
 .PHONY: versions
 versions:
-	@awk -f tools/versions.awk $(addsuffix /go.mod,$(MODULES))
+	@awk -f tools/scripts/versions.awk $(addsuffix /go.mod,$(MODULES))
 
 ## gen: Regenerate the Go code in proto/
 .PHONY: gen
@@ -465,8 +465,8 @@ gen-check: $(GEN_TOOLS)
 ## compat-check: Check the documented Go packages and the protobuf contracts against the latest release
 .PHONY: compat-check
 compat-check: bin/apidiff bin/buf $(RELEASED_SOURCE)
-	tools/contract-check.sh $(RELEASED_SOURCE)
-	tools/api-check.sh $(RELEASED_SOURCE)
+	tools/scripts/contract-check.sh $(RELEASED_SOURCE)
+	tools/scripts/api-check.sh $(RELEASED_SOURCE)
 
 # The container tests use Compose 5, so this prefers docker-compose, which is 1.29 on Debian 12.
 ## compose-check: Validate docker-compose.yml and its overrides with the installed Compose
@@ -502,7 +502,7 @@ manifests-check: build bin/certs bin/enable-auth
 ## ci: Run every check that a change must pass
 .PHONY: ci
 ci:
-	@tools/ci.sh
+	@tools/scripts/ci.sh
 
 ## tidy: Tidy every go.mod and align dependency versions
 .PHONY: tidy
@@ -636,7 +636,7 @@ test-systemd: $(RELEASED).deb
 	@deploy/images/debian.sh systemd systemd dbus etcd-server etcd-client
 	go test -count=1 -v -vet=off -timeout 30m -tags systemd ./tests/external/systemd -image holdfast-offline/systemd -earlier '$(CURDIR)/$<'
 $(RELEASED).deb: $(RELEASED_SOURCE)
-	@tools/cached.sh $@ "$$(git hash-object tools/released-deb.sh)" tools/released-deb.sh $<
+	@tools/scripts/cached.sh $@ "$$(git hash-object tools/scripts/released-deb.sh)" tools/scripts/released-deb.sh $<
 
 ## test-patroni: Test a PostgreSQL failover with Patroni on the JSON gateway; needs both
 .PHONY: test-patroni patroni-installed
@@ -661,10 +661,10 @@ bin/robustness.test: bin/traffic.test
 .PHONY: test-upstream
 test-upstream: build bin/etcd bin/etcdctl bin/etcdutl bin/nats-server bin/golangci-lint $(UPSTREAM_SUITES:%=bin/%.test)
 	@$(call need,command -v unshare,util-linux) $(call need,command -v ip,iproute2) $(call need,command -v curl,curl) $(needed)
-	@GOWORK=off go -C tools/etcd-tests mod download go.etcd.io/etcd/tests/v3
-	@for m in etcd-tests kubernetes/etcd-server; do (cd tools/$$m && GOWORK=off '$(CURDIR)/bin/golangci-lint' run ./...); done
-	@tools/in-memory.sh go run ./tests/external/upstream -server '$(SERVER)' -run '$(value RUN)' $(UPSTREAM_FLAGS) \
-	-etcd-tests "$$(GOWORK=off go list -C tools/etcd-tests -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" $(UPSTREAM_SUITES)
+	@GOWORK=off go -C tools/peers/etcd-tests mod download go.etcd.io/etcd/tests/v3
+	@for m in etcd-tests kubernetes/etcd-server; do (cd tools/peers/$$m && GOWORK=off '$(CURDIR)/bin/golangci-lint' run ./...); done
+	@tools/scripts/in-memory.sh go run ./tests/external/upstream -server '$(SERVER)' -run '$(value RUN)' $(UPSTREAM_FLAGS) \
+	-etcd-tests "$$(GOWORK=off go list -C tools/peers/etcd-tests -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)" $(UPSTREAM_SUITES)
 
 ## test-console: Test the web console; needs Chromium and TypeScript; SCREENSHOTS=DIR saves pictures
 .PHONY: test-console browser-installed
@@ -680,7 +680,7 @@ test-console: browser-installed build bin/nats-server
 .PHONY: test-arm64
 test-arm64: bin/qemu-aarch64 bin/etcdctl bin/nats-server
 	GOARCH=arm64 $(MAKE) --no-print-directory build OUT=bin/arm64/programs
-	GOARCH=arm64 go test -exec '$(CURDIR)/tools/qemu-arm64.sh' $(GO_TEST_FLAGS) -skip '^TestPagesAreReadTogether' \
+	GOARCH=arm64 go test -exec '$(CURDIR)/tools/scripts/qemu-arm64.sh' $(GO_TEST_FLAGS) -skip '^TestPagesAreReadTogether' \
 	$(addprefix ./consensus-node/internal/,storage/... raft/wal state/mvcc state/packed)
 	@cd bin/arm64 && ln -sf ../etcdctl ../nats-server . && for p in $(OURS); do \
 	printf '#!/bin/sh\nexec "%s" "%s" "$$@"\n' '$(CURDIR)/bin/qemu-aarch64' "$$PWD/programs/$$p" >$$p; chmod +x $$p; done

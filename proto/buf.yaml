@@ -14,7 +14,7 @@ lint:
     # Services are named for the part that serves them.
     - SERVICE_SUFFIX
 # Fields and enum values may be renamed, or deleted if their numbers are reserved. Services and RPCs must stay.
-# tools/contract-check.sh has stricter rules for feed.proto.
+# tools/scripts/contract-check.sh has stricter rules for feed.proto.
 breaking:
   use:
     - WIRE

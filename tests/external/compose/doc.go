@@ -6,5 +6,5 @@
 //
 // The tests need a Docker engine and the images from `make images images-offline`, so they run only
 // with -compose, which `make test-compose` sets. Each run uses its own Compose project and removes
-// it afterwards, including volumes. They run the Compose of tools/compose, unless -compose-dir selects another.
+// it afterwards, including volumes. They run the Compose of tools/peers/compose, unless -compose-dir selects another.
 package compose

@@ -188,7 +188,7 @@ func TestPrometheusMissesMembers(t *testing.T) {
 
 // TestNATSIsTheTestedVersion checks that Compose and the chart name the version that the other suites run.
 func TestNATSIsTheTestedVersion(t *testing.T) {
-	module, err := os.ReadFile("../../../tools/nats-server/go.mod")
+	module, err := os.ReadFile("../../../tools/peers/nats-server/go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +197,7 @@ func TestNATSIsTheTestedVersion(t *testing.T) {
 		workloads(install(t, ""))["db-nats"].template.Spec.Containers[0].Image,
 	} {
 		if !strings.Contains(string(module), "nats-server/v2 v"+strings.TrimPrefix(path.Base(image), "nats:")+" ") {
-			t.Errorf("tools/nats-server does not build %s", image)
+			t.Errorf("tools/peers/nats-server does not build %s", image)
 		}
 	}
 }

@@ -30,10 +30,10 @@ func programs() map[string]program {
 		"consensus-node": {module: "consensus-node", pkg: "./cmd/consensus-node"},
 		"watch-hub":      {module: "watch-hub", pkg: "./cmd/watch-hub"},
 		"lease-service":  {module: "lease-service", pkg: "./cmd/lease-service"},
-		"etcd":           {module: "tools/etcd", pkg: "go.etcd.io/etcd/server/v3", tool: true},
-		"etcdctl":        {module: "tools/etcdctl", pkg: "go.etcd.io/etcd/etcdctl/v3", tool: true},
-		"etcdutl":        {module: "tools/etcdutl", pkg: "go.etcd.io/etcd/etcdutl/v3", tool: true},
-		"nats-server":    {module: "tools/nats-server", pkg: "github.com/nats-io/nats-server/v2", tool: true},
+		"etcd":           {module: "tools/peers/etcd", pkg: "go.etcd.io/etcd/server/v3", tool: true},
+		"etcdctl":        {module: "tools/peers/etcdctl", pkg: "go.etcd.io/etcd/etcdctl/v3", tool: true},
+		"etcdutl":        {module: "tools/peers/etcdutl", pkg: "go.etcd.io/etcd/etcdutl/v3", tool: true},
+		"nats-server":    {module: "tools/peers/nats-server", pkg: "github.com/nats-io/nats-server/v2", tool: true},
 	}
 }
 

@@ -59,7 +59,7 @@ func (j job) targets() (names []string) {
 // Every test target in `make help` runs for each change or on the schedule, by itself or as a part of another.
 func TestEveryTestTargetRuns(t *testing.T) {
 	require.Contains(t, readFile(t, ".github/workflows/long.yml"), "\n  schedule:\n")
-	commands := regexp.MustCompile(`(?m)^\s*#.*`).ReplaceAllString(readFile(t, "tools/ci.sh"), "")
+	commands := regexp.MustCompile(`(?m)^\s*#.*`).ReplaceAllString(readFile(t, "tools/scripts/ci.sh"), "")
 	running := testTarget.FindAllString(commands, -1)
 	for _, workflow := range []string{"ci.yml", "long.yml"} {
 		for _, j := range jobs(t, workflow) {

@@ -1,0 +1,5 @@
+module github.com/holdfastdb/holdfast/tools/build/modsum
+
+go 1.27.0
+
+require golang.org/x/mod v0.44.0

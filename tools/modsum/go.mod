@@ -1,5 +1,0 @@
-module github.com/holdfastdb/holdfast/tools/modsum
-
-go 1.27.0
-
-require golang.org/x/mod v0.44.0
