@@ -29,7 +29,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/holdfast
-          key: tools-${{ hashFiles('tools/*/*/go.sum', 'Makefile', 'tests/internal/framework/release.txt') }}
+          key: tools-${{ hashFiles('tools/*/*/go.sum', 'tools/make/tools.mk', 'tests/internal/framework/release.txt') }}
       - run: sudo apt-get update -qq # the runner's package index can name versions that are gone
       # The full-disk tests mount file systems, which needs root. The runner has Docker, Compose and dpkg-deb.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run

@@ -65,7 +65,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/holdfast
-          key: ${{ matrix.target }}-${{ hashFiles('tools/*/*/go.sum', 'Makefile') }}
+          key: ${{ matrix.target }}-${{ hashFiles('tools/*/*/go.sum', 'tools/make/tools.mk') }}
       - run: sudo apt-get update -qq && sudo apt-get install -y -qq containernetworking-plugins
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
       - run: sudo chown -R "$USER" ~/.cache/holdfast # for the cache action

@@ -92,7 +92,7 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 	defer h.stop()
 
 	e.must(t, "rm", "-r", "deploy")
-	e.must(t, "cp", "-R", current+"/deploy", current+"/docker-compose.yml", current+"/Makefile",
+	e.must(t, "cp", "-R", current+"/deploy", current+"/docker-compose.yml", current+"/Makefile", current+"/tools",
 		current+"/.dockerignore", ".")
 	e.must(t, "chmod", "-R", "o-rwx", "deploy")
 	// As after a rebuild, the tag now names this version's programs, but still the release's HAProxy and NATS.

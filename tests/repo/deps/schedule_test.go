@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 )
 
 var testTarget = regexp.MustCompile(`\btest(?:-[a-z0-9]+)*\b`)
@@ -66,7 +68,7 @@ func TestEveryTestTargetRuns(t *testing.T) {
 			running = append(running, j.targets()...)
 		}
 	}
-	makefile := readFile(t, "Makefile")
+	makefile := framework.Makefile(t)
 	for _, rule := range regexp.MustCompile(`(?m)^(\S+):\n\t@\$\(MAKE\)(.*)`).FindAllStringSubmatch(makefile, -1) {
 		if slices.Contains(running, rule[1]) {
 			running = append(running, testTarget.FindAllString(rule[2], -1)...)

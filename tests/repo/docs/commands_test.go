@@ -95,7 +95,7 @@ esac
 exec '%[2]s' "$@"
 `, r.shifted("http://127.0.0.1:2380"), framework.Program(t, "cluster"))
 	require.NoError(t, os.WriteFile(filepath.Join(bin, "cluster"), []byte(wrapper), 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(r.dir, "Makefile"), []byte(r.shifted(read(t, root(t), "Makefile"))), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(r.dir, "Makefile"), []byte(r.shifted(framework.Makefile(t))), 0o600))
 	r.env = []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + r.dir, "ETCDCTL_ENDPOINTS=" + r.shifted("127.0.0.1:2379"),
 		"ETCDCTL_DIAL_TIMEOUT=30s", "ETCDCTL_COMMAND_TIMEOUT=30s", "BUILT=" + built,

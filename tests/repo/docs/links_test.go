@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 )
 
 var (
@@ -73,7 +75,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 
 // Every make target and Compose file that a page names exists, including those that no test runs.
 func TestNamedTargetsExist(t *testing.T) {
-	makefile := read(t, root(t), "Makefile")
+	makefile := framework.Makefile(t)
 	for _, path := range markdownFiles(t) {
 		p := parse(read(t, path))
 		code := strings.Join(codeSpan.FindAllString(p.prose, -1), "\n")
