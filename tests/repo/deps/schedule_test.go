@@ -81,7 +81,7 @@ func TestEveryTestTargetRuns(t *testing.T) {
 	}
 }
 
-// Every package whose tests import a source of seeds gets new seeds on the schedule.
+// Every package whose tests take a seed gets new seeds on the schedule.
 func TestEverySeededTestGetsNewSeeds(t *testing.T) {
 	planned := output(t, "make", "--dry-run", "-o", "test-programs", "test-properties", "test-random")
 	require.NotContains(t, planned, "-run '^()$'", "a suite's seeded file must contain the tests that use the seed")
@@ -96,11 +96,9 @@ func TestEverySeededTestGetsNewSeeds(t *testing.T) {
 		}
 	}
 
-	const format = `{{.ImportPath}} {{join .TestImports " "}} {{join .XTestImports " "}}`
-	for line := range strings.Lines(output(t, "go", "list", "-f", format, "work")) {
-		fields := strings.Fields(strings.ReplaceAll(line, ours, "."))
-		if slices.Contains(fields[1:], "./services/testutil") || slices.Contains(fields[1:], "./services/testutil") {
-			require.True(t, slices.Contains(covered, fields[0]), "%s only ever runs with one seed", fields[0])
-		}
+	seeded := strings.Fields(output(t, "git", "grep", "-lE", `testutil\.(Seed|Simulate)\b`, "--", "*_test.go"))
+	require.NotEmpty(t, seeded)
+	for _, file := range seeded {
+		require.True(t, slices.Contains(covered, "./"+path.Dir(file)), "%s only ever runs with one seed", file)
 	}
 }
