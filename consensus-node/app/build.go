@@ -151,7 +151,8 @@ func (n *Node) openDisk() error {
 	n.memberID, n.clusterID = n.disk.MemberID, n.disk.ClusterID
 	n.standing.MemberID = n.memberID
 	n.log = n.deps.Logger.With("member_id", fmt.Sprintf("%x", n.memberID), "cluster_id", fmt.Sprintf("%x", n.clusterID))
-	n.slow = logging.NewSlowLog(n.log, "apply request took too long", n.cfg.slowApply()) // etcd's message, which alerts match
+	// Alerts match this message, which is etcd's.
+	n.slow = logging.NewSlowLog(n.log, "apply request took too long", n.cfg.slowApply())
 	volumes := space.Config{Volume: n.cfg.volume, Database: n.disk.Store, LogPreallocated: n.disk.Log.Preallocated}
 	if storage.walDir != "" {
 		volumes.LogVolume = n.cfg.logVolume

@@ -21,14 +21,14 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // diskChildEnv makes the test binary a node whose log is on a disk that fails, in the way that it names, while it is written to.
 const diskChildEnv = "HOLDFAST_APP_DISK_CHILD"
 
 func diskChild(how string) int {
-	return process.Main(Program, os.Stderr, func(ctx context.Context) error {
+	return command.Main(Program, os.Stderr, func(ctx context.Context) error {
 		cfg := NewConfig()
 		set := config.NewSet(Program)
 		cfg.DeclareMember(set)

@@ -141,7 +141,7 @@ func (n *Node) Register(registrar grpc.ServiceRegistrar) {
 }
 
 // RegisterConsensus registers only the services for proxies, watch-hubs and lease-services, for example on an
-// in-process connection (package direct).
+// in-process connection (package inprocess).
 func (n *Node) RegisterConsensus(registrar grpc.ServiceRegistrar) {
 	n.server.Register(registrar)
 	statusv1.RegisterNodeServer(registrar, n.describe)

@@ -18,9 +18,12 @@ import (
 // servers.
 func (n *Node) Parts() []lifecycle.Part {
 	full := func() bool { return !n.isLearner() && n.space.Full() }
-	quotaAlarm := background.QuotaAlarm{MemberID: n.memberID, Full: full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log}
+	quotaAlarm := background.QuotaAlarm{
+		MemberID: n.memberID, Full: full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log,
+	}
 	compaction := background.Compactor{
-		Mode: background.CompactionMode(n.cfg.Space.CompactMode.String()), Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
+		Mode:      background.CompactionMode(n.cfg.Space.CompactMode.String()),
+		Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
 		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
 	}
 	feed := outbox.BusPublisher{

@@ -71,7 +71,10 @@ func Join(ctx context.Context, cfg *Config, deps Dependencies) (err error) {
 }
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
-	deps := Dependencies{Logger: p.Logger, Metrics: p.Metrics, Buffers: &codec.Pool{}, Network: p.Network, Audit: p.Audit, Memory: p.Memory}
+	deps := Dependencies{
+		Logger: p.Logger, Metrics: p.Metrics, Buffers: &codec.Pool{}, Network: p.Network, Audit: p.Audit,
+		Memory: p.Memory,
+	}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err
 	}

@@ -46,7 +46,8 @@ func (c *SpaceConfig) declare(set *config.Set) {
 
 func (c *SpaceConfig) finish() error {
 	var err error
-	if c.retention, err = background.ParseRetention(background.CompactionMode(c.CompactMode.String()), c.CompactRetention); err != nil {
+	mode := background.CompactionMode(c.CompactMode.String())
+	if c.retention, err = background.ParseRetention(mode, c.CompactRetention); err != nil {
 		return failure.New(failure.Config, fmt.Sprintf("--auto-compaction-retention: %v", err))
 	}
 	if c.CompactSleep < 0 {

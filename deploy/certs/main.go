@@ -18,11 +18,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 func main() {
-	os.Exit(process.Main("certs", os.Stderr, func(context.Context) error { return run(os.Args[1:], os.Stdout) }))
+	os.Exit(command.Main("certs", os.Stderr, func(context.Context) error { return run(os.Args[1:], os.Stdout) }))
 }
 
 func run(args []string, stdout io.Writer) error {

@@ -85,7 +85,9 @@ func server(service string, hosts []string) certificate {
 }
 
 func peer(service string, hosts []string) certificate {
-	return certificate{service, "peer", peerCA, certs.Request{CommonName: service, Hosts: slices.Concat(hosts, []string{peerName})}}
+	return certificate{
+		service, "peer", peerCA, certs.Request{CommonName: service, Hosts: slices.Concat(hosts, []string{peerName})},
+	}
 }
 
 func client(dir, user string) certificate {

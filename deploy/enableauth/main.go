@@ -26,7 +26,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/network/certs"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 const (
@@ -37,7 +37,7 @@ const (
 	passwordBytesMax = 72
 )
 
-func main() { os.Exit(process.Main("enable-auth", os.Stderr, run)) }
+func main() { os.Exit(command.Main("enable-auth", os.Stderr, run)) }
 
 func run(ctx context.Context) error {
 	var files certs.Config

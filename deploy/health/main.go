@@ -8,12 +8,12 @@ import (
 	"errors"
 	"os"
 
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 	"github.com/holdfastdb/holdfast/services/process/health"
 )
 
 func main() {
-	os.Exit(process.Main(health.Command, os.Stderr, func(ctx context.Context) error {
+	os.Exit(command.Main(health.Command, os.Stderr, func(ctx context.Context) error {
 		if len(os.Args) != 2 {
 			return errors.New("expected one argument, the URL to check, for example http://127.0.0.1:8222/healthz")
 		}

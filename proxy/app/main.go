@@ -28,8 +28,9 @@ func Main(ctx context.Context, src config.Source, stdout, stderr io.Writer) erro
 
 func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	deps := Dependencies{
-		Logger: p.Logger, Network: p.Network, Metrics: p.Metrics, MetricsHandler: telemetry.MetricsHandler(p.Metrics), Buffers: &codec.Pool{},
-		Audit: p.Audit, Memory: p.Memory,
+		Logger: p.Logger, Network: p.Network, Metrics: p.Metrics, MetricsHandler: telemetry.MetricsHandler(p.Metrics),
+		Buffers: &codec.Pool{},
+		Audit:   p.Audit, Memory: p.Memory,
 	}
 	if deps.Tracers, err = p.Tracers(ctx, ""); err != nil {
 		return err

@@ -41,8 +41,8 @@ func UndoLabelOp(key []byte, label *historyv1.UndoLabel) *pb.RequestOp {
 	}}}
 }
 
-// FindUndoLabel returns the encoded UndoLabel of an encoded TxnRequest, in whichever form that has it, or nil. The result may
-// share memory with txn. Find allocates nothing for a transaction without a label.
+// FindUndoLabel returns the encoded UndoLabel of an encoded TxnRequest, in whichever form that has it, or nil. The
+// result may share memory with txn. It allocates nothing for a transaction without a label.
 func FindUndoLabel(txn []byte) []byte {
 	const labelField = 18502 // the number of TxnLabel.undo
 	if label := protofield.FindBytes(txn, labelField); label != nil {

@@ -20,14 +20,20 @@ func TestChoice(t *testing.T) {
 		answers answers
 		want    generation.ID
 	}{
-		"a majority does not wait":        {answers{"a:1": ours, "b:1": ours}, generation.ID{Cluster: 9, Generation: 5}},
-		"one waits for the others":        {answers{"a:1": ours, "b:1": nil}, generation.ID{}},
-		"one that lists the others":       {answers{"a:1": ours, "b:1": nil, "c:1": nil}, generation.ID{Cluster: 9, Generation: 5}},
-		"one beside a stranger":           {answers{"a:1": ours, "b:1": nil, "c:1": stranger}, generation.ID{Cluster: 9, Generation: 5}},
-		"only the stranger":               {answers{"a:1": nil, "b:1": nil, "c:1": stranger}, generation.ID{}},
-		"one that lists no other":         {answers{"a:1": alone, "b:1": nil, "c:1": nil}, generation.ID{}},
-		"one that once listed the others": {answers{"a:1": forced, "b:1": nil, "c:1": nil}, generation.ID{Cluster: 9, Generation: 6}},
-		"the later generation":            {answers{"a:1": alone, "b:1": ours}, generation.ID{Cluster: 9, Generation: 6}},
+		"a majority does not wait": {answers{"a:1": ours, "b:1": ours}, generation.ID{Cluster: 9, Generation: 5}},
+		"one waits for the others": {answers{"a:1": ours, "b:1": nil}, generation.ID{}},
+		"one that lists the others": {
+			answers{"a:1": ours, "b:1": nil, "c:1": nil}, generation.ID{Cluster: 9, Generation: 5},
+		},
+		"one beside a stranger": {
+			answers{"a:1": ours, "b:1": nil, "c:1": stranger}, generation.ID{Cluster: 9, Generation: 5},
+		},
+		"only the stranger":       {answers{"a:1": nil, "b:1": nil, "c:1": stranger}, generation.ID{}},
+		"one that lists no other": {answers{"a:1": alone, "b:1": nil, "c:1": nil}, generation.ID{}},
+		"one that once listed the others": {
+			answers{"a:1": forced, "b:1": nil, "c:1": nil}, generation.ID{Cluster: 9, Generation: 6},
+		},
+		"the later generation": {answers{"a:1": alone, "b:1": ours}, generation.ID{Cluster: 9, Generation: 6}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := track(t, "", "a:1", "b:1", "c:1")

@@ -6,7 +6,7 @@
 // the reported leader, and why each unreachable node is unreachable. It follows membership changes
 // without a restart, even after every configured endpoint has been replaced. At its start it chooses the
 // cluster that most of those endpoints belong to. It rejects nodes of
-// another cluster or generation, and stops its service when its generation is replaced (see package lineage).
+// another cluster or generation, and stops its service when its generation is replaced (package generation).
 //
 // The package does not choose the node for a request. Each service does that from the State.
 package cluster

@@ -60,7 +60,7 @@ type RollbackDetector struct {
 	Cluster *Client
 	// Own is the address of the node in this process, or empty.
 	Own string
-	// Seen returns what the service has seen. The Detector adds what leaders have reported.
+	// Seen returns what the service has seen. The detector adds what leaders have reported.
 	Seen func() Position
 }
 
@@ -120,7 +120,7 @@ func chooseNode(state *State, attempt int) string {
 	return reachable[attempt%len(reachable)]
 }
 
-// check compares seen with linearizable reads at one node. It returns Check's error, or that of a read.
+// check compares seen with linearizable reads at one node. It returns CheckRollback's error, or that of a read.
 func (d RollbackDetector) check(ctx context.Context, state *State, address string, seen Position) error {
 	if address == "" {
 		return errors.New("no member is reachable")

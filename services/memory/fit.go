@@ -17,7 +17,7 @@ import (
 // LargestCall returns the most bytes that one call may need, which is three quarters of the memory limit.
 func LargestCall(memory *Budget) int64 { return memory.Limit() / 4 * 3 }
 
-// FitsEver returns ResourceExhausted if bytes exceed Largest. It suits a call that has yet to wait for its turn.
+// FitsEver returns ResourceExhausted if bytes exceed LargestCall. It suits a call that has yet to wait for its turn.
 func FitsEver(memory *Budget, bytes int64) error {
 	if bytes > LargestCall(memory) {
 		return refusal(bytes, ": request less data at a time")
@@ -29,7 +29,7 @@ func FitsEver(memory *Budget, bytes int64) error {
 // About half of that is counted but not needed: metadata that is not resident, and the call's first parts.
 const excessMax = 6 << 20
 
-// FitsNow is like Ever for a call whose turn has come. It also refuses one that exceeds every queue and has
+// FitsNow is like FitsEver for a call whose turn has come. It also refuses one that exceeds every queue and has
 // no room beside the live heap, of which the budget does not know the key index. It may collect garbage.
 func FitsNow(memory *Budget, bytes int64) error {
 	limit := memory.Limit()

@@ -60,7 +60,7 @@ type Queue struct {
 	budget   *Budget // its lock guards the fields after the blank line
 	name     string
 	capacity int64
-	inBytes  bool // false for a queue from New, which has a Budget of its own
+	inBytes  bool // false for a queue from NewQueue, which has a Budget of its own
 
 	used      int64
 	clock     int64 // the highest tag that has been granted

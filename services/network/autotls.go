@@ -27,7 +27,9 @@ func selfSign(cfg *certs.Config, dir string, urls *config.URLs, years uint, logg
 		}
 	}
 	const year = 365 * 24 * time.Hour
-	pair, err := certs.SelfSigned(certs.Request{Hosts: serverNames(urls), Validity: time.Duration(min(years, selfSignedYearsMax)) * year})
+	pair, err := certs.SelfSigned(certs.Request{
+		Hosts: serverNames(urls), Validity: time.Duration(min(years, selfSignedYearsMax)) * year,
+	})
 	if err != nil {
 		return err
 	}

@@ -151,7 +151,8 @@ func TestUnverifiedPeerURLs(t *testing.T) {
 }
 
 func TestWarningAboutAnIntermediateClientCA(t *testing.T) {
-	root, other := must(certs.NewAuthority(certs.Request{CommonName: "root"})), must(certs.NewAuthority(certs.Request{CommonName: "root"}))
+	root := must(certs.NewAuthority(certs.Request{CommonName: "root"}))
+	other := must(certs.NewAuthority(certs.Request{CommonName: "root"}))
 	client, _ := signedBy(t, root)
 	client.TrustedCAFile = client.CertFile // stands for a CA below root
 	proxy := configured(t, config.TLS{Client: client}, "")

@@ -10,19 +10,16 @@ package process
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/audit"
@@ -41,35 +38,11 @@ func Exec(name string, heapHeadroom uint64, main func(ctx context.Context, src c
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" { // by default gRPC writes its errors straight to stderr, as plain text
 		grpclog.SetLoggerV2(newGRPCLogger(stderr))
 	}
-	code := Main(name, stderr, func(ctx context.Context) error {
+	code := command.Main(name, stderr, func(ctx context.Context) error {
 		return main(ctx, config.Process(os.Args[1:]), os.Stdout, stderr)
 	})
 	stderr.flush()
 	os.Exit(code)
-}
-
-// Main calls run with a context that is canceled by SIGINT or SIGTERM, prints any error as one line
-// on stderr, and returns the exit code (see failure.ExitCode). A second signal kills the process
-// immediately. A program that is not a server uses it in place of Exec:
-//
-//	func main() { os.Exit(process.Main("certs", os.Stderr, run)) }
-func Main(name string, stderr io.Writer, run func(ctx context.Context) error) int {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	// Restore default signal handling after the first signal, so that a second one kills the
-	// process.
-	context.AfterFunc(ctx, stop)
-	err := run(ctx)
-	if err != nil && err.Error() != "" { // an error without text only sets the exit code
-		fmt.Fprintf(stderr, "%s: %s\n", name, config.Redact(oneLine(strings.TrimPrefix(err.Error(), name+": "))))
-	}
-	return failure.ExitCode(err)
-}
-
-// oneLine joins the lines of an error message. Joined errors span several lines, and log collectors
-// expect one.
-func oneLine(text string) string {
-	return strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ")
 }
 
 // Program describes one server program.

@@ -18,7 +18,8 @@ import (
 // On one thread, the order of goroutines varies less, so a seed is more likely to repeat a failure. The race
 // detector still finds races, because it checks synchronization and not timing.
 //
-// The instants at which the tickers of services/base/clock fire come from the test's seed, not from when the process started.
+// The instants at which the tickers of services/base/clock fire come from the test's seed, not from when the process
+// started.
 func Simulate(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	drawPhase.Do(func() { // once, because parallel tests share it

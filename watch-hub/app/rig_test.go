@@ -65,7 +65,10 @@ func inBubbleTraced(t *testing.T, tracers trace.TracerProvider, test func(*rig))
 func bubble(t *testing.T, withBus bool, tracers trace.TracerProvider, prepare func(*world), test func(*rig)) {
 	t.Helper()
 	testutil.Simulate(t, func(t *testing.T) {
-		r := &rig{t: t, memory: bus.NewMemory(bus.Limits{}), nodes: map[uint64]*inprocess.Conn{}, hub: inprocess.New("hub"), reg: prometheus.NewRegistry()}
+		r := &rig{
+			t: t, memory: bus.NewMemory(bus.Limits{}), nodes: map[uint64]*inprocess.Conn{}, hub: inprocess.New("hub"),
+			reg: prometheus.NewRegistry(),
+		}
 		deps := app.Dependencies{Logger: slog.New(slog.DiscardHandler), Metrics: r.reg, Dial: r.dial, Tracers: tracers}
 		var publisher bus.Bus
 		if withBus {

@@ -1,5 +1,5 @@
 // Package history implements `holdfast history`, `holdfast diff` and `holdfast undo`
-// with the private module's package of the same name.
+// with services/data/history.
 //
 // Keys and values are untrusted. They reach the output only through showKey, shellPrefix and the renderers of
 // values, which let no control character through.

@@ -31,7 +31,9 @@ const ProtocolVersion = 1
 // such as those to writes, do not wait behind them. If nothing leaves the queue for stallTimeout and no large
 // answer is in transit, the proxy has stopped reading. Its stream then ends, and it has to ask again to learn
 // the outcome of its calls.
-var answerLimits = flowcontrol.Limits{QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20}
+var answerLimits = flowcontrol.Limits{
+	QueueItems: 1 << 17, QueueBytes: 256 << 20, SmallBytes: 1 << 10, BatchItems: 4096, BatchBytes: 1 << 20,
+}
 
 const (
 	stallTimeout = 10 * timing.T
@@ -84,7 +86,8 @@ func (s *Server) Calls(stream consensusv1.Consensus_CallsServer) error {
 func (s *Server) AnswerBytes() int64 {
 	bytes := s.deferredBytes.Load()
 	for queue := range s.answerQueues.Range {
-		bytes += int64(queue.(*flowcontrol.Lane[*consensusv1.Answer]).QueuedBytes()) //nolint:forcetypeassert // Calls stores nothing else
+		lane := queue.(*flowcontrol.Lane[*consensusv1.Answer]) //nolint:forcetypeassert // Calls stores nothing else
+		bytes += int64(lane.QueuedBytes())
 	}
 	return bytes
 }
@@ -92,7 +95,9 @@ func (s *Server) AnswerBytes() int64 {
 func newAnswerQueue(memory *memory.Budget) *flowcontrol.Lane[*consensusv1.Answer] {
 	limits := answerLimits
 	limits.QueueBytes = memory.Scale(limits.QueueBytes)
-	return flowcontrol.NewLane(limits, func(a *consensusv1.Answer) int { return len(a.GetResponse()) + len(a.GetMessage()) + 32 })
+	return flowcontrol.NewLane(
+		limits, func(a *consensusv1.Answer) int { return len(a.GetResponse()) + len(a.GetMessage()) + 32 },
+	)
 }
 
 func (s *Server) checkHello(hello *consensusv1.Hello) error {
@@ -260,7 +265,8 @@ func wrote(call *consensusv1.Call) bool {
 func (c *callStream) deferAnswer(answer *consensusv1.Answer, bytes int64) {
 	defer c.server.deferredBytes.Add(-bytes)
 	for {
-		if err := c.queue.PutLater(c.ctx, c.server.backend.Limits.Timing.Of(stallTimeout), answer); !errors.Is(err, flowcontrol.ErrFull) {
+		err := c.queue.PutLater(c.ctx, c.server.backend.Limits.Timing.Of(stallTimeout), answer)
+		if !errors.Is(err, flowcontrol.ErrFull) {
 			return
 		}
 		if deliveredBy := c.deliveredBy.Load(); c.ctx.Err() != nil || deliveredBy == nil || !time.Now().Before(*deliveredBy) {

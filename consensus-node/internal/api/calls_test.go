@@ -77,7 +77,10 @@ func TestOverflowEndsASilentStream(t *testing.T) {
 func narrowStream(t *testing.T) (*callStream, <-chan error) {
 	t.Helper()
 	overflow := make(chan error, 1)
-	queue := flowcontrol.NewLane(flowcontrol.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1}, func(*consensusv1.Answer) int { return 1 })
+	queue := flowcontrol.NewLane(
+		flowcontrol.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: 1},
+		func(*consensusv1.Answer) int { return 1 },
+	)
 	c := &callStream{ctx: t.Context(), server: &Server{backend: &backend.Backend{}}, queue: queue, inFlight: newInFlight(10, 10), overflow: overflow}
 	require.NoError(t, c.inFlight.begin(t.Context(), 3, 0))
 	return c, overflow

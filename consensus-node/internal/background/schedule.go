@@ -70,16 +70,18 @@ type CompactionSchedule struct {
 	// samples holds the head revision sampled once per Interval, oldest first.
 	samples []int64
 	// The next compaction is due once due has elapsed after since, the time of the last compaction
-	// or of NewSchedule.
+	// or of NewCompactionSchedule.
 	due   time.Duration
 	since time.Duration
 	// done is the revision of the last finished compaction, asked that of the one in progress.
 	done, asked int64
 }
 
-// NewCompactionSchedule returns a Schedule that starts at now with the given head revision. retention must be a
+// NewCompactionSchedule returns a schedule that starts at now with the given head revision. retention must be a
 // nonzero result of ParseRetention.
-func NewCompactionSchedule(mode CompactionMode, retention int64, now time.Duration, revision int64) *CompactionSchedule {
+func NewCompactionSchedule(
+	mode CompactionMode, retention int64, now time.Duration, revision int64,
+) *CompactionSchedule {
 	c := &CompactionSchedule{mode: mode, retention: retention, since: now}
 	if mode == Periodic {
 		c.due = time.Duration(retention)

@@ -18,7 +18,7 @@ const (
 )
 
 // Scrub compares the database with its checksum again and again until ctx ends, to find damage in data that no one
-// reads. The Checker reports that damage.
+// reads. The StorageChecker reports that damage.
 func Scrub(ctx context.Context, database *store.Store) error {
 	for pause := scrubRest; clock.Pause(ctx, pause) == nil; {
 		checked, complete, err := database.Scrub()

@@ -193,7 +193,9 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 	if err != nil {
 		return fmt.Errorf("encoding a call: %w", err)
 	}
-	call := &consensusv1.Call{Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: api.InternalCredentials()}
+	call := &consensusv1.Call{
+		Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: api.InternalCredentials(),
+	}
 	answer, err := c.invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {

@@ -109,7 +109,8 @@
 // # Automatic membership
 //
 // TestAutoMembership runs the same members on hosts that start empty and decide with package automember. It
-// takes the same flags. It does not cover the files and calls around those decisions (tested in tests/faults/automember).
+// takes the same flags. It does not cover the files and calls around those decisions (tested in
+// tests/faults/automember).
 //
 // # Testing the checker
 //

@@ -74,7 +74,9 @@ func (c *checker) writes(m *machine, entries []*raftpb.Entry, term uint64) {
 		}
 		got := content{sum(uint64(e.GetType()), e.GetData()), m.log.termAt(at.index - 1)}
 		if first, known := c.written[at]; known && first != got {
-			c.violate(logMatching, "%v writes entry %d of term %d as %x, and another log has %x", m, at.index, at.term, got, first)
+			c.violate(
+				logMatching, "%v writes entry %d of term %d as %x, and another log has %x", m, at.index, at.term, got, first,
+			)
 		}
 		c.written[at] = got
 		m.log.terms = append(m.log.terms[:at.index-m.log.snapshot], at.term)

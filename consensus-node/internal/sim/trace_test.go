@@ -51,8 +51,8 @@ const (
 
 var kindNames = [...]string{
 	"", "tick", "deliver", "send", "lose", "append", "mark", "answer", "apply", "batch", "commit", "install", "ask", "propose", "snapshot", "receive",
-	"compact", "start", "refuse", "crash", "point", "fault", "invoke", "return", "read", "lead", "member", "prepare", "flip",
-	"aim", "heal",
+	"compact", "start", "refuse", "crash", "point", "fault", "invoke", "return", "read", "lead", "member", "prepare",
+	"flip", "aim", "heal",
 }
 
 // kindCounts is how often events of each kind happened.

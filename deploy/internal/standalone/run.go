@@ -75,7 +75,7 @@ type assembly struct {
 }
 
 // assemble builds the services, starting with the node, and returns their parts. The services call each other
-// through in-process gRPC (package direct); other processes reach them on the peer URLs.
+// through in-process gRPC (package inprocess); other processes reach them on the peer URLs.
 func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error) {
 	s := a.settings
 	// Bind before touching the data directory, so that nothing is written if a port is in use.

@@ -32,7 +32,7 @@ func TestEveryMethodHasARoute(t *testing.T) {
 		delete(routes, m.Name)
 		delete(streams, m.Name)
 	}
-	require.Empty(t, routes, "routes without a row in package methods")
+	require.Empty(t, routes, "routes without a row in package api")
 	require.Empty(t, streams)
 }
 

@@ -23,7 +23,7 @@ import (
 type operation struct {
 	// name is "service/method", and the name of the span.
 	name   string
-	method api.Method // zero if package methods does not list it
+	method api.Method // zero if package api does not list it
 	// unary calls go to the slow log. An endless call lasts until its client ends it, so it is never slow.
 	unary, endless bool
 	// polled is set if Holdfast's own tools call it continually.

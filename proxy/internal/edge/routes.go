@@ -17,7 +17,7 @@ type serving = func(ctx context.Context, x *Request, conn *connection) error
 // answering serves a unary call whose response is one answer; see Edge.answer.
 type answering = func(context.Context, *calls.Call) (*consensusv1.Answer, error)
 
-// route says how the proxy serves one unary method of package methods.
+// route says how the proxy serves one unary method of package api.
 type route struct {
 	// describe sets the fields of the call that say whether it reads or writes, and how much.
 	describe describer

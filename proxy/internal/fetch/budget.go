@@ -19,7 +19,7 @@ import (
 // gRPC takes a unary response as a whole, so the proxy holds it until the client has read it. A Response reserves its
 // size in a fair queue, and returns the memory part by part as gRPC writes it. A response that
 // exceeds its queue's capacity is sent alone.
-// Package transit keeps a client that reads slowly from blocking the others.
+// Package unsent keeps a client that reads slowly from blocking the others.
 
 // MediumBytesMax is the size up to which responses have the first of three queues, so that values and short lists never
 // wait for long lists.

@@ -1,9 +1,9 @@
 // Package fetch fetches responses from the nodes within the memory budget.
 //
-// Every response of more than SmallBytesMax is charged (budget) until its client has read it. A call that finds no
+// Every response of more than SmallBytesMax is charged (Budget) until its client has read it. A call that finds no
 // memory free waits without its response, and is then repeated: a node withholds a response that exceeds the call's
 // limit, and does not propose such a write. A large response to a read of keys is fetched in parts. Concurrent equal
-// reads can use one fetch (share).
+// reads can use one fetch (Group).
 package fetch
 
 import (

@@ -57,7 +57,9 @@ func (g *Group[R, V]) Do(ctx context.Context, key string, request R, delayMax ti
 	}
 }
 
-func (g *Group[R, V]) join(ctx context.Context, key string, request R, delayMax time.Duration) (*queue[R, V], *sharedFetch[R, V]) {
+func (g *Group[R, V]) join(
+	ctx context.Context, key string, request R, delayMax time.Duration,
+) (*queue[R, V], *sharedFetch[R, V]) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.keys == nil {

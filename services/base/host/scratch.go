@@ -12,7 +12,7 @@ import (
 // process ends, however that happens, so keys and decrypted backups never stay behind on disk.
 
 // CreateScratch returns a new file in dir, or in the system's temporary directory if dir is empty. Closing
-// the file frees it. Its Name cannot be opened; see [Duplicate].
+// the file frees it. Its Name cannot be opened; see [DuplicateScratch].
 func CreateScratch(dir string) (*os.File, error) {
 	if file, err := createUnnamed(cmp.Or(dir, os.TempDir())); err == nil {
 		return file, nil

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// This file holds the origin of the aligned ticks in services/base/clock, so that services/testutil can move it.
+// This file holds the origin of the aligned ticks in package clock, so that a test can move it.
 
 var (
 	// start differs per process, so that the processes on one machine do not all wake at once.

@@ -18,7 +18,9 @@ func TestIssueAndWrite(t *testing.T) {
 	require.NoError(t, err)
 	ca, err := certs.ParseAuthority(created.Pair())
 	require.NoError(t, err)
-	pair, err := ca.Issue(certs.Request{Hosts: []string{"a.example", "10.0.0.1"}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+	pair, err := ca.Issue(certs.Request{
+		Hosts: []string{"a.example", "10.0.0.1"}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	})
 	require.NoError(t, err)
 	_, err = certs.ParseAuthority(pair)
 	require.ErrorContains(t, err, "not that of a CA")

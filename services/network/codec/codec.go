@@ -2,7 +2,7 @@
 //
 // It produces standard protobuf, so either side may use gRPC's default codec instead. The default
 // codec encodes by reflection, copies every decoded field, and takes (and zeroes) a 1 MiB buffer
-// for a 33 KB message. This codec uses the generated methods and package buffers.
+// for a 33 KB message. This codec uses the generated methods and a Pool.
 //
 // The fields of a decoded message alias a single copy of the encoded bytes, unless the message
 // implements Kept or Carrier. Clip a bytes field before appending to it, and clone a small field

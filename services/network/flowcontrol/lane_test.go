@@ -112,7 +112,10 @@ func TestBatchBounds(t *testing.T) {
 // A long queue is taken off in pieces without being copied for each: that would take a time that grows with the square of its length.
 func TestALongQueueIsNotCopiedForEachBatch(t *testing.T) {
 	const items = 20_000
-	l := flowcontrol.NewLane(flowcontrol.Limits{QueueItems: items, QueueBytes: items, BatchItems: 1, BatchBytes: 1}, func(int) int { return 1 })
+	l := flowcontrol.NewLane(
+		flowcontrol.Limits{QueueItems: items, QueueBytes: items, BatchItems: 1, BatchBytes: 1},
+		func(int) int { return 1 },
+	)
 	for i := range items {
 		require.NoError(t, l.Put(i))
 	}

@@ -51,7 +51,10 @@ func (l *Log) Call(c Call) {
 	if l == nil || !denied && !l.Covers(c.Method) {
 		return
 	}
-	entry := &line{Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err), brief: denied || c.Method.Access == api.Public}
+	entry := &line{
+		Client: c.Client, Method: c.Method.Name, Revision: c.Revision, Outcome: outcome(c.Err),
+		brief: denied || c.Method.Access == api.Public,
+	}
 	if c.Unread {
 		entry.Outcome = refused
 	} else if changes := entry.describe(c); !changes && !denied {

@@ -13,12 +13,12 @@ import (
 // text can neither add rows to a table nor send commands to a terminal.
 func EscapeLine(text string) string { return except(text, unicode.IsPrint) }
 
-// EscapeLines is like Line, but keeps newlines, tabs and all kinds of spaces.
+// EscapeLines is like EscapeLine, but keeps newlines, tabs and all kinds of spaces.
 func EscapeLines(text string) string {
 	return except(text, func(r rune) bool { return unicode.IsGraphic(r) || r == '\n' || r == '\t' })
 }
 
-// EscapeKey is like Line, and also doubles backslashes, so that different keys never look alike.
+// EscapeKey is like EscapeLine, and also doubles backslashes, so that different keys never look alike.
 func EscapeKey(text string) string {
 	return except(text, func(r rune) bool { return unicode.IsPrint(r) && r != '\\' })
 }

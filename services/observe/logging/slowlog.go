@@ -21,7 +21,7 @@ const (
 	keyBytesMax    = 256
 )
 
-// SlowLog is the log of one kind of slow request. It is safe for concurrent use. On a nil Log, Slow always
+// SlowLog is the log of one kind of slow request. It is safe for concurrent use. On a nil SlowLog, Slow always
 // returns false.
 type SlowLog struct {
 	logger    *slog.Logger
@@ -31,9 +31,11 @@ type SlowLog struct {
 	skipped   atomic.Int64
 }
 
-// NewSlowLog returns a Log for requests that take longer than threshold.
+// NewSlowLog returns a SlowLog for requests that take longer than threshold.
 func NewSlowLog(logger *slog.Logger, message string, threshold time.Duration) *SlowLog {
-	return &SlowLog{logger: logger, message: message, threshold: threshold, limiter: rate.NewLimiter(linesPerSecond, burst)}
+	return &SlowLog{
+		logger: logger, message: message, threshold: threshold, limiter: rate.NewLimiter(linesPerSecond, burst),
+	}
 }
 
 // Slow reports whether a duration exceeds the threshold. The caller then logs the request with Write.
@@ -41,7 +43,9 @@ func (l *SlowLog) Slow(took time.Duration) bool { return l != nil && took > l.th
 
 // Write logs a request. name is the method name to print, and method says how to decode request. Requests
 // that the rate limit skips are counted in the next line that is logged.
-func (l *SlowLog) Write(ctx context.Context, took time.Duration, name string, method consensusv1.Method, request []byte, attrs ...any) {
+func (l *SlowLog) Write(
+	ctx context.Context, took time.Duration, name string, method consensusv1.Method, request []byte, attrs ...any,
+) {
 	if write := l.Reserve(took, name, method, request); write != nil {
 		write(ctx, attrs...)
 	}

@@ -32,7 +32,9 @@ func TestLinesHaveKeysButNoValues(t *testing.T) {
 		var out strings.Builder
 		request, err := proto.Marshal(c.request)
 		require.NoError(t, err)
-		logging.NewSlowLog(slog.New(slog.NewTextHandler(&out, nil)), "slow", time.Second).Write(t.Context(), time.Minute, "M", c.method, request, "client", "c")
+		logging.NewSlowLog(slog.New(slog.NewTextHandler(&out, nil)), "slow", time.Second).Write(
+			t.Context(), time.Minute, "M", c.method, request, "client", "c",
+		)
 		require.Contains(t, out.String(), "method=M took=1m0s expected_duration=1s expected-duration=1s")
 		require.Contains(t, out.String(), c.want+"\n")
 		require.NotContains(t, out.String(), "secret")

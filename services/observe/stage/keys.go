@@ -48,7 +48,7 @@ func (k Keys) AtMost(other string) Keys {
 	return NoKeys
 }
 
-// KeyPage holds the attribute Key for as many distinct keys as one span lists.
+// KeyPage holds a KeyAttribute for as many distinct keys as one span lists.
 type KeyPage []attribute.KeyValue
 
 // AddTo adds an event to a span for each key. Jaeger searches the fields of events, but not the elements of an array.
@@ -89,7 +89,7 @@ func (k Keys) Pages(all iter.Seq[[]byte]) iter.Seq[KeyPage] {
 	}
 }
 
-// distinct yields the attribute Key for each key that shows something new.
+// distinct yields a KeyAttribute for each key that shows something new.
 func (k Keys) distinct(all iter.Seq[[]byte]) iter.Seq[attribute.KeyValue] {
 	return func(yield func(attribute.KeyValue) bool) {
 		if k == NoKeys {
@@ -120,8 +120,8 @@ func (k Keys) Attribute(name string, key []byte) []attribute.KeyValue {
 	return []attribute.KeyValue{attribute.String(name, AttributeText(key))}
 }
 
-// AttributeText returns the first KeyBytesMax bytes of a client's text, followed by "..." if there are more. Each byte that
-// is not part of a printable character is written as \xNN: a collector rejects a whole batch of spans for
+// AttributeText returns the first KeyBytesMax bytes of a client's text, followed by "..." if there are more. Each
+// byte that is not part of a printable character is written as \xNN: a collector rejects a whole batch of spans for
 // one string that is not UTF-8.
 func AttributeText[T string | []byte](raw T) string {
 	var text strings.Builder

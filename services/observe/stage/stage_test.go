@@ -73,7 +73,9 @@ func TestServerFault(t *testing.T) {
 	} {
 		require.False(t, ServerFault(err), err)
 	}
-	for _, err := range []error{rpctypes.ErrGRPCTimeout, rpctypes.ErrNoLeader, rpctypes.ErrGRPCNoSpace, memory.ErrRefused} {
+	for _, err := range []error{
+		rpctypes.ErrGRPCTimeout, rpctypes.ErrNoLeader, rpctypes.ErrGRPCNoSpace, memory.ErrRefused,
+	} {
 		require.True(t, ServerFault(err), err)
 	}
 }

@@ -37,7 +37,9 @@ func TestReplacingThePeerCA(t *testing.T) {
 	require.NoError(t, os.WriteFile(files.PeerCAFile, slices.Concat(oldCA.Pair().Cert, newCA.Pair().Cert), 0o600))
 	everywhere(func(url string) bool { return probe(t, url, newPeer) == nil })
 
-	require.NoError(t, must(newCA.Issue(certs.Request{Hosts: []string{"127.0.0.1"}})).Write(files.PeerCertFile, files.PeerKeyFile))
+	require.NoError(
+		t, must(newCA.Issue(certs.Request{Hosts: []string{"127.0.0.1"}})).Write(files.PeerCertFile, files.PeerKeyFile),
+	)
 	verifying := newPeer.Clone()
 	verifying.InsecureSkipVerify, verifying.RootCAs = false, x509.NewCertPool()
 	verifying.RootCAs.AppendCertsFromPEM(newCA.Pair().Cert)

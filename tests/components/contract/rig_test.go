@@ -94,7 +94,9 @@ func start(t *testing.T) *services {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	s := &services{memory: bus.NewMemory(bus.Limits{}), direct: inprocess.New("services"), address: listener.Addr().String()}
+	s := &services{
+		memory: bus.NewMemory(bus.Limits{}), direct: inprocess.New("services"), address: listener.Addr().String(),
+	}
 	cfg := nodeConfig(t, t.TempDir(), s.address)
 	writeOld(t, cfg)
 

@@ -258,7 +258,8 @@ func (n *node) Calls(stream consensusv1.Consensus_CallsServer) error {
 	if err := stream.Send(&consensusv1.AnswerBatch{Hello: hello}); err != nil {
 		return err
 	}
-	lane := flowcontrol.NewLane(flowcontrol.Limits{QueueItems: 1e5, QueueBytes: 1 << 30, BatchItems: 100, BatchBytes: 1 << 20},
+	limits := flowcontrol.Limits{QueueItems: 1e5, QueueBytes: 1 << 30, BatchItems: 100, BatchBytes: 1 << 20}
+	lane := flowcontrol.NewLane(limits,
 		func(a *consensusv1.Answer) int { return len(a.GetResponse()) })
 	defer lane.Close()
 	go func() {

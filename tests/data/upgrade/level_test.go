@@ -16,7 +16,9 @@ func setRow(t *testing.T, database, bucket, key, value string) {
 	t.Helper()
 	db, err := bbolt.Open(database, 0o600, nil)
 	require.NoError(t, err)
-	require.NoError(t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte(value)) }))
+	require.NoError(
+		t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucket)).Put([]byte(key), []byte(value)) }),
+	)
 	require.NoError(t, db.Close())
 }
 
@@ -48,7 +50,9 @@ func TestCurrentBuildRefusesWhatItDoesNotUnderstand(t *testing.T) {
 	refused("authentication is enabled at feature level 1", "auth", "authEnabled", "\x01")
 
 	newer := refused("use a newer release", "holdfast_meta", "format", "99")
-	output, err := run(t, framework.Program(t, "holdfast"), "snapshot", "restore", newer, "--skip-hash-check", "--data-dir", t.TempDir())
+	output, err := run(
+		t, framework.Program(t, "holdfast"), "snapshot", "restore", newer, "--skip-hash-check", "--data-dir", t.TempDir(),
+	)
 	require.Error(t, err)
 	require.Contains(t, output, "use a newer release")
 }

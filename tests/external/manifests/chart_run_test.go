@@ -93,7 +93,9 @@ func TestChartRestoresProcesses(t *testing.T) {
 	h.start(workloads(original)["db-backup"])
 	volume := filepath.Join(h.dir, "db-backup")
 	h.await("1 keys", func() *exec.Cmd {
-		return exec.Command("../../../bin/holdfast", "backup", "restore", "--from", volume+"/backup", "--output", volume+"/saved.db")
+		return exec.Command(
+			"../../../bin/holdfast", "backup", "restore", "--from", volume+"/backup", "--output", volume+"/saved.db",
+		)
 	})
 	h.stop("db-backup-0")
 	h.ctl(original, "OK", "put", "key", "original")

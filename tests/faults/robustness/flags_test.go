@@ -48,8 +48,9 @@ func unvaried() map[string]string {
 		"it only changes what is logged, traced or measured": "audit-log* log-* enable-log-rotation *distributed-tracing* otlp-* " +
 			"trace-keys " +
 			"metrics enable-pprof warning-* load-prefix-depth trusted-forwarders",
-		"it is another source of the same settings or member list, which tests/operate/flags covers": "config-file discovery*",
-		"it decides only who may connect, which tests/api/tls covers": "*auto-tls self-signed-cert-validity cipher-suites tls-m??-version " +
+		"it is another source of settings or members, which the suite flags covers": "config-file discovery*",
+		"it decides only who may connect, which the suite tls covers": "*auto-tls self-signed-cert-validity " +
+			"cipher-suites tls-m??-version " +
 			"*-cert-allowed-* *-crl-file *client-cert-file *client-key-file *skip-client-san-verification peer-server-name " +
 			"nats-creds-file nats-nkey-file",
 		"it concerns a port that the clients here do not use": "bus-* console-* listen-console-urls listen-client-http-urls " +

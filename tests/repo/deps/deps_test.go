@@ -37,8 +37,8 @@ func modules(t *testing.T) []string {
 	return names
 }
 
-// One version of each third-party module: a workspace builds all modules with the highest, so a difference would mean that
-// a module alone is not what was tested.
+// One version of each third-party module: a workspace builds all modules with the highest, so a difference would
+// mean that a module alone is not what was tested.
 func TestVersions(t *testing.T) {
 	line := regexp.MustCompile(`(?m)^(?:require)?\s+(\S+) (v\S+)`)
 	version, where := map[string]string{}, map[string]string{}

@@ -52,7 +52,10 @@ type sendToken struct {
 func newStream(id uint64, limits egress.Limits) *stream {
 	// The queue needs to hold only one token, because Arm returns true once per Take.
 	tokens := flowcontrol.Limits{QueueItems: 1, QueueBytes: 1, BatchItems: 1, BatchBytes: limits.ResponseBytes}
-	return &stream{id: id, queue: egress.New(limits), sendQueue: flowcontrol.NewLane(tokens, func(t sendToken) int { return t.backlogBytes })}
+	return &stream{
+		id: id, queue: egress.New(limits),
+		sendQueue: flowcontrol.NewLane(tokens, func(t sendToken) int { return t.backlogBytes }),
+	}
 }
 
 // arm queues a token if there is something to send.

@@ -47,7 +47,8 @@ func (o JWTOptions) parseKeys(private, public []byte) (k *keys, err error) {
 }
 
 func parsePair[Private, Public any](
-	k *keys, o JWTOptions, private, public []byte, parsePrivate func([]byte) (Private, error), parsePublic func([]byte) (Public, error),
+	k *keys, o JWTOptions, private, public []byte,
+	parsePrivate func([]byte) (Private, error), parsePublic func([]byte) (Public, error),
 ) (err error) {
 	if o.publicFile != "" {
 		if k.verify, err = parsePublic(public); err != nil {

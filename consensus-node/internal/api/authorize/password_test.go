@@ -28,7 +28,9 @@ func TestHashAndVerify(t *testing.T) {
 	}
 	_, err = h.Hash(t.Context(), strings.Repeat("x", 73))
 	require.ErrorContains(t, err, "72 bytes")
-	require.Equal(t, []int{10, 4, 31, 10}, []int{NewHasher(3).cost, NewHasher(4).cost, NewHasher(31).cost, NewHasher(32).cost})
+	require.Equal(t, []int{10, 4, 31, 10}, []int{
+		NewHasher(3).cost, NewHasher(4).cost, NewHasher(31).cost, NewHasher(32).cost,
+	})
 }
 
 func TestOnlyFewRunAndFewWait(t *testing.T) {

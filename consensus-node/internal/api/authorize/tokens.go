@@ -157,7 +157,9 @@ func (s *SimpleTokens) Extend(
 			return err
 		}
 		// After a failure, the next use of each token makes it due again.
-		_, _ = send(ctx, &consensusv1.Call{Method: consensusv1.Method_METHOD_EXTEND_TOKENS, Request: request, Credentials: api.InternalCredentials()})
+		_, _ = send(ctx, &consensusv1.Call{
+			Method: consensusv1.Method_METHOD_EXTEND_TOKENS, Request: request, Credentials: api.InternalCredentials(),
+		})
 	}
 	return nil
 }

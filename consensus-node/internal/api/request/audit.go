@@ -17,7 +17,8 @@ func (d *Dispatcher) Audit(ctx context.Context, call *consensusv1.Call, unread b
 	if d.backend.Audit == nil {
 		return func(*consensusv1.Answer, error) {}
 	}
-	entry, credentials := audit.Call{Method: api.MethodByID(call.GetMethod()), Request: call.GetRequest(), Unread: unread}, call.GetCredentials()
+	entry := audit.Call{Method: api.MethodByID(call.GetMethod()), Request: call.GetRequest(), Unread: unread}
+	credentials := call.GetCredentials()
 	if call.GetMethod() == consensusv1.Method_METHOD_AUTHENTICATE { // clients send their old token with it
 		credentials = nil
 	}

@@ -83,7 +83,8 @@ func (a *arrival) retryUpToDate(call *consensusv1.Call, w *work) {
 // operator needs its status and its defragmentation.
 func (d *Dispatcher) leaderDecides(call *consensusv1.Call) bool {
 	method := call.GetMethod()
-	return api.MethodByID(method).ServedByLearner && method != consensusv1.Method_METHOD_AUTHORIZE && d.lag.state() != current
+	servable := api.MethodByID(method).ServedByLearner && method != consensusv1.Method_METHOD_AUTHORIZE
+	return servable && d.lag.state() != current
 }
 
 // retryAtLeader runs askLeader in the background, unless too many calls are waiting.

@@ -49,9 +49,12 @@ type scheduler struct {
 	busyUntil time.Time
 }
 
-// newScheduler returns a Scheduler. otherWork returns a number that changes whenever the node has done other work.
+// newScheduler returns a scheduler. otherWork returns a number that changes whenever the node has done other work.
 func newScheduler(mem *memory.Budget, processors int, otherWork func() uint64) *scheduler {
-	s := &scheduler{Memory: mem.Queue("scan_memory", mem.Size()/memoryShare), CPU: memory.NewQueue("scan_cpu", int64(max(1, processors/2)))}
+	s := &scheduler{
+		Memory: mem.Queue("scan_memory", mem.Size()/memoryShare),
+		CPU:    memory.NewQueue("scan_cpu", int64(max(1, processors/2))),
+	}
 	s.budget = mem
 	if processors == 1 {
 		s.otherWork = otherWork

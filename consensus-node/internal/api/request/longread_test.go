@@ -47,7 +47,10 @@ func TestOnlyABusySingleCPUPauses(t *testing.T) {
 		"busy, spare CPUs": {2, busy, time.Second},
 	} {
 		testutil.Simulate(t, func(t *testing.T) {
-			took, err := scheduledWork(t.Context(), newScheduler(memory.NewBudget(2*memoryShare*budgetBytes), tc.processors, tc.otherWork), 1, time.Second)
+			took, err := scheduledWork(
+				t.Context(), newScheduler(memory.NewBudget(2*memoryShare*budgetBytes), tc.processors, tc.otherWork), 1,
+				time.Second,
+			)
 			require.NoError(t, err)
 			require.Equal(t, tc.want, took, name)
 		})

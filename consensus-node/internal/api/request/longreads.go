@@ -62,7 +62,9 @@ func claimOf(call *consensusv1.Call, bytes int64) memory.Claim {
 
 // whenAdmitted waits until a long read may run, and calls read with the current read snapshot. The caller must hold no
 // snapshot, because the wait can be long.
-func (d *Dispatcher) whenAdmitted(ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *pacedRead) error) error {
+func (d *Dispatcher) whenAdmitted(
+	ctx context.Context, call *consensusv1.Call, k keyRead, read func(*node.View, *pacedRead) error,
+) error {
 	bytes, err := d.memoryBytes(ctx, call, k)
 	if err != nil {
 		return err

@@ -45,7 +45,9 @@ func (d *Dispatcher) listChanges(call *consensusv1.Call, request *historyv1.List
 	}}, nil
 }
 
-func (d *Dispatcher) pageOfChanges(view *node.View, turn *pacedRead, request *historyv1.ListChangesRequest) (proto.Message, error) {
+func (d *Dispatcher) pageOfChanges(
+	view *node.View, turn *pacedRead, request *historyv1.ListChangesRequest,
+) (proto.Message, error) {
 	page := &historyv1.ListChangesResponse{Revision: view.KV.Revision(), CompactRevision: max(0, view.KV.CompactRevision())}
 	var undos map[int64]*historyv1.Undo
 	if request.GetGroupUndos() {

@@ -8,7 +8,7 @@ import (
 )
 
 // Generation returns the number that distinguishes this generation from others with the same cluster ID; see
-// package lineage. It is 0 while GenerationPending, and in a generation that an earlier release started.
+// package generation. It is 0 while GenerationPending, and in a generation that an earlier release started.
 func (v *View) Generation() uint64 { return v.Leases.Cluster().GetLineage() }
 
 // GenerationPending reports whether the state is that of a bootstrap or restore whose generation has not

@@ -45,8 +45,8 @@ func New(memory *memory.Budget, clientOf func(context.Context) memory.Client) *I
 
 // Admit waits until a request that needs at most bytesMax fits, and then calls receive, which returns what the request
 // really needs. The rest is returned at once. A request within the window has been sent already, and does not wait.
-// Admit returns the errors of memory.Queue.Acquire, or that of receive. The caller must call release when the call ends,
-// even after an error.
+// Admit returns the errors of memory.Queue.Acquire, or that of receive. The caller must call release when the call
+// ends, even after an error.
 //
 // A client that sends slowly, or has stopped, must not block the others. So a request that has not arrived after
 // lapseAfter does not count until it has.

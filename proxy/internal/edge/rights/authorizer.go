@@ -75,7 +75,9 @@ func Question(call *calls.Call) *calls.Call {
 	}
 }
 
-func (a *Authorizer) ask(ctx context.Context, question *calls.Call) (*consensusv1.Authorization, api.AuthVersion, error) {
+func (a *Authorizer) ask(
+	ctx context.Context, question *calls.Call,
+) (*consensusv1.Authorization, api.AuthVersion, error) {
 	answer, err := a.read(ctx, question)
 	if err != nil {
 		return nil, 0, err

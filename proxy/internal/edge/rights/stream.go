@@ -114,7 +114,9 @@ func (s *Stream) Fetch(ctx context.Context) (*watch.Rights, error) {
 	}
 }
 
-func (a *Authorizer) fetch(ctx context.Context, credentials *consensusv1.Credentials, known api.AuthVersion) (fetched, error) {
+func (a *Authorizer) fetch(
+	ctx context.Context, credentials *consensusv1.Credentials, known api.AuthVersion,
+) (fetched, error) {
 	response, version, err := a.ask(ctx, Question(&calls.Call{Credentials: credentials}))
 	for _, refusal := range []error{rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision} {
 		if errors.Is(err, refusal) {

@@ -223,7 +223,9 @@ func (a *attempts) confirms(known topology.Position, answer *consensusv1.Answer)
 	if a.call.Method != consensusv1.Method_METHOD_READ_BARRIER || a.call.local || answer.GetCode() != 0 {
 		return true
 	}
-	return a.client.config.Topology.Confirm(known, topology.Position{Revision: answer.GetRevision(), Auth: api.AuthVersion(answer.GetAuthVersion())})
+	return a.client.config.Topology.Confirm(known, topology.Position{
+		Revision: answer.GetRevision(), Auth: api.AuthVersion(answer.GetAuthVersion()),
+	})
 }
 
 // after returns the time after a duration, or the zero time for 0.

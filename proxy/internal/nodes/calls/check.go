@@ -34,5 +34,6 @@ func proposed(call *Call) bool {
 	if call.Method == consensusv1.Method_METHOD_AUTHENTICATE { // etcd begins it with a linearizable read
 		return false
 	}
-	return call.Class == routing.Write || call.Work == routing.Control && api.MethodByID(call.Method).MayWrite // even listing alarms is proposed
+	// Even listing alarms is proposed.
+	return call.Class == routing.Write || call.Work == routing.Control && api.MethodByID(call.Method).MayWrite
 }

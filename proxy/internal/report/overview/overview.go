@@ -149,7 +149,9 @@ func (s *Server) ask(ctx context.Context, m *member, events bool) error {
 		barrier <- err
 	}()
 	askStatus := sync.OnceValues(func() (*consensusv1.Answer, error) {
-		return s.Calls.Ask(ctx, m.Address, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Credentials: api.InternalCredentials()})
+		return s.Calls.Ask(ctx, m.Address, &calls.Call{
+			Method: consensusv1.Method_METHOD_STATUS, Credentials: api.InternalCredentials(),
+		})
 	})
 	if m.Err == nil { // one round trip for both calls
 		go func() { _, _ = askStatus() }()

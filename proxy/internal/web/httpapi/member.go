@@ -71,7 +71,9 @@ func (a *API) read(ctx context.Context, serializable bool) error {
 	}
 	request, err := proto.Marshal(&pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
 	if err == nil {
-		_, err = a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_RANGE, Class: class, Request: request, Credentials: api.InternalCredentials()})
+		_, err = a.config.Calls.Do(ctx, &calls.Call{
+			Method: consensusv1.Method_METHOD_RANGE, Class: class, Request: request, Credentials: api.InternalCredentials(),
+		})
 	}
 	if cause := context.Cause(ctx); err != nil && errors.Is(cause, rpctypes.ErrGRPCTimeout) {
 		return cause
@@ -110,7 +112,9 @@ func (a *API) member(ctx context.Context) (*pb.StatusResponse, error) {
 	if err := a.disconnected(); err != nil {
 		return nil, err
 	}
-	answer, err := a.config.Calls.Do(ctx, &calls.Call{Method: consensusv1.Method_METHOD_STATUS, Class: a.memberClass(), Credentials: api.InternalCredentials()})
+	answer, err := a.config.Calls.Do(ctx, &calls.Call{
+		Method: consensusv1.Method_METHOD_STATUS, Class: a.memberClass(), Credentials: api.InternalCredentials(),
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package process_test
+package command_test
 
 import (
 	"bytes"
@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
-	"github.com/holdfastdb/holdfast/services/process"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 func TestMainAnswersSignals(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		var stderr bytes.Buffer
-		code := process.Main("test", &stderr, func(ctx context.Context) error {
+		code := command.Main("test", &stderr, func(ctx context.Context) error {
 			if err := syscall.Kill(syscall.Getpid(), sig); err != nil {
 				return err
 			}
@@ -30,7 +30,7 @@ func TestMainAnswersSignals(t *testing.T) {
 
 func TestMainPrintsOneLine(t *testing.T) {
 	var stderr bytes.Buffer
-	code := process.Main("test", &stderr, func(context.Context) error {
+	code := command.Main("test", &stderr, func(context.Context) error {
 		return errors.Join(failure.New(failure.Config, "bad flag"), errors.New("and more"))
 	})
 	require.Equal(t, failure.ExitInput, code)
