@@ -15,8 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-// TestRecoveryRules checks the four rules of recovery in ARCHITECTURE.md. An operator of two sites goes through every
-// incident in an order that the seed chooses, so each begins with what the earlier ones have left behind.
+// TestRecoveryRules checks the four rules of recovery in docs/guarantees.md. An operator of two sites goes through
+// every incident in an order that the seed chooses, so each begins with what the earlier ones have left behind.
 func TestRecoveryRules(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		o := newOperator(t, rand.New(rand.NewPCG(testutil.Seed(t), 0)))

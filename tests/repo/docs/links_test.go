@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -93,11 +94,15 @@ func TestNamedTargetsExist(t *testing.T) {
 	}
 }
 
-func TestContributingListsEverySuite(t *testing.T) {
-	entries, err := os.ReadDir("../..")
+func TestTheReadmeListsEverySuite(t *testing.T) {
+	page := read(t, root(t), "tests/README.md")
+	suites, err := fs.Glob(os.DirFS(root(t)), "tests/*/*")
 	require.NoError(t, err)
-	page := read(t, root(t), "CONTRIBUTING.md")
-	for _, entry := range entries {
-		require.True(t, !entry.IsDir() || strings.Contains(page, "`tests/"+entry.Name()+"`"), entry.Name())
+	require.NotEmpty(t, suites)
+	for _, suite := range suites {
+		if group := filepath.Dir(suite); group == "tests/internal" || group == "tests/bench" {
+			suite = group
+		}
+		assert.True(t, strings.Contains(page, "`"+suite+"`"), suite)
 	}
 }
