@@ -36,8 +36,11 @@ var rules = []rule{
 		imports: []string{
 			"net", "os", "log", "context", "sync", "math/rand", "google.golang.org/grpc", "go.etcd.io/bbolt",
 		},
-		except: []string{"net/url", "sync/atomic", "google.golang.org/grpc/codes", "google.golang.org/grpc/status"},
-		in:     pureCores, allowed: []string{"proxy/internal/watch/fanout"}, testsMay: true,
+		except: []string{
+			"net/url", "sync/atomic", "google.golang.org/grpc/codes", "google.golang.org/grpc/status",
+			"google.golang.org/grpc/encoding", "google.golang.org/grpc/mem",
+		},
+		in: pureCores, allowed: []string{"proxy/internal/watch/fanout"}, testsMay: true,
 		because: "a pure core has no network, files, goroutines, randomness or logger",
 	},
 	{
