@@ -64,7 +64,7 @@ func firstOfTxn(txn []byte) (key, end []byte) {
 
 // field returns the first length-delimited field with the given number that is not empty, or nil.
 func field(message []byte, wanted protowire.Number) []byte {
-	for f := range protofield.All(message) {
+	for f := range protofield.All(message) { //nolint:errcheck // a malformed field ends the loop
 		if f.Number == wanted && len(f.Bytes) > 0 {
 			return f.Bytes
 		}

@@ -26,7 +26,7 @@ func CheckRelease(ctx context.Context, conn grpc.ClientConnInterface, announced 
 	defer cancel()
 	description, err := statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{})
 	if err != nil && status.Code(err) != codes.Unimplemented { // 0.1 lacks the call
-		return nil //nolint:nilerr // see above
+		return nil
 	}
 	return version.CheckPeer(description.GetVersion())
 }

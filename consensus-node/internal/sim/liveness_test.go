@@ -113,7 +113,9 @@ func TestAWorkingMajorityOfFiveServes(t *testing.T) {
 			eachSeed(t, 20, func(seed uint64) {
 				r, o := rand.New(rand.NewPCG(seed, 2)), outage{}
 				for !o.leavesMajority() {
-					o = outage{voters, 1<<r.IntN(voters) | 1<<r.IntN(voters), r.Uint64() & r.Uint64() >> (64 - voters*voters)}
+					o = outage{voters: voters, disks: 1 << r.IntN(voters), links: r.Uint64N(1 << (voters * voters))}
+					o.disks |= 1 << r.IntN(voters)
+					o.links &= r.Uint64() // leaves a quarter of them cut
 				}
 				o.requireWrites(t, seed, r.IntN(4) > 0, fail)
 			})
@@ -125,8 +127,13 @@ func TestAWorkingMajorityOfFiveServes(t *testing.T) {
 func TestALeaderStaysWhileNoMajorityWorks(t *testing.T) {
 	fullRunOnly(t)
 	for _, o := range []outage{
-		{voters: 1, disks: 0b1}, {voters: 2, disks: 0b01}, {voters: 2, disks: 0b10},
-		{voters: 3, disks: 0b110}, {voters: 3, disks: 0b011}, {voters: 3, disks: 0b111}, {voters: 5, disks: 0b11100},
+		{voters: 1, disks: 0b1},
+		{voters: 2, disks: 0b01},
+		{voters: 2, disks: 0b10},
+		{voters: 3, disks: 0b110},
+		{voters: 3, disks: 0b011},
+		{voters: 3, disks: 0b111},
+		{voters: 5, disks: 0b11100},
 	} {
 		t.Run(fmt.Sprintf("disks %0*b", o.voters, o.disks), func(t *testing.T) {
 			eachSeed(t, 2, func(seed uint64) {

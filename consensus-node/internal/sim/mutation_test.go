@@ -47,7 +47,7 @@ const (
 // sendEarly applies the mutations that do not wait for a log write.
 func (m *machine) sendEarly() {
 	var early raftpb.MessageType
-	switch m.w.mutation { //nolint:exhaustive // the others wait
+	switch m.w.mutation {
 	case earlyVoteRequest:
 		early = raftpb.MsgVote
 	case earlyVote, earlyOwnVote:

@@ -94,14 +94,14 @@ func (c *checker) sends(m *machine, msg *raftpb.Message) {
 	c.asks(m, msg)
 	h, term := c.hard[m.id], msg.GetTerm()
 	var synced bool
-	switch msg.GetType() { //nolint:exhaustive // the others promise nothing
+	switch msg.GetType() {
 	case raftpb.MsgVote, raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgTimeoutNow, raftpb.MsgReadIndexResp:
 		synced = h.vote == m.id
 	case raftpb.MsgVoteResp:
 		synced = h.vote == msg.GetTo()
 	case raftpb.MsgAppResp:
 		synced = h.last >= msg.GetIndex()
-	default:
+	default: // the others promise nothing
 		return
 	}
 	// One sync may also cover a later term, which is as if the message had been slow on its way.

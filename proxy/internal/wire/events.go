@@ -184,7 +184,7 @@ func appendWithout(b, field []byte, without protowire.Number) []byte {
 	number, kind, n := protowire.ConsumeTag(field)
 	message, _ := protowire.ConsumeBytes(field[n:])
 	var kept []byte
-	for f := range protofield.All(message) {
+	for f := range protofield.All(message) { //nolint:errcheck // a malformed field ends the loop
 		if f.Number != without {
 			kept = append(kept, message[f.Start:f.End]...)
 		}

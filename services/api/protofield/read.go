@@ -89,7 +89,7 @@ func startsWithShortVarint(b []byte) bool { return len(b) > 0 && b[0] < 0x80 }
 // Find returns the first field with the given number and wire type, and reads nothing after it. It returns the zero
 // Field if there is none, or if an earlier field is malformed.
 func Find(message []byte, number protowire.Number, kind protowire.Type) Field {
-	for f := range All(message) {
+	for f := range All(message) { //nolint:errcheck // a malformed field ends the loop
 		if f.Is(number, kind) {
 			return f
 		}
@@ -99,7 +99,7 @@ func Find(message []byte, number protowire.Number, kind protowire.Type) Field {
 
 // FindBytes is like Find, but returns only the content of a length-delimited field, or nil.
 func FindBytes(message []byte, number protowire.Number) []byte {
-	for f := range All(message) {
+	for f := range All(message) { //nolint:errcheck // a malformed field ends the loop
 		if f.Is(number, protowire.BytesType) {
 			return f.Bytes
 		}

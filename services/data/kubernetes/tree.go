@@ -51,7 +51,7 @@ func (t *tree) line(depth int, text string) {
 
 func (t *tree) message(depth int, message []byte, s schema) {
 	var previous protofield.Field
-	for f := range protofield.All(message) {
+	for f := range protofield.All(message) { //nolint:errcheck // a malformed field ends the loop
 		spec := s[f.Number]
 		name := cmp.Or(spec.name, strconv.Itoa(int(f.Number)))
 		switch {

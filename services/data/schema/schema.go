@@ -22,7 +22,7 @@ const (
 //
 //nolint:gosec // these are names, not credentials
 const (
-	// identifies a Holdfast database; OwnMetaFormat holds the feature level
+	// OwnMeta identifies a Holdfast database. Its row OwnMetaFormat holds the feature level.
 	OwnMeta          = "holdfast_meta"
 	OwnLease         = "holdfast_lease"          // the lease sequence and the lease-service membership
 	OwnAuth          = "holdfast_auth"           // the auth revision at which auth was last enabled

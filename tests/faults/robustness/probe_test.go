@@ -256,6 +256,7 @@ func (p *probe) put(ctx context.Context, key string, lease int64) error {
 	if op.Outcome != history.Done {
 		return errors.New(op.Err)
 	}
+	//nolint:contextcheck // the checks at other endpoints outlive this call
 	p.locked(func() {
 		p.written, p.acknowledged = p.now, max(p.acknowledged, op.Response.Revision)
 		p.showRevision(op.Response.Revision)
@@ -268,6 +269,7 @@ func (p *probe) watch(ctx context.Context) error {
 	var start int64
 	p.locked(func() { p.seen, start = p.acknowledged, p.acknowledged+1 })
 	defer p.locked(func() { p.watching = false })
+	//nolint:contextcheck // the checks at other endpoints outlive this call
 	return watchAll(clientv3.WithRequireLeader(ctx), p.client.ActiveConnection(), start, func(events []*mvccpb.Event) {
 		p.mu.Lock()
 		defer p.mu.Unlock()

@@ -156,6 +156,7 @@ func (p *probe) peek(ctx context.Context) error {
 	defer cancel()
 	got, err := p.client.Get(ctx, "probe/"+p.name, clientv3.WithSerializable())
 	if err == nil {
+		//nolint:contextcheck // the checks at other endpoints outlive this call
 		p.locked(func() { p.showRevision(got.Header.Revision) })
 	}
 	return err
@@ -207,6 +208,7 @@ func (p *probe) revokeLease(ctx context.Context) error {
 		return err
 	}
 	l.Revoked(p.run.Now())
+	//nolint:contextcheck // the checks at other endpoints outlive this call
 	p.locked(func() { p.showLeaseEnd(l.ID) })
 	return nil
 }
@@ -221,6 +223,7 @@ func (p *probe) revokePermission(ctx context.Context, admin *clientv3.Client) er
 		return err
 	}
 	var revoking atomic.Bool
+	//nolint:contextcheck // the checks at other endpoints outlive this call
 	p.locked(func() {
 		p.atEndpoints(watchOfRevoked, func(ctx context.Context, at *probe) error {
 			if err := at.awaitWatchLoss(ctx, key); err != nil {
@@ -238,6 +241,7 @@ func (p *probe) revokePermission(ctx context.Context, admin *clientv3.Client) er
 	if _, err := admin.RoleRevokePermission(ctx, guest, key, ""); err != nil {
 		return err
 	}
+	//nolint:contextcheck // the checks at other endpoints outlive this call
 	p.locked(func() { p.showPermissionLoss(key, begun) })
 	return nil
 }

@@ -103,6 +103,7 @@ func TestTheReadmeListsEverySuite(t *testing.T) {
 		if group := filepath.Dir(suite); group == "tests/internal" || group == "tests/bench" {
 			suite = group
 		}
-		assert.True(t, strings.Contains(page, "`"+suite+"`"), suite)
+		listed := strings.Contains(page, "`"+suite+"`")
+		assert.True(t, listed, "tests/README.md lacks %s", suite)
 	}
 }
