@@ -83,12 +83,12 @@ func TestMemory(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		s := newScheduler(memory.NewBudget(2*memoryShare*budgetBytes), 2, idle)
 		_, err := s.Begin(t.Context(), memory.Claim{Cost: 100 * budgetBytes})
-		require.ErrorContains(t, err, "does not fit into the server's budgetBytes limit")
+		require.ErrorContains(t, err, "does not fit into the server's memory limit")
 		huge, err := s.Begin(t.Context(), memory.Claim{Cost: 5 * budgetBytes}) // more than the queue and the budget
 		require.NoError(t, err)
 		require.NoError(t, huge.Blocked(func() error {
 			page, err := s.Begin(t.Context(), memory.Claim{Cost: unreservedBytes, Timeout: time.Second})
-			require.NoError(t, err, "a page waits neither for budgetBytes nor for a blocked read's CPU")
+			require.NoError(t, err, "a page waits neither for memory nor for a blocked read's CPU")
 			page.End()
 			_, err = s.Begin(t.Context(), memory.Claim{Cost: unreservedBytes + 1, Timeout: time.Second})
 			require.Equal(t, memory.ErrRefused, err)
