@@ -43,6 +43,7 @@ type loop struct {
 	hangs          hangs
 	obeyed         obeyed
 	succession     succession
+	patience       patience
 	called         called
 	outliers       outliers
 	successors     successors
@@ -242,7 +243,7 @@ func (l *loop) tick() {
 		l.conditions.tick()
 		l.priorities.tick()
 		l.reads.release()
-		if !l.awaitsOwnVote() { // the election begins when the requests leave
+		if !l.patience.skipsTick(l) {
 			l.raw.Tick()
 		}
 		l.countHeartbeat()

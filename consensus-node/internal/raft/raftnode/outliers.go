@@ -82,7 +82,9 @@ func (o *outliers) tick() {
 func (o *outliers) local(now time.Duration) outlier.Local {
 	return outlier.Local{
 		Sync: o.log.latency(now), Commit: o.commits.Latency(now), Read: o.l.reads.latency(now),
-		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: o.n.Fault() != nil, Hung: o.l.hangs.hung,
+		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: o.n.Fault() != nil,
+		// During an election the others may not have written yet, so they only seem to be faster.
+		Hung:     o.l.hangs.hung && o.l.leader != 0,
 		Priority: o.n.cfg.Priority, Yielding: o.l.priorities.yielding(), Neutral: !o.n.cfg.AvoidDegraded,
 	}
 }
