@@ -37,6 +37,9 @@ func (c cluster) causes(rows []*statusv1.Instance) []*statusv1.Finding {
 	default:
 		findings = append(findings, stopped.areDown(len(rows)))
 	}
+	if slices.ContainsFunc(voters, func(m Instance) bool { return m.Causes.GetWritesStalled() }) {
+		margin = nil // voters whose disks hang still answer, so the count would be wrong
+	}
 	return append(findings, margin, slow.areSlow(), troubled.areUnhealthy(len(rows)))
 }
 

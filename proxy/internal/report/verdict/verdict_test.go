@@ -114,6 +114,9 @@ func TestFindings(t *testing.T) {
 			c.complain(stalled, n1)
 		}, "^FAILED .*no quorum. 1 of 3 voters reachable; writes need 2; down: n2, n3\n$"},
 		{"a stalled leader", func(c cluster) { c.complain(stalled, n1) }, "^FAILED .*no timely answer"},
+		{"hung disks", func(c cluster) {
+			c[n1].Causes = &consensusv1.Causes{WritesStalled: true}
+		}, "^FAILED Writes fail: the leader, n1, cannot commit them\n$"},
 		{"a proxy that reaches only the leader", func(c cluster) { c.kill(n2, n3) }, works + ".*cannot confirm"},
 		{"a proxy that reaches only followers", func(c cluster) { c.kill(n1) }, "^FAILED Writes fail at this endpoint"},
 		{"an election", func(c cluster) { c.kill(n1); c.complain(noLeader, n2, n3) }, "^FAILED .*there is no leader"},
