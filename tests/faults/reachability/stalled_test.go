@@ -14,7 +14,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
@@ -169,6 +172,29 @@ func TestAStalledClusterServesWhatNeedsNoQuorum(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The other follower's heartbeats keep the leader in office, and this one still gets the leader's reports.
+func TestAFollowerThatCannotReachAStalledLeaderServesWhatNeedsNoQuorum(t *testing.T) {
+	t.Parallel()
+	sim.Test(t, cutOffDuringAStall)
+}
+
+func cutOffDuringAStall(t *testing.T) {
+	s := startSites(t, framework.StandaloneCluster, 50*time.Millisecond)
+	require.NoError(t, errorOf(s.client(0).Put(bounded(t), "past", "")))
+	want := acknowledge(t, s.client(1))
+	members := harness.Members(s.Cluster)
+	s.hangDisks(members[2])
+	s.network.Set(relay.Held, relay.Link{From: members[1], To: members[0]})
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	require.Error(t, errorOf(s.client(0).Put(ctx, "other", "in flight")))
+
+	var calls sync.WaitGroup
+	callAll(t, &calls, "the follower", firstAnswerMax, want.localCalls(t, s.client(1)))
+	callAll(t, &calls, "the follower", firstAnswerMax, want.watchCalls(t, s.client(1), make(chan clientv3.WatchChan, 1)))
+	calls.Wait()
 }
 
 // Linearizable reads work, but a follower whose disk hangs cannot send a snapshot.

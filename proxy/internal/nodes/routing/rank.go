@@ -155,7 +155,9 @@ func (t *Table) reason(n *Node, q *Query) Reason {
 // so their state can be of any age, and they may be unable to commit their database for a snapshot.
 func (t *Table) needsLeader(q *Query) bool {
 	if q.Unconfirmed || q.Work == Snapshot && t.LeaderStalled {
-		return slices.ContainsFunc(t.Nodes, func(n Node) bool { return n.ID == t.Leader && n.Up && !n.Unhealthy })
+		usable := func(n Node) bool { return n.ID == t.Leader && n.Up && !n.Unhealthy }
+		// If the local node has lost the leader, the link may work in one direction only.
+		return !t.OwnLeaderless && slices.ContainsFunc(t.Nodes, usable)
 	}
 	return q.Class == Write
 }

@@ -25,6 +25,9 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 		next.Fenced = next.Fenced || report.GetFenced()
 		next.AuthVersion = max(next.AuthVersion, api.AuthVersion(report.GetAuthVersion()))
 	}
+	own := state.Reports[t.Own]
+	next.OwnLeaderless = own != nil && own.GetLeader() == 0
+	_, leaderReports := state.Reports[state.Member(state.Leader).Address]
 	for _, member := range state.Members {
 		report, up := state.Reports[member.Address]
 		knowsLeader := state.Leader != 0 && report.GetTerm() == state.Term && report.GetLeader() == state.Leader
@@ -35,7 +38,9 @@ func (t *Table) With(state *cluster.State, now time.Time) *Table {
 			Unhealthy: report.GetUnhealthy(), Degraded: member.Degraded, Applied: report.GetApplied(),
 		})
 		next.LeaderBusy = next.LeaderBusy || member.ID == state.Leader && report.GetBusy()
-		next.LeaderStalled = next.LeaderStalled || member.ID == state.Leader && knowsLeader && report.GetStalled()
+		// The other members hear of a stall with the leader's heartbeats, even if this proxy does not reach it.
+		stalled := report.GetStalled() || !leaderReports && report.GetWritesStalled()
+		next.LeaderStalled = next.LeaderStalled || knowsLeader && stalled
 	}
 	return &next
 }

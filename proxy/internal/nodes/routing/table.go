@@ -22,6 +22,8 @@ type Table struct {
 	LeaderBusy bool
 	// LeaderStalled is set while the leader reports that it cannot commit.
 	LeaderStalled bool
+	// OwnLeaderless is set while the node in the proxy's process knows no leader.
+	OwnLeaderless bool
 	// Timing has the longest of the proxy's own settings and those that the nodes report.
 	Timing timing.Model
 	// Own is the endpoint of the node in the proxy's process. It is empty if the proxy runs as a
