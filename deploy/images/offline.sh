@@ -37,7 +37,7 @@ copy() {
 }
 
 # module_version TOOL MODULE: prints the version of MODULE in the tool's go.mod.
-module_version() { awk -v module="$2" '$1 == module {print $2}' "tools/$1/go.mod"; }
+module_version() { awk -v module="$2" '$1 == module {print $2}' "tools/peers/$1/go.mod"; }
 
 make_nats() {
 	compile_tool nats-server

@@ -35,7 +35,7 @@ build_etcd() {
 	install -d -m 755 "${doc%/doc}" "$doc" "$doc"/{etcdctl,etcdutl}
 	cp -Rp "$work/doc" "$doc/holdfast"
 	for tool in etcdctl etcdutl; do
-		(cd tools/$tool && GOWORK=off licenses go.etcd.io/etcd/$tool/v3) >"$doc/$tool/THIRD_PARTY_LICENSES"
+		(cd tools/peers/$tool && GOWORK=off licenses go.etcd.io/etcd/$tool/v3) >"$doc/$tool/THIRD_PARTY_LICENSES"
 	done
 	chmod 644 "$doc"/*/*
 	copy_ca_bundle "$work/etcd/root"
