@@ -45,7 +45,7 @@ func TestSlowRequestsAreLogged(t *testing.T) {
 	require.Equal(t, "slow\nkey", logLine(t, p, "apply request took too long", `"Put"`)["key"])
 	require.Equal(t, "read", logLine(t, p, "apply request took too long", `"Range"`)["key"])
 
-	require.Regexp(t, `^slowlog/slowlog\.go:\d+$`, line["caller"])
+	require.Regexp(t, `^logging/slowlog\.go:\d+$`, line["caller"])
 	for _, key := range []string{"ts", "time"} {
 		at, err := time.Parse(time.RFC3339Nano, line[key].(string))
 		require.NoError(t, err)
