@@ -15,8 +15,6 @@ type Standing struct {
 	CutOff bool
 	// Suspected is set if this member has evidence that it is slow, which may become a Verdict.
 	Suspected bool
-	// Ranks is set if its release reports distances and a priority.
-	Ranks bool
 	// Faulty, Yielding and Priority are from its Local.
 	Faulty, Yielding bool
 	Priority         int64
@@ -36,7 +34,7 @@ func (d *Detector) Standing(now time.Duration, id uint64) Standing {
 	}
 	return Standing{
 		Answers: v == d.self || v.link.answered(now, silentRounds*d.interval), Silent: d.silent(now, v),
-		CutOff: reached < d.quorum(), Suspected: v.suspicion.score >= scoreLikely, Ranks: len(v.report.GetDistances()) > 0,
+		CutOff: reached < d.quorum(), Suspected: v.suspicion.score >= scoreLikely,
 		Faulty: v.report.GetFaulty(), Yielding: v.report.GetYielding(), Priority: v.report.GetPriority(),
 	}
 }

@@ -68,7 +68,7 @@ func (ts *transfers) start(done chan<- error, to uint64) {
 	case ts.l.raw.BasicStatus().RaftState != raft.StateLeader:
 		done <- &NotLeaderError{Leader: ts.l.leader}
 	case to == ts.n.cfg.ID:
-		ts.l.priorities.pinned, ts.l.priorities.pinnedBy = ts.l.term, 0
+		ts.l.priorities.pinned = ts.l.term
 		done <- nil
 	case !slices.Contains(ts.l.voters, to):
 		done <- fmt.Errorf("raft: member %x is not a voter", to)

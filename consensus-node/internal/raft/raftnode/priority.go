@@ -11,8 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/successor"
 )
 
-// The Context of a MsgTimeoutNow says who chose the receiver. Raft does not use that field, and earlier releases leave
-// it empty.
+// The Context of a MsgTimeoutNow says who chose the receiver. Raft does not use that field.
 const (
 	chosenByOperator = "operator"
 	chosenByLeader   = "leader"
@@ -32,9 +31,8 @@ type priorities struct {
 	probations map[uint64]*successor.Probation
 	// trying is the voter to which this member has begun a transfer for its priority, until the outcome is known.
 	trying uint64
-	// pinned is the term in which this member leads by an operator's choice. If pinnedBy is not 0, it is the previous
-	// leader, whose release does not say why it handed over.
-	pinned, pinnedBy uint64
+	// pinned is the term in which this member leads by an operator's choice.
+	pinned uint64
 }
 
 // yield keeps leadership from moving to this member because of its priority.
@@ -49,13 +47,9 @@ func (p *priorities) called(m *raftpb.Message) {
 	if m.GetTerm() < p.l.term {
 		return
 	}
-	switch string(m.GetContext()) {
-	case chosenByOperator:
-		p.pinned, p.pinnedBy = m.GetTerm()+1, 0
-	case "":
-		p.pinned, p.pinnedBy = m.GetTerm()+1, m.GetFrom()
-	default:
-		p.pinned, p.pinnedBy = 0, 0
+	p.pinned = 0
+	if string(m.GetContext()) == chosenByOperator {
+		p.pinned = m.GetTerm() + 1
 	}
 }
 
@@ -68,9 +62,6 @@ func (p *priorities) tick() {
 	maps.DeleteFunc(p.probations, func(id uint64, _ *successor.Probation) bool { return !slices.Contains(p.l.voters, id) })
 	for _, id := range p.l.voters {
 		p.observe(id)
-	}
-	if p.pinnedBy != 0 && (p.l.outliers.standing(p.pinnedBy).Ranks || !slices.Contains(p.l.voters, p.pinnedBy)) {
-		p.pinned, p.pinnedBy = 0, 0 // it handed over in order to be upgraded or removed
 	}
 	switch st := p.l.raw.BasicStatus(); {
 	case st.Lead == 0 || st.LeadTransferee != 0:

@@ -146,20 +146,3 @@ func TestAMemberThatIsLeavingDoesNotTakeLeadershipBack(t *testing.T) {
 		c.settlesOn(3, yieldTimeouts*time.Second)
 	})
 }
-
-// An earlier release does not say whether it hands over for an operator or for its own upgrade.
-func TestTheChoiceOfAnEarlierReleaseHoldsUntilItIsUpgraded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := newCluster(t, testutil.Seed(t), 3, func(cfg *Config) { cfg.Priority = int64(cfg.ID / 3) })
-		c.drop(func(m *raftpb.Message) bool { return m.GetFrom() == 1 && m.GetType() == msgReport })
-		time.Sleep(8 * time.Second)
-		require.NoError(t, c.leader().node.TransferLeader(t.Context(), 1))
-		time.Sleep(time.Second)
-		require.NoError(t, c.members[1].node.Step(t.Context(), &raftpb.Message{
-			Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(c.leader().node.Status().Term),
-		}))
-		c.settlesOn(2, time.Second)
-		c.drop(func(*raftpb.Message) bool { return false })
-		c.settlesOn(3, time.Second)
-	})
-}
