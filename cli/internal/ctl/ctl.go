@@ -27,7 +27,7 @@ import (
 // root is etcdctl's root command, which ctlv3 does not export.
 //
 //go:linkname root go.etcd.io/etcd/etcdctl/v3/ctlv3.rootCmd
-var root *cobra.Command //nolint:gochecknoglobals // it is ctlv3's variable
+var root *cobra.Command
 
 // Importing ctlv3 enables abbreviations for all commands of the process. Holdfast's own must not have
 // them, because each new command could break a script that uses one.

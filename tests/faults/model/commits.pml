@@ -33,10 +33,10 @@
 /* entry[i] is the term of the entry at index i, and 0 beyond the end. Index 0 is not used. */
 typedef Log { byte entry[ENTRIES + 1]; byte length };
 
-#define NOBODY 255
+#define NONE 255
 
 typedef Member {
-	byte term, vote = NOBODY, syncedTerm, syncedVote = NOBODY;
+	byte term, vote = NONE, syncedTerm, syncedVote = NONE;
 	bit campaigns, leads;
 	Log log;     /* in memory */
 	Log disk;    /* as of the last sync */
@@ -46,7 +46,7 @@ typedef Member {
 /* What has been sent in one term. */
 typedef Sent {
 	byte votes[VOTERS];         /* for each candidate, a bit for each voter */
-	byte leader = NOBODY;
+	byte leader = NONE;
 	Log log;                    /* by the leader, as appends */
 	byte offered;               /* by the leader: the highest index, which stands for the lower ones too */
 	byte acknowledged[MEMBERS]; /* by each member, for as long as the leader can receive it */
@@ -95,7 +95,7 @@ inline stepDown(m) {
 	fi
 }
 
-#define leadsIn(t) (sent[t].leader != NOBODY && member[sent[t].leader].leads && member[sent[t].leader].term == t)
+#define leadsIn(t) (sent[t].leader != NONE && member[sent[t].leader].leads && member[sent[t].leader].term == t)
 #define mayWin(m, t) (member[m].syncedTerm < t || member[m].campaigns && member[m].term == t)
 
 /* Forgets the messages that every receiver would refuse. That only makes the search smaller. */
@@ -116,14 +116,14 @@ inline forgetOldTerms() {
 /* Member m has heard of term t. */
 inline follow(m, t) {
 	if
-	:: t > member[m].term -> stepDown(m); member[m].term = t; member[m].vote = NOBODY
+	:: t > member[m].term -> stepDown(m); member[m].term = t; member[m].vote = NONE
 	:: else
 	fi
 }
 
 inline sendVote(m) {
 	if
-	:: member[m].vote != NOBODY ->
+	:: member[m].vote != NONE ->
 		sent[member[m].term].votes[member[m].vote] = sent[member[m].term].votes[member[m].vote] | 1 << m
 	:: else
 	fi
@@ -169,7 +169,7 @@ inline campaign(t) {
 	(lastTerm(c) > lastTerm(m) || lastTerm(c) == lastTerm(m) && member[c].log.length >= member[m].log.length)
 #define free(m, c) \
 	(member[m].term < member[c].term || \
-	member[m].term == member[c].term && (member[m].vote == NOBODY || member[m].vote == c))
+	member[m].term == member[c].term && (member[m].vote == NONE || member[m].vote == c))
 
 /* Member m grants the request of candidate c. A candidate's log does not change, so its request need not be stored. */
 inline grant(m, c) {
@@ -185,7 +185,7 @@ inline grant(m, c) {
 #define elected (self.campaigns && (own.votes[id] & (own.votes[id] - 1)) != 0)
 
 inline lead() {
-	assert(own.leader == NOBODY);
+	assert(own.leader == NONE);
 	for (i : 1 .. shown.length) { assert(shownIn[i] > self.term || self.log.entry[i] == shown.entry[i]) }
 	self.campaigns = 0;
 	self.leads = 1;
@@ -199,7 +199,7 @@ inline electAtOnce(other) {
 	:: other != id && (newestTerm > 0 || other == 1) && upToDate(id, other) ->
 		b = newestTerm + 1;
 		campaign(b);
-		self.vote = NOBODY;
+		self.vote = NONE;
 		store(id);
 		follow(other, b);
 		store(other);
@@ -221,7 +221,7 @@ inline propose() {
 /* The member receives the log of term t up to index n. */
 inline append(t, n) {
 	if
-	:: sent[t].leader != NOBODY && sent[t].leader != id ->
+	:: sent[t].leader != NONE && sent[t].leader != id ->
 		follow(id, t);
 		self.campaigns = 0;
 #ifdef WHOLE_ELECTIONS

@@ -29,25 +29,25 @@ func holdVoteRequests(msgs []*raftpb.Message) []*raftpb.Message {
 // its campaign yet.
 func (l *loop) awaitsOwnVote() bool { return l.state == raft.StateCandidate && l.ownVote < l.term }
 
-// patience keeps the syncs of an election from counting against the election timeout, so that slow disks can elect a
-// leader. The loop owns it.
-type patience struct {
+// electionDelay keeps the syncs of an election from counting against the election timeout, so that slow disks can
+// elect a leader. The loop owns it.
+type electionDelay struct {
 	// ticks is how much longer a candidate waits for votes, because the voters' syncs may be slower than its own.
 	ticks int
 }
 
 // skipsTick reports whether Raft must not see this tick.
-func (p *patience) skipsTick(l *loop) bool {
+func (d *electionDelay) skipsTick(l *loop) bool {
 	const slower, timeoutsMax = 2, 6
 	switch {
 	case l.awaitsOwnVote():
-		p.ticks = min(p.ticks+slower, timeoutsMax*l.n.cfg.ElectionTicks)
+		d.ticks = min(d.ticks+slower, timeoutsMax*l.n.cfg.ElectionTicks)
 		return true
-	case l.state == raft.StateCandidate && p.ticks > 0:
-		p.ticks--
+	case l.state == raft.StateCandidate && d.ticks > 0:
+		d.ticks--
 		return true
 	}
-	p.ticks = 0
+	d.ticks = 0
 	// The write may be a vote. In any case, a campaign would have to wait for it.
 	return l.leader == 0 && l.outliers.log.waiting(l.n.cfg.Now()) > 0
 }

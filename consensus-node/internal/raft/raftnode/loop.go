@@ -43,7 +43,7 @@ type loop struct {
 	hangs          hangs
 	obeyed         obeyed
 	succession     succession
-	patience       patience
+	electionDelay  electionDelay
 	called         called
 	outliers       outliers
 	successors     successors
@@ -243,7 +243,7 @@ func (l *loop) tick() {
 		l.conditions.tick()
 		l.priorities.tick()
 		l.reads.release()
-		if !l.patience.skipsTick(l) {
+		if !l.electionDelay.skipsTick(l) {
 			l.raw.Tick()
 		}
 		l.countHeartbeat()

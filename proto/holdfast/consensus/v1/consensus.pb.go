@@ -2217,7 +2217,7 @@ type Topology struct {
 	Stalled bool `protobuf:"varint,28,opt,name=stalled,proto3" json:"stalled,omitempty"`
 	// The leader has been unable to commit for 2 T.
 	WritesStalled bool `protobuf:"varint,29,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
-	// The node's Holdfast version. 0.9 omits it, and tells it only in holdfast.status.v1.Node.Describe.
+	// The node's Holdfast version. 0.9 omits it, and reports it only in holdfast.status.v1.Node.Describe.
 	Release       string `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -464,7 +464,7 @@ type IdentifyResponse struct {
 	Hints *Hints `protobuf:"bytes,31,opt,name=hints,proto3" json:"hints,omitempty"`
 	// The member's wall clock, as a Unix time in milliseconds.
 	WallMs int64 `protobuf:"varint,32,opt,name=wall_ms,json=wallMs,proto3" json:"wall_ms,omitempty"`
-	// The member's Holdfast version. 0.9 omits it, and tells it only in holdfast.status.v1.Node.Describe.
+	// The member's Holdfast version. 0.9 omits it, and reports it only in holdfast.status.v1.Node.Describe.
 	Release       string `protobuf:"bytes,33,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

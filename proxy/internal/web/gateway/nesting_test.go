@@ -20,9 +20,9 @@ import (
 
 const (
 	// depthMax is the limit in the manual.
-	depthMax = 1000
-	tooDeep  = "nested more than 1000 levels deep"
-	patience = 10 * time.Second
+	depthMax  = 1000
+	tooDeep   = "nested more than 1000 levels deep"
+	ioTimeout = 10 * time.Second
 )
 
 // eachTooDeep runs a test for each kind of route, with requests that end at the bracket which passes the limit.
@@ -62,7 +62,7 @@ func TestAnUnfinishedBodyIsRefusedAtTheDepthLimit(t *testing.T) {
 			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
 			require.NoError(t, err)
 			defer conn.Close()
-			require.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
+			require.NoError(t, conn.SetDeadline(time.Now().Add(ioTimeout)))
 			_, err = fmt.Fprintf(conn, "POST %s HTTP/1.1\r\nHost: a\r\n%s%s\r\n", path, framing, request)
 			require.NoError(t, err)
 			response, err := http.ReadResponse(bufio.NewReader(conn), nil)
@@ -86,7 +86,7 @@ func TestAnUnfinishedWebSocketMessageIsRefusedAtTheDepthLimit(t *testing.T) {
 		message, err := conn.NextWriter(websocket.TextMessage)
 		require.NoError(t, err)
 		_, _ = io.WriteString(message, request+strings.Repeat(" ", 2*frameBytes)) // the server may have closed
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(ioTimeout)))
 		_, reply, err := conn.ReadMessage()
 		require.NoError(t, err)
 		require.Contains(t, string(reply), tooDeep)
