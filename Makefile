@@ -63,7 +63,7 @@ build: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service
 OUT := bin
 
 # These targets are phony because go build decides what is out of date.
-.PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs bin/enable-auth
+.PHONY: bin/holdfast bin/proxy bin/consensus-node bin/watch-hub bin/lease-service bin/cluster bin/health bin/certs
 bin/holdfast:
 	@go build -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./deploy/holdfast
 bin/proxy:
@@ -76,8 +76,6 @@ bin/lease-service:
 	@go build -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./lease-service/cmd/lease-service
 bin/health:
 	@go build -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./deploy/health
-bin/enable-auth:
-	@go build -ldflags '$(LDFLAGS)' -o $(OUT)/$(@F) ./deploy/enableauth
 bin/cluster:
 	@go build -o $(OUT)/$(@F) ./deploy/cluster
 bin/certs:

@@ -44,6 +44,7 @@ x-consensus-environment: &consensus-environment
   <<: [*peer-tls, *peer-listener, *client-tls, *nats-tls]
   ETCD_INITIAL_CLUSTER: consensus-1=https://consensus-1:2380,consensus-2=https://consensus-2:2380,consensus-3=https://consensus-3:2380
   HOLDFAST_LISTEN_ADMIN_URLS: https://0.0.0.0:2381
+  HOLDFAST_INITIAL_ROOT_PASSWORD_FILE: /tls/root-password
 
 x-consensus-certs: &consensus-certs ${HOLDFAST_CERTS_DIR:-./certs}/consensus-node:/tls:ro,z
 
@@ -103,36 +104,6 @@ services:
       HOLDFAST_LISTEN_PROXY_PROTOCOL_URLS: https://0.0.0.0:12379
       HOLDFAST_LISTEN_CONSOLE_PROXY_PROTOCOL_URLS: https://0.0.0.0:12400
     volumes: ["${HOLDFAST_CERTS_DIR:-./certs}/proxy:/tls:ro,z"]
-
-  # Creates the user root, who logs in with the certificate in certs/root, enables authentication
-  # and exits.
-  enable-auth:
-    image: holdfast/enable-auth:${HOLDFAST_TAG:-dev}
-    pull_policy: never
-    build:
-      context: .
-      dockerfile: deploy/images/Dockerfile
-      target: service
-      args: {GO_IMAGE: "${HOLDFAST_GO_IMAGE:-docker.io/library/golang:1.27}", SERVICE: enable-auth}
-    command:
-      - --endpoint=proxy:2379
-      - --cacert=/tls/client-ca.crt
-      - --cert=/tls/client.crt
-      - --key=/tls/client.key
-    restart: on-failure
-    networks: [holdfast]
-    user: "65532:65532"
-    read_only: true
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
-    pids_limit: 512
-    mem_limit: 128m
-    volumes:
-      - ${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro,z
-    depends_on: [proxy]
-
-  haproxy:
-    depends_on: [enable-auth]
 
   # A snapshot needs the role root.
   backup:

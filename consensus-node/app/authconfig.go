@@ -22,6 +22,8 @@ type AuthConfig struct {
 	// TokenTTLS is the time in seconds after which an unused simple token expires.
 	TokenTTLS  uint
 	BcryptCost uint
+	// rootPassword is the initial password of root, or empty.
+	rootPassword string
 }
 
 const tokenTTLDefaultS = 300
@@ -32,6 +34,7 @@ func (c *AuthConfig) declare(set *config.Set) {
 			"Kind of token: \"simple\", or \"jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=5m\".")
 		f.UintVar(&c.TokenTTLS, "auth-token-ttl", c.TokenTTLS, "Time in seconds after which an unused simple token expires.")
 		f.UintVar(&c.BcryptCost, "bcrypt-cost", c.BcryptCost, "Cost of hashing new passwords, from 4 to 31. Each step doubles the CPU time.")
+		set.DeclareRootPassword(f, &c.rootPassword)
 	})
 }
 

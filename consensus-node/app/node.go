@@ -168,9 +168,10 @@ func (n *Node) Cancel(id uint64) { n.server.Cancel(id) }
 func (n *Node) Healthy(ctx context.Context) error { return httpapi.Healthy(ctx, n.describe.Backend) }
 
 // Listed reports whether the applied member list has this node's name and client URLs and, with
-// --auto-membership, whether the node has become a voter with current data.
+// --auto-membership, whether the node has become a voter with current data. It also waits for the initial root
+// password to take effect.
 func (n *Node) Listed() bool {
-	return n.tracker.Listed() && (!n.cfg.auto.Enabled || n.reconciler.Settled())
+	return n.tracker.Listed() && (!n.cfg.auto.Enabled || n.reconciler.Settled()) && !n.describe.Backend.AwaitsAuth()
 }
 
 // IsLimitedUser reports whether auth is enabled and name is that of a user without the root role, and not that

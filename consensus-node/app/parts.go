@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
@@ -30,6 +31,9 @@ func (n *Node) Parts() []lifecycle.Part {
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Always: n.deps.SpeakAlways,
 		Generation: n.views.Generation, Tracer: n.deps.Tracers.Tracer(Program),
 	}
+	root := authorize.InitialRoot{
+		Backend: n.describe.Backend, Password: n.cfg.Auth.rootPassword, Serve: n.server.ServeAdmin,
+	}
 	verifySkipped := func(ctx context.Context) error { return background.VerifySkipped(ctx, n.disk.Store, n.log) }
 	parts := []lifecycle.Part{
 		{Name: "data directory", Run: n.watchStore},
@@ -44,6 +48,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "proposals", Run: n.packer.Run},
 		{Name: "leases", Run: n.server.RunLeases},
 		{Name: "tokens", Run: n.extendTokens},
+		{Name: "initial root password", Run: root.Run},
 		{Name: "members", Run: n.standing.Track},
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},

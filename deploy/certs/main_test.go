@@ -112,3 +112,16 @@ func TestBadInput(t *testing.T) {
 	require.NoError(t, os.Chmod(dir, 0o755))
 	require.ErrorContains(t, run(args, io.Discard), "chmod 700")
 }
+
+func TestRootPasswordIsRandomAndKept(t *testing.T) {
+	read := func(dir string) string {
+		password, err := os.ReadFile(filepath.Join(dir, "consensus-node", "root-password"))
+		require.NoError(t, err)
+		return string(password)
+	}
+	dir := generate(t)
+	first := read(dir)
+	require.NotEqual(t, first, read(generate(t)))
+	require.NoError(t, run([]string{"--dir", dir}, io.Discard))
+	require.Equal(t, first, read(dir))
+}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -35,7 +36,18 @@ func write(root string, all []certificate) error {
 			return err
 		}
 	}
-	return nil
+	return writeRootPassword(filepath.Join(root, "consensus-node", "root-password"))
+}
+
+// writeRootPassword writes a random password for --initial-root-password-file, unless the file exists.
+func writeRootPassword(path string) error {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.WriteFile(path, []byte(rand.Text()), 0o600); err != nil {
+		return err
+	}
+	return os.Chmod(path, 0o644) //nolint:gosec // see the function write
 }
 
 func makePrivateDir(dir string) error {

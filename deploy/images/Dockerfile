@@ -29,7 +29,7 @@ RUN go mod download
 # Lists the packages that the programs import from other projects. An edit rarely changes that list.
 FROM modules AS imports
 COPY . /src
-RUN go list -deps ./holdfast ./health ./enableauth >/all && grep -v -e /holdfastdb/ -e ^vendor/ /all | sort >/imports
+RUN go list -deps ./holdfast ./health >/all && grep -v -e /holdfastdb/ -e ^vendor/ /all | sort >/imports
 # An edit of the other projects' configuration must not invalidate the compiled programs.
 RUN rm -r grafana haproxy jaeger nats nginx prometheus
 
@@ -46,10 +46,9 @@ COPY watch-hub /src/watch-hub
 COPY lease-service /src/lease-service
 RUN go build -o /out/ ../watch-hub/cmd/watch-hub ../lease-service/cmd/lease-service
 COPY --from=imports /src /src
-RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health ./enableauth && \
-    mv /out/enableauth /out/enable-auth && mkdir -p -m 700 /out/layout/data
+RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health && mkdir -p -m 700 /out/layout/data
 RUN mkdir /out/doc && install -m 644 /src/LICENSE /out/doc/ && \
-    packaging/licenses.sh ./holdfast ./health ./enableauth >/out/doc/THIRD_PARTY_LICENSES
+    packaging/licenses.sh ./holdfast ./health >/out/doc/THIRD_PARTY_LICENSES
 
 # One static Holdfast program and no shell. /health fetches a URL for health checks.
 FROM scratch AS service

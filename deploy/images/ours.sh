@@ -13,7 +13,7 @@ licenses() { GOOS=linux GOARCH=$arch "$root/deploy/packaging/licenses.sh" "$@"; 
 root=$PWD
 install -d -m 755 "$work/doc"
 install -m 644 LICENSE "$work/doc/"
-licenses ./deploy/{holdfast,health,enableauth} >"$work/doc/THIRD_PARTY_LICENSES"
+licenses ./deploy/{holdfast,health} >"$work/doc/THIRD_PARTY_LICENSES"
 chmod 644 "$work"/doc/*
 
 # build_service PROGRAM ARGUMENT..., build_etcd ARGUMENT...: the arguments go to `docker build`.

@@ -35,7 +35,6 @@ spec:
               holdfast.dev/admin: "true"
     - ports: [{port: 2379}]
       from:
-        - podSelector: {matchLabels: {app: enable-auth}}
         - podSelector: {matchLabels: {app: helm-test}}
     - ports: [{port: 9100}]
       from:

@@ -21,6 +21,16 @@ func environment(env []string) map[string]string {
 	return vars
 }
 
+// lookup returns the value of a variable, and whether it is set, even to the empty string.
+func lookup(env []string, name string) (value string, ok bool) {
+	for _, entry := range slices.Backward(env) {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value, true
+		}
+	}
+	return "", false
+}
+
 // fromEnv returns the settings from environment variables. It warns about variables that are
 // unknown or overridden by args.
 func (p *parser) fromEnv(vars map[string]string, args []setting) []setting {
@@ -35,6 +45,7 @@ func (p *parser) fromEnv(vars map[string]string, args []setting) []setting {
 			}
 			settings = append(settings, setting{flag, vars[name], "environment variable " + name})
 		case toolingVariable.MatchString(name):
+		case p.rootPassword != nil && (name == envRootPassword || name == envRootPasswordFile):
 		case isForeign(name):
 			p.warn("environment variable %s is ignored: it is meant for another program or command", name)
 		default:

@@ -16,7 +16,8 @@ command-timeout compact compress-values consensus-endpoints console-fallback-url
 console-writes delete-extra dial-timeout discard-v2-keys drain-delay drain-timeout dry-run early-commit
 encryption-key-file endpoints events feed-buffer-bytes fence-timeout flush-interval from from-auth-jwt-token
 from-cacert from-cert from-insecure-skip-tls-verify from-insecure-transport from-key from-password from-password-file
-from-user from-wal-dir hex in-place include-leased initial-memory-map-size insecure-discovery insecure-skip-tls-verify
+from-user from-wal-dir hex in-place include-leased initial-memory-map-size initial-root-password-file
+insecure-discovery insecure-skip-tls-verify
 insecure-transport keepalive-time keepalive-timeout key leader-priority lease-clock-drift-percent limit
 listen-admin-urls listen-all listen-console-proxy-protocol-urls listen-console-urls listen-proxy-protocol-urls
 load-prefix-depth mark-compacted max-connection-age max-connection-age-grace max-recv-bytes member-flag members memory
@@ -27,8 +28,8 @@ snapshot-send-bytes-per-second sort spread-streams storage-depth storage-prefix 
 timeline to to-auth-jwt-token to-cacert to-cert to-insecure-skip-tls-verify to-insecure-transport to-key to-password
 to-password-file to-prefix to-user trace-keys trusted-forwarders until user watch-buffer-bytes wipe write-out yes zone`
 
-// lookalikes lists the variables of Compose and of Bitnami's scripts that a user could expect a server to read.
-const lookalikes = "HOLDFAST_ADVERTISE_CLIENT_URLS ETCD_ROOT_PASSWORD"
+// lookalikes lists the variables of Compose and of Bitnami's scripts that a user could expect every server to read.
+const lookalikes = "HOLDFAST_ADVERTISE_CLIENT_URLS " + envRootPassword + " " + envRootPasswordFile
 
 // isForeign reports whether a variable is meant for another program or command.
 func isForeign(name string) bool {

@@ -52,6 +52,9 @@ func (s *Set) Parse(src Source) (Outcome, error) {
 			p.assign(set)
 		}
 	}
+	if s.rootPassword != nil {
+		p.readRootPassword(src)
+	}
 	if err := Join(p.problems...); err != nil {
 		return Outcome{}, err
 	}

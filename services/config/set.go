@@ -30,6 +30,8 @@ type Set struct {
 	common   []string       // see CommonFlags
 	etcds    *pflag.FlagSet // all of etcd's flags; the service's own flags take precedence
 	helpAll  bool
+	// rootPassword is nil unless the program has called DeclareRootPassword.
+	rootPassword *string
 }
 
 // group is a section of the help text and its flags.

@@ -89,7 +89,7 @@ bin/promtool:
 
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
-manifests-check: build bin/certs bin/enable-auth
+manifests-check: build bin/certs
 	cd tests/external/manifests && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
 
 ## tidy: Tidy every go.mod and align dependency versions

@@ -2,7 +2,7 @@
 
 OURS := holdfast proxy consensus-node watch-hub lease-service
 # The images that `make images` builds and a release publishes.
-IMAGES := $(OURS) enable-auth etcd
+IMAGES := $(OURS) etcd
 
 .PHONY: image-names
 image-names:

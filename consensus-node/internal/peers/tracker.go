@@ -165,7 +165,8 @@ func (l Levels) usable(countUnstarted bool) feature.Level {
 	var supported []feature.Level
 	for _, m := range state.Members.Members() {
 		if countUnstarted || m.Started() {
-			supported = append(supported, l.Transport.FeatureLevel(m.ID))
+			// Every release that may join has auth, so enabling it need not wait for a member that is down.
+			supported = append(supported, max(l.Transport.FeatureLevel(m.ID), feature.Auth))
 		}
 	}
 	return feature.Usable(state.Level, supported)

@@ -45,9 +45,9 @@ service:
 env: {}
 
 auth:
-  # A Secret whose entry "password" becomes the password of root when a Job enables authentication.
-  # With tls.mode secrets, that Job and `helm test` need the Secret RELEASE-hooks-tls, with client.crt,
-  # client.key and client-ca.crt of root.
+  # A Secret whose entry "password", which must not end with a newline, becomes the password of root. The
+  # members enable authentication before they serve a call. With tls.mode secrets, `helm test` needs the
+  # Secret RELEASE-hooks-tls, with client.crt, client.key and client-ca.crt of root.
   rootSecret: ""
 
 # The web console, on port 2400 of the Service RELEASE-console, for networkPolicy.admins.

@@ -42,10 +42,6 @@ func TestBuildFromSource(t *testing.T) {
 	useEveryService(ctx, t, (&load{address: e.address("HOLDFAST_CLIENT_PORT")}).dial(t, "built").Client, "key")
 	require.NoDirExists(t, filepath.Join(e.root, "bin"))
 
-	e.must(t, slices.Concat(e.compose, []string{"--file", "docker-compose.yml", "--file", "docker-compose.secure.yml", "build", "enable-auth"})...)
-	_, err := e.run(t.Context(), "docker", "run", "--rm", "--network", "none", "holdfast/enable-auth:"+e.project)
-	require.ErrorContains(t, err, "--cert is missing")
-
 	// An update builds an edit, and replaces the containers.
 	edit(t, e.root, "proxy/app/proxy.go", "ready to serve client requests", "ready after the edit")
 	requireCachedDependencies(t, e.must(t, "sh", "-c", "make compose-update 2>&1"))

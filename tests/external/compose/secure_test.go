@@ -56,9 +56,6 @@ func TestSecureSystem(t *testing.T) {
 
 	e.streamsLeaveASilentProxy(t, func() *clientv3.Client { return e.dialTLS(t, clientFiles(dir, "root")) }, e.freeze)
 	e.backsUp(t, root)
-
-	// A second start finds authentication enabled and succeeds.
-	e.must(t, "docker", "start", "--attach", e.containers(t, "enable-auth")[0])
 }
 
 // upSecure writes certificates to dir, starts the secure system and waits until it is healthy.
@@ -69,11 +66,6 @@ func (e *engine) upSecure(t *testing.T, dir string, proxies int) {
 	e.compose = append(e.compose, "--file", "docker-compose.yml", "--file", "docker-compose.secure.yml")
 	e.env = []string{"HOLDFAST_CERTS_DIR=" + dir}
 	e.up(t, scales{"proxy": proxies})
-	enableAuth := e.containers(t, "enable-auth")[0]
-	require.Eventually(t, func() bool {
-		state, err := e.run(t.Context(), "docker", "inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", enableAuth)
-		return err == nil && state == "exited 0"
-	}, healthTimeout, pollPause, "enable-auth did not succeed")
 	for _, service := range append(updatedServices(), "haproxy", "nats") {
 		e.healthy(t, e.containers(t, service)[0])
 	}

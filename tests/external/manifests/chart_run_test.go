@@ -35,14 +35,12 @@ func TestChartResizesProcesses(t *testing.T) {
 	const values = "shape: standalone\nauth: {rootSecret: root}\nconsole: {enabled: true}\naudit: {enabled: true}\nreadReplicas: {replicas: 1}\n"
 	h, three := newHost(t), install(t, values)
 	h.startVoters(three)
-	h.run(hook(three, "post-install"))
 	h.ctl(three, "OK", "put", "key", "kept")
 
 	one := running(three, 0).apply(t, values+"members: {replicas: 1}")
 	h.run(hook(one, "pre-upgrade"))
 	h.stop(podNames...)
 	h.startVoters(one)
-	h.run(hook(one, "post-upgrade"))
 
 	h.run(hook(three, "pre-rollback"))
 	h.startVoters(three) // on the retained volumes
@@ -57,7 +55,6 @@ func TestChartRunsAStandby(t *testing.T) {
 	const values = "shape: standalone\nmembers: {replicas: 1}\nauth: {rootSecret: root}\n"
 	first, primary := newHost(t), install(t, values)
 	first.startVoters(primary)
-	first.run(hook(primary, "post-install"))
 	first.ctl(primary, "OK", "put", "key", "copied")
 
 	second := newHost(t)
@@ -87,7 +84,6 @@ func TestChartRestoresProcesses(t *testing.T) {
 	const values = "shape: standalone\ntls: {mode: none}\nauth: {rootSecret: root}\nbackup: {enabled: true}\n"
 	h, original := newHost(t), install(t, values+"members: {replicas: 1}")
 	h.startVoters(original)
-	h.run(hook(original, "post-install"))
 	h.ctl(original, "true", "auth", "status")
 	h.ctl(original, "OK", "put", "key", "saved")
 	h.start(workloads(original)["db-backup"])
@@ -106,7 +102,6 @@ func TestChartRestoresProcesses(t *testing.T) {
 		restored = emptyNamespace().apply(t, values+"restore: {claimName: db-backup, "+source)
 		h.run(hook(restored, "pre-install"))
 		h.startVoters(restored)
-		h.run(hook(restored, "post-install"))
 		h.ctl(restored, `(?s)"Revision" : 1\d{9}\n.*"saved"`, "get", "key", "--write-out=fields")
 		h.ctl(restored, "OK", "put", "key", "later")
 	}

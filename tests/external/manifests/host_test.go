@@ -31,9 +31,12 @@ type host struct {
 
 var (
 	podHost     = regexp.MustCompile(`(db-[a-z]+-\d)\.db-[a-z]+(\.prod\.svc)?`)
-	mountedPath = regexp.MustCompile(`(^|=)/(data|tls|tmp|source|primary-tls)\b`)
+	mountedPath = regexp.MustCompile(`(^|=)/(data|tls|tmp|source|primary-tls|root-login)\b`)
 	podNames    = []string{"db-member-0", "db-member-1", "db-member-2", "db-replica-0", "db-backup-0", "db-standby-0"}
 )
+
+// fromElsewhere is the value of each variable that refers to another object, and so the password of root.
+const fromElsewhere = "from-elsewhere"
 
 func newHost(t *testing.T) *host {
 	t.Helper()
@@ -46,6 +49,9 @@ func newHost(t *testing.T) *host {
 		flags = append(flags, "--host", h.address(pod))
 	}
 	h.certs = makeCerts(t, flags...)
+	if err := os.WriteFile(filepath.Join(h.certs, "root", "password"), []byte(fromElsewhere), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() { h.stop(podNames...) })
 	return h
 }
@@ -100,7 +106,7 @@ func (h *host) command(pod string, spec corev1.PodSpec, c corev1.Container) *exe
 		if e.Name == "ETCD_NAME" {
 			e.Value = pod
 		} else if e.ValueFrom != nil {
-			e.Value = "from-elsewhere"
+			e.Value = fromElsewhere
 		}
 		cmd.Env = append(cmd.Env, e.Name+"="+local(e.Value))
 	}

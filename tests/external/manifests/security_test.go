@@ -221,7 +221,7 @@ func TestSecureOverride(t *testing.T) {
 	for name, identity := range map[string]string{
 		"consensus-1": "consensus-node", "consensus-2": "consensus-node", "consensus-3": "consensus-node", "replica-1": "consensus-node",
 		"proxy": "proxy", "watch-hub": "watch-hub", "lease-service": "lease-service",
-		"nats": "nats", "nats-2": "nats", "nats-3": "nats", "enable-auth": "root", "backup": "root", "haproxy": "",
+		"nats": "nats", "nats-2": "nats", "nats-3": "nats", "backup": "root", "haproxy": "",
 	} {
 		var mounted string
 		for _, volume := range services[name].Volumes {

@@ -53,7 +53,7 @@ func publish(t *testing.T, tagged, version, program string) (commands string) {
 	require.NoError(t, err)
 	makeCommand := "exec '" + realMake + "' -o bin/share -o bin/nfpm"
 	for _, name := range []string{
-		"holdfast", "proxy", "consensus-node", "watch-hub", "lease-service", "health", "enable-auth", "etcdctl", "etcdutl",
+		"holdfast", "proxy", "consensus-node", "watch-hub", "lease-service", "health", "etcdctl", "etcdutl",
 	} {
 		writeScript(t, filepath.Join(tagged, "bin", name), "exec '"+program+`' "$@"`)
 		makeCommand += " -o bin/" + name

@@ -20,8 +20,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
-// The first auth change of a cluster waits up to levelWait for all members to connect, because scripts
-// add users as soon as there is a quorum.
+// A command that raises the feature level waits up to levelWait for all members to connect, because scripts
+// begin as soon as there is a quorum.
 const (
 	levelWait = 3 * timing.T
 	levelPoll = 50 * time.Millisecond

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -103,6 +104,8 @@ type Backend struct {
 	Name string
 	// RanAsReplica reports whether a member had --replica when this node last reached it.
 	RanAsReplica func(id uint64) bool
+	// InitialRoot is set if the member has an initial root password.
+	InitialRoot bool
 }
 
 // Header returns a response header with the given revision and the current term.
@@ -118,6 +121,19 @@ func (b *Backend) Verified() error {
 		return status.Errorf(codes.Unavailable, "holdfast: %v", err)
 	}
 	return nil
+}
+
+// ErrAwaitsAuth is the reason why a member serves no client while AwaitsAuth reports true.
+var ErrAwaitsAuth = errors.New("auth is not yet enabled with the initial root password")
+
+// AwaitsAuth reports whether the initial root password has yet to take effect. During an import it has none,
+// because the users are those of the source.
+func (b *Backend) AwaitsAuth() bool {
+	if !b.InitialRoot {
+		return false
+	}
+	state := b.Node.State()
+	return state != nil && !state.Auth.EverEnabled() && !migration.Active(state.Import)
 }
 
 // Alarms returns the alarms of a type in view, or all for NONE. A disputed member adds its own CORRUPT alarm, which

@@ -29,6 +29,9 @@ func Healthy(ctx context.Context, b *backend.Backend) error {
 		return health.ErrWritesStalled
 	}
 	err := b.Node.Readable(ctx) // first, because a join may finish meanwhile
+	if err == nil && b.AwaitsAuth() {
+		err = backend.ErrAwaitsAuth
+	}
 	return cmp.Or(b.Joining(), err)
 }
 

@@ -4,7 +4,10 @@ import (
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/api"
 )
@@ -50,6 +53,11 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 		as == learner && d.backend.Replica && (readsKeys(call) || call.GetLocal())
 	switch {
 	case !serves && (from == fromProxy || from == fromAdmin && as == nonMember):
+		return errRedirect
+	case d.backend.AwaitsAuth() && (!call.GetCredentials().GetInternal() || usesKeys(call)):
+		if from == fromStream {
+			return status.Errorf(codes.Unavailable, "holdfast: %v", backend.ErrAwaitsAuth)
+		}
 		return errRedirect
 	case d.backend.Disputed() && usesKeys(call):
 		return rpctypes.ErrGRPCCorrupt

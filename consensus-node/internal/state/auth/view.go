@@ -43,6 +43,9 @@ func (u *User) PasswordHash() (hash []byte, ok bool) {
 	return u.stored.GetPassword(), !u.stored.GetOptions().GetNoPassword()
 }
 
+// EverEnabled reports whether auth is enabled or has been since the cluster was created or restored.
+func (v *View) EverEnabled() bool { return v.enabled || v.since != 0 }
+
 // User returns a user, or ErrGRPCUserNotFound.
 func (v *View) User(name string) (*User, error) {
 	if u, ok := v.users.Get(name); ok {

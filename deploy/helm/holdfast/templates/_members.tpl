@@ -78,6 +78,12 @@ spec:
   "values" (set (deepCopy $values) "env" (include "holdfast.member.env" . | fromJson))
   "mounts" (list (dict "name" "data" "mountPath" "/data"))
 -}}
+{{- /* A standby gets its users and its auth setting from the primary. */}}
+{{- if and ($.Values.auth).rootSecret (not ($.Values.standby).from) }}
+{{- $_ := set $w.values.env "HOLDFAST_INITIAL_ROOT_PASSWORD_FILE" "/root-login/password" }}
+{{- $secret := dict "secretName" $.Values.auth.rootSecret "defaultMode" 0440 }}
+{{- include "holdfast.mount" (list $w "root-login" "/root-login" (dict "secret" $secret)) }}
+{{- end -}}
 {{ include "holdfast.services.manifest" (list $ $app) }}
 ---
 apiVersion: apps/v1

@@ -25,23 +25,6 @@ there are no members to resize.
       {{- include "holdfast.volumes" $w }}
 {{- end }}
 
-{{- /* A standby gets its users and its auth setting from the primary. */}}
-{{- if and (.Values.auth).rootSecret (not (.Values.standby).from) }}
-{{- $w := dict "root" $ "app" "enable-auth" "values" $values "identity" "hooks" "certs" (list "client") }}
-{{- include "holdfast.hook" (list $w "post-install,post-upgrade" 6) }}
-      containers:
-        - name: enable-auth
-          image: {{ include "holdfast.image" (list $ "enable-auth") }}
-          {{- include "holdfast.container" $w | nindent 10 }}
-          args:
-            - --endpoint={{ (include "holdfast.clientURL" . | urlParse).host }}
-            - --plaintext={{ eq .Values.tls.mode "none" }}
-            {{- include "holdfast.clientArgs" . }}
-          env:
-            - {name: ROOT_PASSWORD, valueFrom: {secretKeyRef: {name: {{ quote .Values.auth.rootSecret }}, key: password}}}
-      {{- include "holdfast.volumes" $w }}
-{{- end }}
-
 {{- $w := dict "root" $ "app" "helm-test" "values" $values "identity" "hooks" "certs" (list "client") }}
 {{- include "holdfast.hook" (list $w "test" 1) }}
       containers:

@@ -7,7 +7,7 @@
 {{- if .Values.backup.enabled }}
 {{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "backup")) }}
 {{- end }}
-{{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "enable-auth" "helm-test")) }}
+{{- $clients = print $clients (include "holdfast.network.own" (list $ 2379 "helm-test")) }}
 {{- $console := "" }}
 {{- if (.Values.console).enabled }}
 {{- $console = include "holdfast.network.peers" (list 2400 $admins) }}

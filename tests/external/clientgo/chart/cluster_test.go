@@ -47,7 +47,7 @@ func startCluster(t *testing.T) *cluster {
 	c.dns = startDNSRelay(t, c.node)
 	c.node.Init(t, realnode.Config{Cluster: clusterConfig, Kubelet: "clusterDNS: [" + c.node.IP + "]"})
 	var images []string
-	for name := range strings.FieldsSeq("holdfast proxy consensus-node watch-hub lease-service enable-auth nats haproxy") {
+	for name := range strings.FieldsSeq("holdfast proxy consensus-node watch-hub lease-service nats haproxy") {
 		images = append(images, "holdfast/"+name+":"+imageTag)
 	}
 	c.node.LoadImages(t, images...)
