@@ -58,10 +58,7 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 		return err
 	}
 	listeners = append(listeners, proxied...)
-	hosts := strings.Fields(strings.ReplaceAll(c.hosts, ",", " "))
-	for _, own := range p.config.AdvertiseClientURLs.List() {
-		hosts = append(hosts, own.Hostname())
-	}
+	hosts := append(strings.Fields(strings.ReplaceAll(c.hosts, ",", " ")), p.advertisedHosts()...)
 	handler := console.New(console.Config{
 		Conn: p.local, AsClient: edge.AsHTTPClient(deps.Network.ClientCertAuth()), Hosts: hosts, JaegerURL: strings.TrimSuffix(c.jaeger, "/"),
 		Viewer: func(ctx context.Context) (edge.ClientRights, error) {
@@ -70,6 +67,7 @@ func (p *Proxy) serveConsole(ctx context.Context, deps Dependencies) error {
 			return rights, err
 		},
 		Watches: &p.consoleWatches, Timing: p.topology.Timing, Writes: c.writes, FallbackURLs: c.fallbacks.Strings(),
+		Reach:   p.clientReach(deps),
 		Refused: func(ctx context.Context, err error) { p.edge.AuditRefusal(ctx, "Console", err) },
 	})
 	p.console = deps.Network.Serve(grpcserver.Config{Logger: deps.Logger, HTTP: handler, GraceMax: p.config.DrainTimeout}, listeners...)

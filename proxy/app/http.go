@@ -3,10 +3,12 @@ package app
 import (
 	"context"
 	"net/http"
+	"slices"
 
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/access"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/gateway"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
@@ -23,15 +25,17 @@ type HTTPConfig struct {
 }
 
 func newHTTPConfig() HTTPConfig {
-	return HTTPConfig{ListenURLs: config.NewURLs(config.Listen), Gateway: true, Origins: "*", Hosts: "*"}
+	return HTTPConfig{ListenURLs: config.NewURLs(config.Listen), Gateway: true, Hosts: "*"}
 }
 
 func (c *HTTPConfig) declare(set *config.Set) {
 	set.Group("HTTP", func(f *pflag.FlagSet) {
 		f.Var(c.ListenURLs, "listen-client-http-urls", "URLs to serve all HTTP on. --listen-client-urls then serve only gRPC.")
 		f.BoolVar(&c.Gateway, "enable-grpc-gateway", c.Gateway, "Serve the JSON API under /v3/.")
-		f.StringVar(&c.Origins, "cors", c.Origins, "Comma-separated origins of the web pages that may call the HTTP API; * allows all.")
-		f.StringVar(&c.Hosts, "host-whitelist", c.Hosts, "Comma-separated host names accepted in HTTP requests without TLS; * allows all.")
+		f.StringVar(&c.Origins, "cors", c.Origins,
+			"Comma-separated origins of other sites' web pages that may call the HTTP API; * allows all.")
+		f.StringVar(&c.Hosts, "host-whitelist", c.Hosts,
+			"Comma-separated host names accepted in HTTP requests without TLS; * allows all, except to web pages.")
 	})
 }
 
@@ -45,9 +49,15 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 	refused := func(r *http.Request, method string, err error) {
 		p.edge.AuditRefusal(edge.AsHTTPClient(false)(r.Context(), r), method, err)
 	}
+	hosts := gateway.ParseAllowList(c.Hosts)
+	var check func(*http.Request) error
+	if reach := p.clientReach(deps); reach == access.Nowhere { // --listen-client-http-urls may lack TLS
+		check = reach.Check
+	}
 	if c.Gateway {
 		handler, err = gateway.New(ctx, gateway.Config{
 			Conn: p.local, RequestBytesMax: requestBytesMax, Origins: origins, Refused: refused,
+			Hosts: slices.Concat(hosts, p.advertisedHosts()), Check: check,
 			Admit:      p.intake.Admit,
 			Unreceived: p.edge.Unreceived,
 			CertAuth:   func() bool { return deps.Network.ClientCertAuth() && p.rights.Enabled() },
@@ -56,7 +66,7 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 			return nil, err
 		}
 	}
-	handler = gateway.GuardBrowsers(origins, gateway.ParseAllowList(c.Hosts), refused, handler)
+	handler = gateway.GuardBrowsers(origins, hosts, refused, handler)
 	if c.ListenURLs == nil || len(c.ListenURLs.List()) == 0 {
 		return handler, nil
 	}
@@ -67,4 +77,24 @@ func (p *Proxy) serveHTTP(ctx context.Context, deps Dependencies, requestBytesMa
 		}, listeners...)
 	}
 	return nil, err
+}
+
+func (p *Proxy) advertisedHosts() (hosts []string) {
+	for _, own := range p.config.AdvertiseClientURLs.List() {
+		hosts = append(hosts, own.Hostname())
+	}
+	return hosts
+}
+
+// clientReach returns from where a client without a certificate can use the API. If the client URLs require a
+// certificate, then so do those for HTTP and for the PROXY protocol.
+func (p *Proxy) clientReach(deps Dependencies) access.Reach {
+	certificates := deps.Network.RequiresClientCerts()
+	reach := access.ReachOf(p.config.ListenClientURLs.List(), certificates)
+	for _, urls := range []*config.URLs{p.config.HTTP.ListenURLs, p.config.proxyProtocol.clientURLs} {
+		if urls != nil && reach != access.Nowhere {
+			reach = max(reach, access.ReachOf(urls.List(), certificates))
+		}
+	}
+	return reach
 }

@@ -68,7 +68,8 @@ func (p *Proxy) listenProxied(
 	if deps.Network == nil {
 		return nil, failure.New(failure.Config, "the PROXY protocol needs Dependencies.Network")
 	}
-	if hasScheme(urls, "http") && hasScheme(ordinary, "https") && !hasScheme(ordinary, "http") {
+	ordinaryHasTLS := hasScheme(ordinary, "https") || hasScheme(ordinary, "unixs")
+	if hasScheme(urls, "http") && ordinaryHasTLS && !hasScheme(ordinary, "http") {
 		secure := strings.ReplaceAll(urls.String(), "http://", "https://")
 		p.log.Warn("the PROXY protocol port requires TLS, because the ordinary port does: write its URL with https",
 			"urls", secure)

@@ -1,15 +1,18 @@
 package gateway_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gorilla/websocket"
 	"github.com/stretchr/testify/require"
 
+	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 )
 
@@ -109,7 +112,7 @@ func TestAForeignPageCannotWrite(t *testing.T) {
 
 func TestAForeignPageCannotUseTheCookie(t *testing.T) {
 	t.Parallel()
-	c := newClient(t, framework.Standalone(t, framework.Options{Args: []string{"--bcrypt-cost=4"}}))
+	c := newClient(t, framework.Standalone(t, framework.Options{Args: []string{"--bcrypt-cost=4", "--cors=*"}}))
 	cookie := "token=" + enableAuth(c)
 	for origin, refused := range map[string]bool{foreignPage: true, c.base: false} {
 		watch, _ := c.dial("/v3/watch", http.Header{"Origin": {origin}, "Cookie": {cookie}})
@@ -150,4 +153,69 @@ func TestRequestsFollowResponsesOnOneHTTPStream(t *testing.T) {
 	require.NoError(t, err)
 	next()
 	require.Contains(t, c.seen[1], `"canceled":true`)
+}
+
+func TestWebPagesAreRefusedByDefault(t *testing.T) {
+	t.Parallel()
+	const browser, library = "Mozilla/5.0", "Python"
+	c := newClient(t, framework.Standalone(t, framework.Options{}))
+	own := strings.TrimPrefix(c.base, "http://")
+	for _, r := range []struct {
+		agent, host, origin string
+		post, socket        bool
+	}{
+		{browser, own, foreignPage, false, false},
+		{browser, own, "null", false, false},
+		{browser, own, "http://127.0.0.1", false, false},
+		{browser, "evil.example:2379", "http://evil.example:2379", false, false}, // DNS rebinding
+		{browser, own, c.base, true, true},
+		{browser, "store.example", "", true, true}, // PowerShell
+		{library, "store.example:2379", "", true, true},
+		{library, "store.example:2379", "http://store.example:2379", false, true}, // a page can choose its agent for a POST
+		{library, "store.example:2379", "http://store.example", false, true},
+		{library, "store.example:2379", "store.example:2379", false, true},
+		{library, own, "http://127.0.0.1:1", false, false},
+	} {
+		c.header = http.Header{"User-Agent": {r.agent}, "Host": {r.host}, "Origin": {r.origin}}
+		posted, _ := c.send(http.MethodPost, "/v3/kv/deleterange", `{"key":"YQ=="}`)
+		socket, _ := c.dial("/v3/watch", c.header)
+		require.Equal(t, [2]bool{r.post, r.socket}, [2]bool{posted == http.StatusOK, socket != nil}, r)
+	}
+
+	c.header = http.Header{"Origin": {foreignPage}}
+	for _, method := range []string{http.MethodOptions, http.MethodGet} {
+		response := c.open(method, "/metrics", nil)
+		response.Body.Close()
+		require.Empty(t, response.Header.Get("Access-Control-Allow-Origin"))
+	}
+}
+
+func TestFlagsAdmitWebPages(t *testing.T) {
+	t.Parallel()
+	for flag, origin := range map[string]string{
+		"--cors=*": foreignPage, "--host-whitelist=127.0.0.1,store.example": "http://store.example",
+	} {
+		c := newClient(t, framework.Standalone(t, framework.Options{Args: []string{flag}}))
+		c.header = http.Header{"Host": {"store.example"}, "Origin": {origin}}
+		posted, _ := c.send(http.MethodPost, "/v3/kv/put", `{"key":"YQ=="}`)
+		require.Equal(t, http.StatusOK, posted, flag)
+	}
+}
+
+func TestPlainHTTPPortBesideClientCertificatesServesNoKeys(t *testing.T) {
+	t.Parallel()
+	ports, err := runner.FreePorts(t.Context(), "127.0.0.1")
+	require.NoError(t, err)
+	plain := fmt.Sprintf("http://127.0.0.1:%d", ports["proxy1"].Client)
+	cluster := framework.Standalone(t, framework.Options{TLS: true})
+	cluster.Kill(t, "s1", syscall.SIGKILL)
+	cluster.Redefine("s1", func(p *runner.Process) {
+		p.Args, p.Ready = append(p.Args, "--listen-client-http-urls="+plain), plain+"/health"
+	})
+	cluster.Start(t, "s1")
+	c := newClient(t, cluster)
+	c.base = plain
+	code, body := c.send(http.MethodPost, "/v3/kv/range", `{"key":"YQ=="}`)
+	require.Equal(t, http.StatusForbidden, code)
+	require.Contains(t, string(body), "requires a certificate")
 }

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/edge"
+	"github.com/holdfastdb/holdfast/proxy/internal/web/access"
 	"github.com/holdfastdb/holdfast/proxy/internal/web/jsondepth"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
@@ -54,6 +55,8 @@ type Config struct {
 	Timing func() timing.Model
 	// Hosts are the names under which the console may be reached, besides localhost and IP addresses.
 	Hosts []string
+	// Reach is that of the client port. Beyond it, only a visitor with a certificate gets access to keys.
+	Reach access.Reach
 	// JaegerURL is the base URL of Jaeger's UI, or empty.
 	JaegerURL string
 	// FallbackURLs are the consoles that the page offers when this one does not answer.
@@ -166,10 +169,10 @@ func (c console) login(ctx context.Context, r *http.Request) (any, error) {
 	return map[string]string{"token": response.GetToken()}, err
 }
 
-func (c console) session(ctx context.Context, _ *http.Request) (any, error) {
+func (c console) session(ctx context.Context, r *http.Request) (any, error) {
 	viewer, err := c.Viewer(ctx)
 	return object{
 		"auth": viewer.AuthEnabled, "user": viewer.User, "root": viewer.Root,
-		"jaeger": c.JaegerURL, "writes": c.Writes, "fallbacks": c.FallbackURLs,
+		"jaeger": c.JaegerURL, "writes": c.Writes && c.Reach.Check(r) == nil, "fallbacks": c.FallbackURLs,
 	}, err
 }

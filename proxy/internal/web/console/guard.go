@@ -2,13 +2,13 @@ package console
 
 import (
 	"net/http"
-	"net/netip"
-	"net/url"
 	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/web/access"
 )
 
 // policy allows the console's own files and API and nothing else. Trusted Types make the browser
@@ -27,11 +27,15 @@ func (c console) guard(next http.Handler) http.Handler {
 		} {
 			w.Header().Set(name, value)
 		}
-		switch {
-		case !knownHost(c.Hosts, (&url.URL{Host: r.Host}).Hostname()):
+		switch shutOut := c.Reach.Check(r); {
+		case !access.KnownHost(r, c.Hosts):
 			c.refuse(w, r, "holdfast: this host name is not listed in --console-hosts", http.StatusMisdirectedRequest)
 		case foreign(r):
 			c.refuse(w, r, "holdfast: the console refuses requests from other origins", http.StatusForbidden)
+		case shutOut != nil && needsKeys(r):
+			refusal := status.Error(codes.PermissionDenied, shutOut.Error())
+			c.Refused(c.AsClient(r.Context(), r), refusal)
+			writeError(w, refusal) // the page shows it
 		case writes(r) && !c.Writes:
 			c.refuse(w, r, "holdfast: the console is read-only: start it with --console-writes to change keys", http.StatusForbidden)
 		case writes(r) && r.Header.Get("Content-Type") != "application/json":
@@ -52,19 +56,17 @@ func writes(r *http.Request) bool {
 	return r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/api/") && r.URL.Path != "/api/login"
 }
 
-func knownHost(hosts []string, name string) bool {
-	_, err := netip.ParseAddr(name)
-	name = strings.TrimSuffix(name, ".")
-	return err == nil || strings.EqualFold(name, "localhost") || slices.ContainsFunc(hosts, func(host string) bool { return strings.EqualFold(host, name) })
+// needsKeys reports whether a request may show or change keys. Any route of the API may unless it is listed here, so
+// a new one is guarded too.
+func needsKeys(r *http.Request) bool {
+	route, isAPI := strings.CutPrefix(r.URL.Path, "/api/")
+	return isAPI && !slices.Contains([]string{"session", "login", "overview", "member"}, route)
 }
 
-// foreign reports whether another origin made the request. A link to the page is fine. The scheme is not
-// compared, because a load balancer may terminate TLS.
+// foreign reports whether another origin made the request. A link to the page is fine.
 func foreign(r *http.Request) bool {
-	if origin := r.Header.Get("Origin"); origin != "" {
-		if parsed, err := url.Parse(origin); err != nil || !strings.EqualFold(parsed.Host, r.Host) {
-			return true
-		}
+	if access.ForeignOrigin(r) {
+		return true
 	}
 	site := r.Header.Get("Sec-Fetch-Site")
 	return strings.HasPrefix(r.URL.Path, "/api/") && site != "" && site != "same-origin" && site != "none"

@@ -1,15 +1,19 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/web/access"
 )
 
-// AllowList lists origins or host names. If it is empty or has "*", it allows all.
+// AllowList lists origins or host names. "*" allows all.
 type AllowList []string
 
 // ParseAllowList parses a comma-separated list.
@@ -20,31 +24,49 @@ func ParseAllowList(text string) AllowList {
 // Allows reports whether the list allows a name.
 func (l AllowList) Allows(name string) bool { return l.all() || l.has(name) }
 
-func (l AllowList) all() bool { return len(l) == 0 || slices.Contains(l, "*") }
+func (l AllowList) all() bool { return slices.Contains(l, "*") }
 
 func (l AllowList) has(name string) bool {
 	return slices.ContainsFunc(l, func(listed string) bool { return strings.EqualFold(listed, name) })
 }
 
-// foreign reports whether a request comes from a web page of another origin.
-func foreign(r *http.Request) bool {
-	origin := r.Header.Get("Origin")
-	if origin == "" {
-		return false
+// checkPage returns an error if a request comes from a web page that may not call the API. A browser sends an Origin
+// with every POST and WebSocket, so a request without one is not from a page.
+func (g *gateway) checkPage(r *http.Request) error {
+	switch origin := r.Header.Get("Origin"); {
+	case origin == "", g.config.Origins.Allows(origin), isWebSocketLibrary(r):
+		return nil
+	case access.ForeignOrigin(r):
+		return errors.New("holdfast: the page's origin is not listed in --cors")
+	case r.TLS == nil && !access.KnownHost(r, g.config.Hosts): // with TLS, the certificate proves the name
+		return errors.New("holdfast: the page's host name is not listed in --host-whitelist, nor its origin in --cors")
 	}
-	page, err := url.Parse(origin)
-	return err != nil || !strings.EqualFold(page.Host, r.Host)
+	return nil
 }
 
-// GuardBrowsers applies --cors and --host-whitelist to every request. The list of hosts stops a web page
-// from reaching a plaintext port through its own DNS name; with TLS, the certificate does that.
+// isWebSocketLibrary reports whether a request is the handshake of a program that names the server as its origin,
+// perhaps without scheme or port. A page cannot remove its browser's headers from a handshake.
+func isWebSocketLibrary(r *http.Request) bool {
+	isBrowser := strings.HasPrefix(r.UserAgent(), "Mozilla/") || r.Header.Get("Accept-Language") != ""
+	if isBrowser || r.Method != http.MethodGet || !websocket.IsWebSocketUpgrade(r) {
+		return false
+	}
+	origin := strings.TrimSuffix(r.Header.Get("Origin"), "/")
+	if _, host, hasScheme := strings.Cut(origin, "://"); hasScheme {
+		origin = host
+	}
+	return strings.EqualFold(origin, r.Host) || strings.EqualFold(strings.Trim(origin, "[]"), access.Hostname(r))
+}
+
+// GuardBrowsers adds the CORS headers for the origins, and refuses plaintext requests for other hosts than those
+// listed, if any are.
 func GuardBrowsers(origins, hosts AllowList, refused Refusals, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host, _, err := net.SplitHostPort(r.Host)
 		if err != nil {
 			host = r.Host
 		}
-		if r.TLS == nil && !hosts.Allows(host) {
+		if r.TLS == nil && len(hosts) > 0 && !hosts.Allows(host) {
 			refused.deny(w, r, fmt.Sprintf("holdfast: the Host header was unrecognized: add %q to --host-whitelist, or use TLS", host), http.StatusMisdirectedRequest)
 			return
 		}

@@ -36,6 +36,10 @@ type Config struct {
 	RequestBytesMax int
 	// Origins are the web pages that may call the API.
 	Origins AllowList
+	// Hosts are the server's own names, besides localhost and IP addresses. Their pages may call the API too.
+	Hosts []string
+	// Check, if not nil, returns an error for a request that must not reach the API.
+	Check func(*http.Request) error
 	// CertAuth reports whether a certificate identifies a user on the gRPC API at the moment.
 	CertAuth func() bool
 	Refused  Refusals
@@ -109,12 +113,15 @@ func (g *gateway) serve(w http.ResponseWriter, r *http.Request) {
 		client.AuthInfo = credentials.TLSInfo{State: *r.TLS}
 	}
 	r = r.WithContext(inprocess.WithValues(r.Context(), peer.NewContext(context.Background(), client)))
+	refusal := g.checkPage(r) // missing CORS headers only hide the response: a browser would still send the write
+	if refusal == nil && g.config.Check != nil {
+		refusal = g.config.Check(r)
+	}
 	switch {
 	case r.TLS != nil && len(r.TLS.VerifiedChains) > 0 && r.TLS.VerifiedChains[0][0].Subject.CommonName != "" && g.config.CertAuth():
 		g.config.Refused.deny(w, r, errCommonName, http.StatusBadRequest)
-	case foreign(r) && !g.config.Origins.Allows(r.Header.Get("Origin")):
-		// Missing CORS headers only hide the response. A browser would still send the write.
-		g.config.Refused.deny(w, r, "holdfast: the page's origin is not listed in --cors", http.StatusForbidden)
+	case refusal != nil:
+		g.config.Refused.deny(w, r, refusal.Error(), http.StatusForbidden)
 	case websocket.IsWebSocketUpgrade(r):
 		g.serveWebSocket(w, r, client)
 	default:

@@ -10,6 +10,8 @@ import (
 
 	"github.com/gorilla/websocket"
 	"google.golang.org/grpc/peer"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/web/access"
 )
 
 // closeTimeout limits the wait to send a close frame.
@@ -55,7 +57,8 @@ func (g *gateway) browserToken(r *http.Request) string {
 	if token, ok := strings.CutPrefix(r.Header.Get("Sec-WebSocket-Protocol"), "Bearer,"); ok {
 		return strings.TrimSpace(token)
 	}
-	if cookie, err := r.Cookie("token"); err == nil && (!foreign(r) || g.config.Origins.has(r.Header.Get("Origin"))) {
+	trusted := !access.ForeignOrigin(r) || g.config.Origins.has(r.Header.Get("Origin"))
+	if cookie, err := r.Cookie("token"); err == nil && trusted {
 		return cookie.Value
 	}
 	return ""
