@@ -36,8 +36,9 @@ func (l *tlsListener) server(raw net.Conn) *tls.Conn {
 			if err != nil {
 				return nil, err
 			}
+			verifyHandshake := config.VerifyConnection
 			config.VerifyConnection = func(state tls.ConnectionState) error {
-				if err := l.verify(state); err != nil {
+				if err := cmp.Or(verifyHandshake(state), l.verify(state)); err != nil {
 					return err
 				}
 				verified(state)
@@ -63,8 +64,9 @@ func (d *dialer) client(raw net.Conn, serverName string) *tls.Conn {
 	conn, verified := d.revocation.watch(raw)
 	config := d.store.ClientConfig()
 	config.ServerName, config.NextProtos = cmp.Or(d.serverName, serverName), []string{"h2"}
+	verifyHandshake := config.VerifyConnection
 	config.VerifyConnection = func(state tls.ConnectionState) error {
-		if err := d.store.Verify(state); err != nil {
+		if err := verifyHandshake(state); err != nil {
 			return err
 		}
 		verified(state)

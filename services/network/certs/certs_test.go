@@ -155,6 +155,30 @@ func TestStoreFollowsItsFiles(t *testing.T) {
 	require.ErrorContains(t, connect(t, server, s.ClientConfig()), "is revoked by "+config.CRLFile)
 }
 
+func TestUnreadableRevocationListRefusesHandshakes(t *testing.T) {
+	ca := must(NewAuthority(Request{CommonName: "ca"}))
+	pair, list := must(ca.Issue(Request{CommonName: "member", Hosts: []string{"127.0.0.1"}})), must(ca.CRL())
+	config := Config{
+		CertFile: temp(t, "crt", pair.Cert), KeyFile: temp(t, "key", pair.Key), CAFile: temp(t, "ca", ca.Pair().Cert),
+		CRLFile: temp(t, "crl", list), RequireClientCert: true,
+	}
+	s := must(Load(config, discard))
+	open := tls.ConnectionState{PeerCertificates: s.server.Get().chain}
+	for _, spoil := range []func(){
+		func() { write(t, config.CRLFile, list[:len(list)/2]) },
+		func() { require.NoError(t, os.Remove(config.CRLFile)) },
+	} {
+		spoil()
+		next(s.revoked)
+		require.ErrorContains(t, connect(t, s.ServerConfig(), s.ClientConfig()), config.CRLFile)
+		require.NoError(t, s.Verify(open), "open connections continue")
+
+		write(t, config.CRLFile, list)
+		next(s.revoked)
+		require.NoError(t, connect(t, s.ServerConfig(), s.ClientConfig()))
+	}
+}
+
 // GHSA-5x4g-q5rc-36jp.
 func TestNoWeakCipherSuiteByDefault(t *testing.T) {
 	certificate := must(must(SelfSigned(Request{})).TLS())

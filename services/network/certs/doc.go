@@ -8,5 +8,6 @@
 // last read more than a second ago. A change therefore applies to every use that starts two seconds
 // after it. Files are compared by content, so it does not matter whether they are overwritten,
 // renamed, or replaced through a symbolic link as in a Kubernetes volume. A file that is missing,
-// half-written or otherwise invalid leaves the previous value in force and causes one warning.
+// half-written or otherwise invalid leaves the previous value in force and causes one warning. While
+// a revocation list is in that state, every handshake fails.
 package certs

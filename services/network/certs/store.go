@@ -68,6 +68,7 @@ func Load(config Config, logger *slog.Logger) (*Store, error) {
 		if s.revoked, err = Watch(logger, parseCRL, config.CRLFile); err != nil {
 			return nil, err
 		}
+		s.revoked.consequence = "new connections are refused until the revocation list is valid"
 	}
 	return s, nil
 }
@@ -130,7 +131,7 @@ func (s *Store) ClientConfig() *tls.Config {
 func (s *Store) baseConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: max(s.config.MinVersion, tls.VersionTLS12), MaxVersion: s.config.MaxVersion,
-		CipherSuites: s.config.CipherSuites, VerifyConnection: s.Verify,
+		CipherSuites: s.config.CipherSuites, VerifyConnection: s.verifyHandshake,
 	}
 }
 
@@ -139,6 +140,17 @@ func (s *Store) pool() *x509.CertPool {
 		return nil
 	}
 	return s.trusted.Get().pool
+}
+
+// verifyHandshake is Verify for a new connection. That also needs a readable revocation list, because the
+// previous list may lack a revocation. Closing the open connections too would turn a bad file into an outage.
+func (s *Store) verifyHandshake(state tls.ConnectionState) error {
+	if s.revoked != nil {
+		if err := s.revoked.err(); err != nil {
+			return err
+		}
+	}
+	return s.Verify(state)
 }
 
 // Verify checks the other side's certificates against the current revocation list and the allowed

@@ -30,14 +30,16 @@ type Watched[T any] struct {
 	logger *slog.Logger
 	parse  func(contents [][]byte) (T, error)
 	paths  []string
+	// consequence tells the reader of the log what a failed reload means.
+	consequence string
 
 	value   atomic.Pointer[T]
+	problem atomic.Pointer[string] // the error of the last check, which has been logged, or nil
 	created time.Time
 	due     atomic.Int64 // time of the next check, as a duration since created
 
 	mu       sync.Mutex // held during a check
 	contents [][]byte   // the source of value
-	problem  string     // the error of the last check, which has been logged
 }
 
 // Watch reads the files and passes their contents, in the order of paths, to parse. It calls parse
@@ -46,6 +48,7 @@ type Watched[T any] struct {
 // files and is of kind failure.Config.
 func Watch[T any](logger *slog.Logger, parse func(contents [][]byte) (T, error), paths ...string) (*Watched[T], error) {
 	w := &Watched[T]{logger: logger, parse: parse, paths: paths, created: time.Now()}
+	w.consequence = "the previous ones stay in use"
 	w.due.Store(int64(checkInterval))
 	if _, err := w.load(); err != nil {
 		return nil, failure.New(failure.Config, err.Error())
@@ -63,20 +66,27 @@ func (w *Watched[T]) Get() T {
 	return *w.value.Load()
 }
 
+// err returns an error if the files are missing or invalid at present. It rereads them like Get.
+func (w *Watched[T]) err() error {
+	w.Get()
+	if problem := w.problem.Load(); problem != nil {
+		return errors.New(*problem)
+	}
+	return nil
+}
+
 // check reloads the value if the files have changed, and returns the time until the next check.
 func (w *Watched[T]) check() time.Duration {
 	if slices.ContainsFunc(w.paths, beingWritten) {
 		return settleTime
 	}
-	switch changed, err := w.load(); {
-	case err == nil:
-		if changed || w.problem != "" {
+	changed, err := w.load()
+	if err == nil {
+		if w.problem.Swap(nil) != nil || changed {
 			w.logger.Info("reloaded credentials", "files", w.paths)
 		}
-		w.problem = ""
-	case err.Error() != w.problem:
-		w.problem = err.Error()
-		w.logger.Warn("cannot reload credentials; the previous ones stay in use", "files", w.paths, "error", err)
+	} else if old := w.problem.Swap(new(err.Error())); old == nil || *old != err.Error() {
+		w.logger.Warn("cannot reload credentials; "+w.consequence, "files", w.paths, "error", err)
 	}
 	return checkInterval
 }

@@ -68,14 +68,19 @@ func TestHalfWrittenFilesLeaveTheOldOnesInForce(t *testing.T) {
 	renewed := must(m.ClientCA.Issue(certs.Request{CommonName: "renewed", Validity: 24 * time.Hour}))
 	bundle := slices.Concat(m.PeerCA.Pair().Cert, m.ClientCA.Pair().Cert)
 
-	for path, data := range map[string][]byte{m.ServerCertFile: renewed.Cert, m.ClientCAFile: bundle, crl: list} {
+	for path, data := range map[string][]byte{m.ServerCertFile: renewed.Cert, m.ClientCAFile: bundle} {
 		require.NoError(t, os.WriteFile(path, data[:len(data)*3/4], 0o600))
 	}
-	for _, path := range []string{m.ServerCertFile, m.ClientCAFile, crl} {
+	for _, path := range []string{m.ServerCertFile, m.ClientCAFile} {
 		m.awaitLog(t, `"level":"warn"`, "cannot reload credentials", path)
 	}
 	require.Equal(t, "cgm", m.accepted(t, must(m.ClientConfig("app"))))
 	require.Empty(t, m.accepted(t, presenting(revoked)))
+
+	// The revocation list is the exception, because the new one may revoke any certificate.
+	m.write(t, "crl", list[:len(list)*3/4])
+	m.awaitLog(t, `"level":"warn"`, "cannot reload credentials", crl)
+	require.Empty(t, m.accepted(t, must(m.ClientConfig("app"))))
 
 	require.NoError(t, renewed.Write(m.ServerCertFile, m.ServerKeyFile))
 	m.write(t, "crl", must(m.ClientCA.CRL()))
