@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
@@ -105,7 +106,7 @@ func (w redacting) Write(message []byte) (int, error) {
 }
 
 // withoutVariables is a log encoder that drops the values of environment variables. etcdctl logs each that it does
-// not know, such as a misspelled ETCDCTL_PASSWORD.
+// not know, such as a misspelled ETCDCTL_PASSWORD. It also escapes unprintable characters.
 type withoutVariables struct{ zapcore.Encoder }
 
 func (e withoutVariables) Clone() zapcore.Encoder { return withoutVariables{e.Encoder.Clone()} }
@@ -116,5 +117,11 @@ func (e withoutVariables) EncodeEntry(entry zapcore.Entry, fields []zapcore.Fiel
 			fields[i].String, _, _ = strings.Cut(field.String, "=")
 		}
 	}
-	return e.Encoder.EncodeEntry(entry, fields)
+	line, err := e.Encoder.EncodeEntry(entry, fields)
+	if err == nil {
+		escaped := string(logging.EscapeJSON(line.Bytes()))
+		line.Reset()
+		line.AppendString(escaped)
+	}
+	return line, err
 }

@@ -3,7 +3,6 @@ package history
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -12,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // showKey returns a key as it is if it is one printable word, and otherwise as a quoted Go string.
@@ -22,8 +22,6 @@ func showKey(key []byte) string {
 	return string(key)
 }
 
-var plainWord = regexp.MustCompile(`^[\w/.:-]+$`)
-
 // shellPrefix returns a prefix as one word for a shell, without an incomplete last character. It reports false
 // if the prefix is empty or not printable.
 func shellPrefix(prefix []byte) (string, bool) {
@@ -32,10 +30,7 @@ func shellPrefix(prefix []byte) (string, bool) {
 		strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "", false
 	}
-	if plainWord.MatchString(text) {
-		return text, true
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'", true
+	return logging.ShellWord(text), true
 }
 
 // count returns a number with its noun, as in "4,312 keys".

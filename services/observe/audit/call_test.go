@@ -121,3 +121,8 @@ func TestLineFitsIntoTheSmallestFile(t *testing.T) {
 	require.Less(t, len(logged(t, "Txn", txn, nil, rpctypes.ErrGRPCUserEmpty)), 5000, "an anonymous caller's line")
 	require.Less(t, len(logged(t, "Authenticate", &pb.AuthenticateRequest{Name: strings.Repeat("n", 10_000)}, nil, rpctypes.ErrGRPCAuthFailed)), 1000)
 }
+
+func TestUnprintableCharactersAreEscaped(t *testing.T) {
+	line := logged(t, "Put", &pb.PutRequest{Key: []byte("\u009b\u202e")}, &pb.PutResponse{}, nil)
+	require.Contains(t, line, `"key":"\u009b\u202e"`)
+}

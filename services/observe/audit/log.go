@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 const (
@@ -70,6 +71,7 @@ func (c *Config) Open(stdout io.Writer, logger *slog.Logger, metrics prometheus.
 func (l *Log) add(entry *line) {
 	entry.Time = host.Now().UTC()
 	text, err := json.Marshal(entry)
+	text = logging.EscapeJSON(text)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err != nil || l.closed || len(l.queue) >= queueBytesMax {

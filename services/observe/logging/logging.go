@@ -30,12 +30,22 @@ const (
 // "panic" and "fatal" above "error". Each record also has etcd's keys "ts" and "caller". Credentials in URLs
 // are masked.
 func New(w io.Writer, level slog.Level, component string) *slog.Logger {
-	return newLogger(traced{slog.NewJSONHandler(w, options(level)), true}, component)
+	return newLogger(traced{slog.NewJSONHandler(escaping{w}, options(level)), true}, component)
 }
 
 // NewConsole is like New, but writes key=value pairs for people to read.
 func NewConsole(w io.Writer, level slog.Level, component string) *slog.Logger {
 	return newLogger(traced{slog.NewTextHandler(w, options(level)), false}, component)
+}
+
+// escaping is a writer that applies EscapeJSON. Each write must be a whole line.
+type escaping struct{ io.Writer }
+
+func (e escaping) Write(line []byte) (int, error) {
+	if _, err := e.Writer.Write(EscapeJSON(line)); err != nil {
+		return 0, err
+	}
+	return len(line), nil
 }
 
 func options(level slog.Level) *slog.HandlerOptions {
