@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/holdfastdb/holdfast/proxy/internal/web/access"
 )
 
 func TestAnUnfinishedBodyIsRefusedAtTheDepthLimit(t *testing.T) {
 	anonymous := func(ctx context.Context, _ *http.Request) context.Context { return ctx }
-	server := httptest.NewServer(New(Config{AsClient: anonymous, Writes: true}))
+	server := httptest.NewServer(New(Config{AsClient: anonymous, Writes: true, Reach: access.Machine}))
 	t.Cleanup(server.Close)
 	for _, route := range []string{"login", "edit"} {
 		for name, level := range map[string]string{"arrays": "[", "objects": `{"text":`} {
