@@ -8,16 +8,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// environment converts the "NAME=value" strings with etcd's or Holdfast's prefix to a map. As in etcd, an
-// empty variable counts as unset.
-func environment(env []string) map[string]string {
+// variables converts the "NAME=value" strings with etcd's or Holdfast's prefix to a map.
+func variables(env []string) map[string]string {
 	vars := map[string]string{}
 	for _, entry := range env {
 		name, value, _ := strings.Cut(entry, "=")
-		if value != "" && (strings.HasPrefix(name, etcdPrefix) || strings.HasPrefix(name, oursPrefix)) {
+		if strings.HasPrefix(name, etcdPrefix) || strings.HasPrefix(name, oursPrefix) {
 			vars[name] = value
 		}
 	}
+	return vars
+}
+
+// environment returns the variables that are set. As in etcd, an empty one counts as unset.
+func environment(env []string) map[string]string {
+	vars := variables(env)
+	maps.DeleteFunc(vars, func(_, value string) bool { return value == "" })
 	return vars
 }
 

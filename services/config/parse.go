@@ -52,6 +52,9 @@ func (s *Set) Parse(src Source) (Outcome, error) {
 			p.assign(set)
 		}
 	}
+	if len(p.problems) == 0 { // an invalid value leaves its flag off too
+		p.checkProtections(args, src.Env)
+	}
 	if s.rootPassword != nil {
 		p.readRootPassword(src)
 	}

@@ -113,7 +113,7 @@ func (prog Program) serve(ctx context.Context, set *config.Set, common *commonSe
 	src config.Source, stdout, stderr io.Writer,
 ) (err error) {
 	security, logs, tracing := &common.security, &common.logs, &common.tracing
-	if err := config.Join(prog.Finish(outcome), security.Check()); err != nil {
+	if err := config.Join(prog.Finish(outcome), security.Check(), set.CheckRestrictions()); err != nil {
 		return err
 	}
 	if !prog.Embedded {

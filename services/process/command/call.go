@@ -54,7 +54,9 @@ func (c *call) run(ctx context.Context, src config.Source) error {
 	if err != nil {
 		return err
 	}
-	steps := []func() error{c.checkLacking, c.applyVariables, c.checkPaths, c.cleanEndpointsVariable}
+	steps := []func() error{
+		c.checkLacking, c.applyVariables, c.checkProtections, c.checkPaths, c.cleanEndpointsVariable,
+	}
 	if !c.command.WrapsEtcdctl { // etcdctl does these itself
 		steps = append(steps, c.checkArguments, c.checkRequired, c.applyEtcdctlVariables)
 	}

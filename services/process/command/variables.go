@@ -70,6 +70,23 @@ func (c *call) applyVariables() error {
 	return nil
 }
 
+// checkProtections returns an error if a flag that protects something is empty, or its variable is. A script that
+// passes an unset variable of its own would otherwise go without the protection.
+func (c *call) checkProtections() (err error) {
+	c.own.VisitAll(func(flag *pflag.Flag) {
+		if !config.IsProtection(flag.Name) {
+			return
+		}
+		variable := VariableName(ours, flag.Name)
+		if s := c.find(flag.Name); s != nil && s.value == "" {
+			err = config.EmptyProtection("--" + flag.Name)
+		} else if s == nil && slices.Contains(c.Env, variable+"=") {
+			err = config.EmptyProtection(variable)
+		}
+	})
+	return err
+}
+
 // ignoresFormat reports whether a command prints another format than ETCDCTL_WRITE_OUT asks for.
 func ignoresFormat(flag *pflag.Flag, format string) bool {
 	if ownFormat.of(flag) != nil {

@@ -113,7 +113,7 @@ func TestAutoTLS(t *testing.T) {
 	need.FullRun(t)
 	onBoth(t, func(t *testing.T, program string) {
 		m := newMember(t)
-		m.start(t, program, m.urlFlags("--auto-tls", "--peer-auto-tls", "--client-cert-auth", "--trusted-ca-file", m.ClientCAFile))
+		m.start(t, program, m.urlFlags("--auto-tls", "--peer-auto-tls"))
 		require.Equal(t, "cgmp", m.accepted(t, &tls.Config{InsecureSkipVerify: true}))
 		require.FileExists(t, filepath.Join(m.dir, "data/fixtures/peer/key.pem"))
 		output, err := run(t, "etcdctl", "--endpoints=https://"+m.client, "--cacert", filepath.Join(m.dir, "data/fixtures/client/cert.pem"), "get", "key")

@@ -38,6 +38,16 @@ func TestBadFilesPreventTheStart(t *testing.T) {
 	}
 }
 
+func TestRestrictionThatCannotTakeEffectPreventsTheStart(t *testing.T) {
+	t.Parallel()
+	m := newMember(t)
+	data := filepath.Join(m.dir, "data")
+	output, err := run(t, "holdfast", m.urlFlags("--data-dir", data, "--auto-tls", "--peer-auto-tls", "--client-cert-auth")...)
+	require.EqualError(t, err, "exit status 1")
+	require.Contains(t, output, "--client-cert-auth cannot take effect with --auto-tls")
+	require.NoDirExists(t, data)
+}
+
 // CVE-2020-15114.
 func TestProxyRefusesItsOwnAddress(t *testing.T) {
 	need.FullRun(t)

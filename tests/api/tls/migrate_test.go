@@ -79,6 +79,11 @@ func (m *migration) restart(name string, flags ...string) {
 	require.NoError(t, err)
 }
 
+// certificateFlags returns the TLS flags for a process that still has http peer URLs.
+func (m *migration) certificateFlags() []string {
+	return append(m.secured.Credentials.Flags(), "--peer-client-cert-auth=false")
+}
+
 // addClientURL returns the flag with which a process serves clients with and without TLS.
 func (m *migration) addClientURL(name string) string {
 	m.clientURLs[name] = "https://" + freeAddresses(m.t)[0]
@@ -115,7 +120,7 @@ func TestMovingStandaloneMembersToTLS(t *testing.T) {
 	m := newMigration(t, framework.StandaloneCluster(t, framework.Options{}))
 	members := m.Processes()
 	for _, name := range members {
-		m.restart(name, append(m.secured.Credentials.Flags(), m.addClientURL(name))...)
+		m.restart(name, append(m.certificateFlags(), m.addClientURL(name))...)
 	}
 	for _, name := range members {
 		m.moveMember(name)
@@ -136,7 +141,7 @@ func TestMovingTheSplitSystemToTLS(t *testing.T) {
 	nodes, services, proxies := []string{"n1", "n2", "n3"}, []string{"hub1", "hub2", "lease1", "lease2"}, []string{"proxy1", "proxy2"}
 	plain := m.PeerURL("n1") + "," + m.PeerURL("n2") + "," + m.PeerURL("n3")
 	for _, name := range slices.Concat(nodes, services, proxies) {
-		flags := m.secured.Credentials.Flags()
+		flags := m.certificateFlags()
 		if !slices.Contains(nodes, name) {
 			flags = append(flags, "--consensus-endpoints="+plain+","+secure(plain))
 		}
