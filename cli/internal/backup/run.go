@@ -29,7 +29,6 @@ import (
 
 // runFlags are the flags of "backup run".
 type runFlags struct {
-	set         *pflag.FlagSet
 	cluster     *connect.Flags
 	to          *Location
 	tempDir     *string
@@ -40,7 +39,7 @@ type runFlags struct {
 func declareRun(f *pflag.FlagSet) connect.Action {
 	r := &runFlags{
 		cluster: connect.Declare(f, "", "127.0.0.1:2379"), to: DeclareLocation(f, "to"), tempDir: declareTempDir(f),
-		metricsURLs: config.NewURLs(config.Listen), set: f,
+		metricsURLs: config.NewURLs(config.Listen),
 	}
 	f.Var(r.metricsURLs, "listen-metrics-urls", "http or unix URLs to serve /metrics and /health on.")
 	f.DurationVar(&r.FlushInterval, "flush-interval", 400*time.Millisecond, "Time between writes of new changes to the bucket. If the cluster is lost, so are the changes of about this period.")
@@ -85,9 +84,6 @@ func (r *runFlags) run(ctx context.Context, c connect.Console) (err error) {
 	}
 	if err := r.check(); err != nil {
 		return err
-	}
-	if r.set.Changed("encryption-key-file") && a.Keys == nil {
-		c.Logger.Warn("--encryption-key-file is empty, so the backup is not encrypted")
 	}
 	client, err := r.cluster.Connect(ctx, c.Logger)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/cluster/generation"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Self is what this member says about itself to other processes: its addresses and its generation.
@@ -58,7 +59,8 @@ func (s *Self) Warnings(ctx context.Context) []string {
 		return nil
 	}
 	const warning = "it has moved, and the member list still has %s: run `holdfast ctl member update %x --peer-urls=%s`"
-	return []string{fmt.Sprintf(warning, strings.Join(self.PeerURLs, ","), s.MemberID, strings.Join(s.URLs, ","))}
+	urls := logging.ShellWord(strings.Join(s.URLs, ","))
+	return []string{fmt.Sprintf(warning, strings.Join(self.PeerURLs, ","), s.MemberID, urls)}
 }
 
 // Lineage returns the generation that callers must belong to, and whether it is known.

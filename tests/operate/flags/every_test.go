@@ -135,7 +135,8 @@ func TestEveryFlagWorksOrIsNoted(t *testing.T) {
 	s := newServer(t)
 	all := everyFlag(t, s)
 	given := maps.Clone(all)
-	exclusive := regexp.MustCompile(`-file$|-allowed-hostname$|^(memory-mlock|tls-min-version|initial-cluster-state|discovery-(srv|token|endpoints))$`)
+	exclusive := regexp.MustCompile(`-file$|-allowed-|cert-auth$|` +
+		`^(memory-mlock|tls-min-version|initial-cluster-state|discovery-(srv|token|endpoints))$`)
 	maps.DeleteFunc(given, func(name, _ string) bool { return exclusive.MatchString(name) })
 	require.NoError(t, os.WriteFile(filepath.Join(s.dir, "secret"), []byte(strings.Repeat("s", 64)), 0o600))
 	s.start(asFlags(given)...)

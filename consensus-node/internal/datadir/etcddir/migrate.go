@@ -8,6 +8,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // Migration names the directories of one conversion.
@@ -35,7 +36,8 @@ type Result struct {
 func Migrate(ctx context.Context, m Migration) (Result, error) {
 	walDir := cmp.Or(m.FromWAL, walDirOf(m.From))
 	if wal.Exists(vfs.OS{}, logDirOf(m.From)) || wal.Exists(vfs.OS{}, walDir) {
-		return Result{}, refuse("%s is already a Holdfast data directory: start Holdfast with --data-dir %s", m.From, m.From)
+		return Result{}, refuse("%s is already a Holdfast data directory: start Holdfast with --data-dir %s",
+			m.From, logging.ShellWord(m.From))
 	}
 	for _, dir := range []string{m.From, walDir} {
 		if err := cmp.Or(checkOutside("--data-dir", m.To, dir), checkOutside("--wal-dir", m.ToWAL, dir)); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 const (
@@ -142,7 +143,8 @@ func (r *registration) read(ctx context.Context) (size int, members []*mvccpb.Ke
 		size, err = strconv.Atoi(strings.TrimSpace(string(sizes[0].Value)))
 	}
 	if err != nil || size <= 0 {
-		return 0, nil, refuse(`the discovery service has no valid cluster size for --discovery-token: run "etcdctl put %s NUMBER" there`, r.sizeKey)
+		return 0, nil, refuse(`the discovery service has no valid cluster size for --discovery-token: `+
+			`run "etcdctl put %s NUMBER" there`, logging.ShellWord(r.sizeKey))
 	}
 	members = reply.Responses[1].GetResponseRange().GetKvs()
 	return size, members[:min(size, len(members))], nil
