@@ -248,7 +248,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		Network: n.deps.Network, Reporter: n.raft, PeerURLs: n.self.AnnouncedURLs(applied.Members), Hints: n.hints,
 		OnHints: n.takeHints,
 		Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) }, OnRemoved: n.events.Removed, OnHello: n.addresses.Announce,
-		Generation: n.self.Generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker,
+		Generation: n.self.Generation, StartedEmpty: n.startedEmpty, Witness: n.hashChecker, Tokens: n.exchangeTokens(),
 		OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
 		Compress: n.cfg.storage.compress, Confidential: n.views.Confidential, Admit: n.admit,
@@ -346,7 +346,7 @@ func (n *Node) buildAPI() {
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
 		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, StartedLevel: n.levels.OfStarted,
-		Tokens: n.tokens, Passwords: authorize.NewHasher(n.cfg.Auth.BcryptCost),
+		Tokens: n.tokens, Passwords: authorize.NewHasher(n.cfg.Auth.BcryptCost), CheckPorts: n.checkPorts,
 	})
 }
 

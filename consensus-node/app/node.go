@@ -196,14 +196,6 @@ func (n *Node) Close() error {
 
 func (n *Node) leads() bool { return n.raft.Status().Leader == n.memberID }
 
-// reportAuth passes the auth version to the network, which warns about unauthenticated connections between
-// services when auth becomes enabled.
-func (n *Node) reportAuth() {
-	if state := n.views.Auth(); state != nil {
-		n.deps.Network.SawAuth(state.Version())
-	}
-}
-
 // forward passes a call to the leader.
 func (n *Node) forward(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error) {
 	m, _ := n.views.Members().Get(leader)

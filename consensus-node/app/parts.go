@@ -71,6 +71,7 @@ func (n *Node) Parts() []lifecycle.Part {
 		}},
 		{Name: "founder check", Run: n.founder.Run},
 		{Name: "prober", Run: n.prober.Run},
+		{Name: "open ports", Run: n.stopIfExposed},
 		{Name: "absence", Run: n.absence.Run},
 	}
 	parts = append(parts, n.autoDefragParts()...)

@@ -83,10 +83,13 @@ func (c *Config) run(ctx context.Context, p *process.Process) (err error) {
 	}
 	// Bind before the data directory is touched, so that a port in use leaves nothing written.
 	peerListeners, peerErr := p.Network.ListenPeers(ctx, c.ListenPeerURLs)
-	adminListeners, adminErr := p.Network.Listen(ctx, c.ListenAdminURLs)
+	adminListeners, adminErr := p.Network.ListenAdmin(ctx, c.ListenAdminURLs)
 	metricsListeners, metricsErr := p.Network.ListenMetrics(ctx, c.ListenMetricsURLs)
 	if err := cmp.Or(peerErr, adminErr, metricsErr); err != nil {
 		return lifecycle.StartError(ctx, err)
+	}
+	if err := c.checkInitialAuth(p.Network.Guard()); err != nil {
+		return err
 	}
 	if deps.Bus, err = p.Bus(); err != nil {
 		return err
@@ -123,6 +126,9 @@ const PeerBytesMax = 64 << 20
 // announceReady prints the ready line and notifies systemd once the node can serve a linearizable read.
 func (n *Node) announceReady(ctx context.Context, admin *grpcserver.Server, p *process.Process) {
 	if n.machine.Readable(ctx) != nil { // waits for a leader; fails only at shutdown
+		return
+	}
+	if p.Network.Guard().Exposed() != nil { // the node is about to exit
 		return
 	}
 	admin.SetServing(true)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"flag"
 	"fmt"
@@ -94,7 +95,7 @@ func runSplit(ctx context.Context, args []string, stdout, stderr io.Writer) erro
 		return err
 	}
 	layout := runner.Split(runner.Config{
-		Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp,
+		Bin: f.bin, Data: f.data, Host: f.host, Ports: ports, OTLPEndpoint: f.otlp, Secret: rand.Text(),
 		Extra: map[string][]string{
 			"proxy1": {"--listen-console-urls", console, "--console-writes", "--console-fallback-urls", secondConsole},
 			"proxy2": {"--listen-console-urls", secondConsole, "--console-writes", "--console-fallback-urls", console},

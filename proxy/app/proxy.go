@@ -145,6 +145,7 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 		return nil, err
 	}
 	listeners = slices.Concat(listeners, proxied)
+	deps.Network.ServesClientsOn(listeners)
 	p.wire(deps, listeners) //nolint:contextcheck // each stream has its own context
 	sent, received := p.metrics.Bytes()
 	codec, requestBytesMax := wire.NewCodec(encoding.GetCodecV2(grpcproto.Name), sent, received), int(config.RequestBytesMax)+requestOverhead

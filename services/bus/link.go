@@ -6,11 +6,11 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// Link describes b's connection to NATS for `holdfast status`. It returns nil if b is nil or stays within
-// the process.
+// Link describes b's connection to NATS for `holdfast status`. It returns nil if b is nil, stays within
+// the process or carries no changes.
 func Link(b Bus) *consensusv1.BusLink {
 	nats, ok := b.(*natsBus)
-	if !ok || nats.inProcess {
+	if !ok || nats.inProcess || Withheld(b) {
 		return nil
 	}
 	return &consensusv1.BusLink{

@@ -39,6 +39,9 @@ type NATSConfig struct {
 	Logger *slog.Logger
 	// InProcess is an optional embedded nats-server. If it is set, URL is not dialed.
 	InProcess InProcess
+	// Restricted, if not nil, reports whether the cluster shuts out some clients. While it does, the bus carries the
+	// change feed only through a server that demands credentials. An embedded server never counts as one.
+	Restricted func() bool
 	// Metrics, if not nil, registers the connection state and the count of dropped messages. Only
 	// one connection per process may set it.
 	Metrics prometheus.Registerer
@@ -78,6 +81,10 @@ type natsBus struct {
 	received    atomic.Uint64
 	denials     denials
 
+	restricted         func() bool  // may be nil
+	certified          *atomic.Bool // see credentials
+	demandsCredentials atomic.Bool  // of the server that was connected last
+
 	warnings  logging.Limiter
 	inProcess bool        // the server is embedded
 	stopped   atomic.Bool // Close was called
@@ -115,6 +122,7 @@ func NewNATS(config NATSConfig) (Bus, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.restricted, b.certified = config.Restricted, identity.certified
 	if config.Metrics != nil {
 		b.show(config.Metrics)
 	}
@@ -274,6 +282,7 @@ func (b *natsBus) setConnection(c *nats.Conn) []*natsSubscription {
 	before := b.currentLocked()
 	if c != nil {
 		b.conn.Store(c)
+		b.demandsCredentials.Store(!b.inProcess && (b.certified.Swap(false) || c.AuthRequired()))
 		most := c.MaxPayload()
 		b.carries.Store(min(PayloadBytesMax, most-most/256)) // leave space for the header
 		for _, s := range before {
@@ -378,6 +387,9 @@ func (b *natsBus) enqueue(m Message) error {
 	}
 	if !b.up.Load() {
 		return ErrDisconnected
+	}
+	if b.withholds(m.Subject) {
+		return nil
 	}
 	return b.queue.put(m)
 }

@@ -1,6 +1,7 @@
 package bus
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
@@ -17,27 +19,6 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/network/certs"
 )
-
-// Unauthenticated returns "" if the connection uses TLS and presents a client certificate or other
-// credentials. Otherwise it returns a description that is safe to log, such as
-// "NATS at nats:4222 (no TLS)". It cannot detect whether the server also admits anonymous clients.
-func (c NATSConfig) Unauthenticated() string {
-	servers := parseServers(c.URL)
-	encrypted := c.TLS != nil || slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Scheme == "tls" || u.Scheme == "wss" })
-	identified := c.CredsFile != "" || c.NKeyFile != "" || (c.TLS != nil && c.TLS.ClientConfig().GetClientCertificate != nil) ||
-		!slices.ContainsFunc(servers, func(u *url.URL) bool { return u.User == nil })
-	var missing []string
-	if !encrypted {
-		missing = append(missing, "no TLS")
-	}
-	if !identified {
-		missing = append(missing, "no credentials")
-	}
-	if len(missing) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("NATS at %s (%s)", serverNames(c.URL), strings.Join(missing, ", "))
-}
 
 // parseServers returns the well-formed URLs of a comma-separated list.
 func parseServers(urls string) (servers []*url.URL) {
@@ -68,6 +49,8 @@ func serverNames(urls string) string {
 type credentials struct {
 	tls         *certs.Store
 	creds, nkey *certs.Watched[user]
+	// certified is set once a server has asked for the client certificate.
+	certified *atomic.Bool
 }
 
 // user is a NATS identity, read from a creds file (a JWT and its NKey seed) or a file with only a seed.
@@ -78,7 +61,7 @@ type user struct {
 }
 
 func loadCredentials(config NATSConfig, logger *slog.Logger) (c credentials, err error) {
-	c.tls = config.TLS
+	c.tls, c.certified = config.TLS, new(atomic.Bool)
 	inURL := slices.ContainsFunc(parseServers(config.URL), func(u *url.URL) bool { return u.User != nil })
 	switch {
 	case config.CredsFile != "" && config.NKeyFile != "":
@@ -142,6 +125,12 @@ func jwtSubject(jwt string) (subject string, ok bool) {
 func (c credentials) apply(o *nats.Options) error {
 	if c.tls != nil {
 		o.Secure, o.TLSConfig = true, c.tls.ClientConfig()
+		if certificate := o.TLSConfig.GetClientCertificate; certificate != nil {
+			o.TLSConfig.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+				c.certified.Store(true)
+				return certificate(request)
+			}
+		}
 		o.RootCAsCB = func() (*x509.CertPool, error) { return c.tls.ClientConfig().RootCAs, nil }
 	}
 	if c.creds != nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/bus"
-	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 func newSeed(t *testing.T, kind nkeys.PrefixByte) string {
@@ -55,32 +54,5 @@ func TestBadCredentials(t *testing.T) {
 		require.True(t, failure.Is(err, failure.Config), "%v", err)
 		require.NotContains(t, err.Error(), seed[:20])
 		require.NotContains(t, err.Error(), "s3cret")
-	}
-}
-
-func TestUnauthenticated(t *testing.T) {
-	pair, err := certs.SelfSigned(certs.Request{CommonName: "test"})
-	require.NoError(t, err)
-	cert, key := filepath.Join(t.TempDir(), "crt"), filepath.Join(t.TempDir(), "key")
-	require.NoError(t, pair.Write(cert, key))
-	load := func(config certs.Config) *certs.Store {
-		store, err := certs.Load(config, slog.New(slog.DiscardHandler))
-		require.NoError(t, err)
-		return store
-	}
-	for _, c := range []struct {
-		config bus.NATSConfig
-		want   string
-	}{
-		{bus.NATSConfig{URL: "nats://a:1, b:2"}, "NATS at a:1,b:2 (no TLS, no credentials)"},
-		{bus.NATSConfig{URL: "nats://token@a:1,user:password@b:2"}, "NATS at a:1,b:2 (no TLS)"},
-		{bus.NATSConfig{URL: "nats://a:1", NKeyFile: "seed"}, "NATS at a:1 (no TLS)"},
-		{bus.NATSConfig{URL: "tls://token@a:1,tls://b:2"}, "NATS at a:1,b:2 (no credentials)"},
-		{bus.NATSConfig{URL: "nats://a:1", TLS: load(certs.Config{CAFile: cert})}, "NATS at a:1 (no credentials)"},
-		{bus.NATSConfig{URL: "nats://a:1", TLS: load(certs.Config{CertFile: cert, KeyFile: key})}, ""},
-		{bus.NATSConfig{URL: "tls://token@a:1"}, ""},
-		{bus.NATSConfig{URL: "tls://a:1", CredsFile: "creds"}, ""},
-	} {
-		require.Equal(t, c.want, c.config.Unauthenticated(), c.config.URL)
 	}
 }

@@ -61,6 +61,9 @@ func (s *natsSubscription) attach(c *nats.Conn) {
 }
 
 func (s *natsSubscription) receive(m *nats.Msg) {
+	if s.bus.withholds(m.Subject) { // anyone may have published it
+		return
+	}
 	s.bus.received.Add(1)
 	s.mu.Lock()
 	if !s.stopped {

@@ -79,9 +79,7 @@ func (c *Client) reportHealth(ctx context.Context) {
 		if due || health.GetProblem() == "" {
 			c.announcer.update(func(a *consensusv1.Announcement) {
 				a.Health = health
-				if a.GetKind() == consensusv1.ServiceKind_SERVICE_KIND_PROXY {
-					a.ClientAuthorities = c.config.Network.ClientAuthorities()
-				}
+				c.describePorts(a)
 			})
 		}
 		select {

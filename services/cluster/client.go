@@ -3,12 +3,10 @@ package cluster
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/timing"
@@ -50,6 +48,10 @@ type Client struct {
 	pool      *Pool
 	replaced  chan struct{} // capacity 1; signals that the service's generation has ended
 	announcer *announcer
+	// refused, of capacity 1, has the reason why the service must not start. restricts is set once it has passed
+	// that check; see checkRestrictions.
+	refused   chan error
+	restricts atomic.Bool
 
 	mu    sync.Mutex // serializes updates of state
 	state latest[State]
@@ -60,6 +62,7 @@ type Client struct {
 // New returns a Client. It connects to no node until Run is called.
 func New(config Config) *Client {
 	c := &Client{config: config, replaced: make(chan struct{}, 1), announcer: newAnnouncer(config.Announcement)}
+	c.refused = make(chan error, 1)
 	c.pool = NewPool(c.Dial)
 	c.state.set(NewState(config.Endpoints, config.Own))
 	return c
@@ -95,7 +98,8 @@ func (c *Client) Dial(address string) (conn Conn, err error) {
 		conn, err = c.config.Dial(address)
 	} else {
 		state, _ := c.State()
-		conn, err = c.config.Network.Dial(grpcclient.Config{Payloads: c.config.Buffers, Timing: state.Timing}, state.withAlternatives(address)...)
+		conn, err = c.config.Network.DialWithProof(
+			grpcclient.Config{Payloads: c.config.Buffers, Timing: state.Timing}, state.withAlternatives(address)...)
 	}
 	if remote, ok := conn.(networkConn); ok && err == nil {
 		return generationConn{remote, c, address}, nil
@@ -109,13 +113,17 @@ func (c *Client) Drain() {
 }
 
 // Parts returns the parts that run the Client. They fail with generation.ErrClusterRecreated if
-// another generation replaces the service's, and announce a clean shutdown when they stop.
+// another generation replaces the service's, and with an error of kind failure.Config if the service would
+// leave a way around a restriction of clients. They announce a clean shutdown when they stop.
 func (c *Client) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
+		{Name: "open ports", Run: func(ctx context.Context) error { return c.config.Network.Guard().StopIfExposed(ctx, nil) }},
 		{Name: "lineage", Run: func(ctx context.Context) error {
 			select {
 			case <-c.replaced:
 				return generation.ErrClusterRecreated
+			case err := <-c.refused:
+				return err
 			case <-ctx.Done():
 				return nil
 			}
@@ -188,11 +196,10 @@ func (c *Client) update(change func(*State) *State) {
 	if after.ownID != before.ownID {
 		c.announcer.update(func(a *consensusv1.Announcement) { a.MemberId = after.ownID })
 	}
-	c.state.set(after)
-	for _, report := range after.Reports {
-		c.config.Network.SawAuth(api.AuthVersion(report.GetAuthVersion()))
+	if !c.checkRestrictions(after) {
+		return
 	}
-	c.config.Network.SawServices(slices.Collect(after.services))
+	c.state.set(after)
 	if c.config.OnChange != nil {
 		c.config.OnChange(after)
 	}

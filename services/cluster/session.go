@@ -15,6 +15,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/network/peerauth"
 )
 
 const (
@@ -27,7 +28,10 @@ const (
 
 var backoff = clock.Backoff{First: 25 * time.Millisecond, Max: backoffMax / 2, Jitter: 1}
 
-var errSilent = errors.New("no response")
+var (
+	errSilent   = errors.New("no response")
+	errUnproven = Cause(peerauth.ErrUnproven)
+)
 
 // session keeps a Join stream open to one endpoint.
 type session struct {
@@ -71,6 +75,9 @@ func (s *session) run(ctx context.Context) {
 		joined, err := s.join(ctx)
 		if ctx.Err() != nil {
 			return
+		}
+		if errors.Is(err, errUnproven) { // a node of another generation would have sent its topology
+			s.unverified.Store(false)
 		}
 		// A stream that broke after it was established is not logged: the next attempt follows at once, and
 		// its error says more about the cause.
@@ -180,6 +187,8 @@ func explain(ctx context.Context, err error) error {
 		return context.Cause(ctx)
 	case status.Code(err) == codes.Unimplemented:
 		return fmt.Errorf("%w: %w", errNoNode, Cause(err))
+	case errors.Is(err, peerauth.ErrUnproven):
+		return errUnproven
 	}
 	return Cause(err)
 }

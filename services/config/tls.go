@@ -23,6 +23,10 @@ type TLS struct {
 	SelfSignedYears uint
 	// PeerServerName, if set, is verified in the certificate of a dialed peer instead of its host.
 	PeerServerName string
+	// ClusterSecretFile, if set, has the secret with which the cluster's processes recognize each other.
+	ClusterSecretFile string
+	// CreateClusterSecret makes that file if it does not exist.
+	CreateClusterSecret bool
 }
 
 // TLSRole holds the settings that etcd has once for clients and once for peers.
@@ -82,6 +86,10 @@ func (t *TLS) declarePeer(f *pflag.FlagSet) {
 		"On https peer URLs, accept a certificate that does not name the caller's address.")
 	f.StringVar(&t.PeerServerName, "peer-server-name", "",
 		"Name that the certificate of every dialed member or service must have. Defaults to the host of its URL.")
+	f.StringVar(&t.ClusterSecretFile, "cluster-secret-file", "",
+		"Secret `file`, the same in all processes, with which a separate service proves that it belongs to the cluster.")
+	f.BoolVar(&t.CreateClusterSecret, "create-cluster-secret", false,
+		"Write a random secret to --cluster-secret-file if it does not exist, for processes that share a volume.")
 }
 
 // Check performs etcd's checks across the TLS flags. It reads no file. The error is of kind
@@ -90,6 +98,8 @@ func (t *TLS) Check() error {
 	switch {
 	case t.MaxVersion != 0 && t.MinVersion > t.MaxVersion:
 		return bad("--tls-min-version=%s is above --tls-max-version=%s", (*tlsVersion)(&t.MinVersion), (*tlsVersion)(&t.MaxVersion))
+	case t.CreateClusterSecret && t.ClusterSecretFile == "":
+		return bad("--create-cluster-secret needs the path of the file in --cluster-secret-file")
 	case t.MinVersion == tls.VersionTLS13 && len(t.CipherSuites) > 0:
 		return bad("--cipher-suites cannot be set with --tls-min-version=TLS1.3, whose cipher suites are fixed")
 	}

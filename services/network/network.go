@@ -19,10 +19,11 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/network/grpcclient"
 	"github.com/holdfastdb/holdfast/services/network/grpcserver"
+	"github.com/holdfastdb/holdfast/services/network/peerauth"
 )
 
 // Network holds the listeners of one process, the limit on their connections, and its TLS
-// credentials. Serve, Dial, ClientCertAuth and UnverifiedPeerURLs also work on a nil Network, which
+// credentials. Serve, Dial, ClientCertAuth and Guard also work on a nil Network, which
 // has no TLS. ConfigureTLS, the Listen methods, Serve and Close must not be called concurrently.
 type Network struct {
 	logger    *slog.Logger
@@ -35,19 +36,23 @@ type Network struct {
 	// dialer is nil until ConfigureTLS is called.
 	dialer      *dialer
 	stores      *stores
-	open        openHops
+	guard       *peerauth.Guard
+	ports       ports
+	warnings    []func() string
 	limitedUser func(name string) bool // may be nil
 }
 
 // New returns the network of a process. It supports TLS once ConfigureTLS has been called.
 func New(logger *slog.Logger) *Network {
 	n := &Network{logger: logger, host: host.Current(), files: grpcserver.NewFiles(logger), stores: &stores{logger: logger}}
-	n.stores.polled = n.logGaps // a reloaded CA bundle can open one
+	n.guard = peerauth.New()
+	n.stores.polled = func() { n.recordPorts(func(*peerauth.Ports) {}) } // a CA bundle may have changed
 	n.client, n.peer = n.newRoles(config.TLS{}, "")
 	return n
 }
 
-// ConfigureTLS applies the TLS settings. Call it once, before listening or dialing. It loads the
+// ConfigureTLS applies the TLS settings and the cluster secret.
+// Call it once, before listening or dialing. It loads the
 // files for outgoing connections; those of a listener are loaded when the first one needs them.
 // Auto-TLS keeps its certificates under dataDir, or in memory if that is empty. The error is of kind
 // failure.Config.
@@ -60,6 +65,11 @@ func (n *Network) ConfigureTLS(settings config.TLS, dataDir string) (err error) 
 	if n.peer.verifiesCallers() && !n.peer.restrictsNames() && n.client.verifiesCallers() {
 		n.peer.refuse = n.refuseClient
 	}
+	if path := settings.ClusterSecretFile; path != "" {
+		if err := n.guard.LoadSecret(path, settings.CreateClusterSecret, n.logger); err != nil {
+			return err
+		}
+	}
 	n.dialer, err = n.peer.newDialer()
 	return err
 }
@@ -70,17 +80,6 @@ func (n *Network) SetReusePort(reuse bool) { n.files.ReusePort = reuse }
 // ClientCertAuth reports whether --client-cert-auth is in effect, so that the common name of a
 // verified client certificate may identify a user.
 func (n *Network) ClientCertAuth() bool { return n != nil && n.client.settings.ClientCertAuth }
-
-// UnverifiedPeerURLs returns the URLs passed to ListenPeers that accept any caller: those without TLS,
-// with auto-TLS, or that require no client certificate.
-func (n *Network) UnverifiedPeerURLs() []string {
-	if n == nil {
-		return nil
-	}
-	n.open.mu.Lock()
-	defer n.open.mu.Unlock()
-	return slices.Clone(n.open.unverified)
-}
 
 // Listen binds URLs for clients. URLs with the same address share one listener, on which Serve accepts
 // each of their schemes. The error is of kind failure.Config.
@@ -111,24 +110,6 @@ func (n *Network) ListenWith(
 // the caller's address.
 func (n *Network) ListenMetrics(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {
 	return n.listen(ctx, urls, n.files.Listen, n.client, true)
-}
-
-// ListenPeers binds URLs for members and services, which have file descriptors reserved for them. A
-// caller's certificate must match the caller's address.
-func (n *Network) ListenPeers(ctx context.Context, urls *config.URLs) ([]net.Listener, error) {
-	n.peer.warnPlaintext(urls)
-	n.open.mu.Lock()
-	for _, url := range urls.Strings() {
-		known := &n.open.unverified
-		if usesTLS(url) && n.peer.verifiesCallers() {
-			known = &n.open.verified
-		}
-		if !slices.Contains(*known, url) { // a member binds its URLs again after waiting to join
-			*known = append(*known, url)
-		}
-	}
-	n.open.mu.Unlock()
-	return n.listen(ctx, urls, n.files.ListenPeers, n.peer, true)
 }
 
 type binder func(ctx context.Context, addresses ...string) ([]net.Listener, error)
@@ -165,11 +146,14 @@ func (n *Network) listen(ctx context.Context, urls *config.URLs, bind binder, r 
 }
 
 // Serve returns a server for gRPC and HTTP on the listeners. It accepts connections once its Part runs.
+// The Guard checks the callers of an Internal server, after the interceptors of cfg.
 func (n *Network) Serve(cfg grpcserver.Config, listeners ...net.Listener) *grpcserver.Server {
+	if n != nil && cfg.Internal {
+		cfg.Options = slices.Concat(cfg.Options, n.guard.ServerOptions())
+	}
 	server := grpcserver.New(cfg, listeners...)
 	if n != nil {
 		n.servers = append(n.servers, server)
-		n.logGaps()
 	}
 	return server
 }
@@ -185,6 +169,13 @@ func (n *Network) Dial(cfg grpcclient.Config, endpoints ...string) (*grpc.Client
 		cfg.Host = n.host
 	}
 	return grpcclient.Dial(cfg, endpoints...)
+}
+
+// DialWithProof is like Dial for a process of this cluster, and proves to it that this process belongs to the cluster
+// too. See peerauth.Guard.DialOption for which endpoints are safe.
+func (n *Network) DialWithProof(cfg grpcclient.Config, endpoints ...string) (*grpc.ClientConn, error) {
+	cfg.Options = append(slices.Clip(cfg.Options), n.Guard().DialOption(endpoints...))
+	return n.Dial(cfg, endpoints...)
 }
 
 // Close stops the reloading of credentials, and closes the servers and listeners that were never used, as

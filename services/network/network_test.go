@@ -132,7 +132,7 @@ func TestRevocationEndsOpenConnections(t *testing.T) {
 	}
 }
 
-func TestUnverifiedPeerURLs(t *testing.T) {
+func TestOpenPorts(t *testing.T) {
 	mutual, _ := signedBy(t, must(certs.NewAuthority(certs.Request{})))
 	const plain, secure = "http://127.0.0.1:0", "https://127.0.0.1:0"
 	for _, c := range []struct {
@@ -141,29 +141,35 @@ func TestUnverifiedPeerURLs(t *testing.T) {
 	}{
 		{mutual, []string{plain}},
 		{config.TLSRole{CertFile: mutual.CertFile, KeyFile: mutual.KeyFile}, []string{plain, secure}},
-		{config.TLSRole{AutoTLS: true, ClientCertAuth: true, TrustedCAFile: mutual.TrustedCAFile}, []string{plain, secure}},
+		{config.TLSRole{AutoTLS: true}, []string{plain, secure}},
 	} {
 		n := configured(t, config.TLS{Peer: c.peer}, "")
 		must(n.ListenPeers(t.Context(), config.NewURLs(config.Listen, plain, secure)))
-		require.Equal(t, c.want, n.UnverifiedPeerURLs())
+		var unverified []string
+		for _, port := range n.Guard().OpenPorts() {
+			if len(port.GetAuthorities()) == 0 {
+				unverified = append(unverified, port.GetUrl())
+			}
+		}
+		require.Equal(t, c.want, unverified)
 	}
-	require.Empty(t, (*Network)(nil).UnverifiedPeerURLs())
 }
 
-func TestWarningAboutAnIntermediateClientCA(t *testing.T) {
+func TestTrustingTheParentOfAClientCAAdmitsClients(t *testing.T) {
 	root := must(certs.NewAuthority(certs.Request{CommonName: "root"}))
 	other := must(certs.NewAuthority(certs.Request{CommonName: "root"}))
 	client, _ := signedBy(t, root)
 	client.TrustedCAFile = client.CertFile // stands for a CA below root
-	proxy := configured(t, config.TLS{Client: client}, "")
-	must(proxy.Listen(t.Context(), config.NewURLs(config.Listen, "https://127.0.0.1:0")))
-	for ca, want := range map[*certs.Authority]int{root: 1, other: 0} {
+	proxy, announcement := configured(t, config.TLS{Client: client}, ""), &consensusv1.Announcement{}
+	proxy.ServesClientsOn(must(proxy.Listen(t.Context(), config.NewURLs(config.Listen, "https://127.0.0.1:0"))))
+	proxy.Guard().OwnRestriction().Announce(announcement)
+	for ca, exposed := range map[*certs.Authority]bool{root: true, other: false} {
 		peer, _ := signedBy(t, ca)
 		hub := configured(t, config.TLS{Peer: peer}, "")
 		must(hub.ListenPeers(t.Context(), config.NewURLs(config.Listen, "https://127.0.0.1:0")))
-		require.Empty(t, hub.Warnings())
-		hub.SawServices([]*consensusv1.Announcement{{ClientAuthorities: proxy.ClientAuthorities()}})
-		require.Len(t, hub.Warnings(), want)
+		require.NoError(t, hub.Guard().Exposed())
+		hub.Guard().SawServices([]*consensusv1.Announcement{announcement})
+		require.Equal(t, exposed, hub.Guard().Exposed() != nil)
 	}
 }
 

@@ -69,6 +69,8 @@ func (r *role) verifiesCallers() bool {
 	return r.settings.ClientCertAuth || r.settings.TrustedCAFile != ""
 }
 
+func (r *role) verifiesCallersAt(url string) bool { return usesTLS(url) && r.verifiesCallers() }
+
 func (r *role) restrictsNames() bool {
 	return len(r.settings.AllowedCNs)+len(r.settings.AllowedHostnames) > 0
 }

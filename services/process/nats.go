@@ -28,6 +28,7 @@ func (p *Process) Bus() (bus.Bus, error) {
 		return nil, nil
 	}
 	config := bus.NATSConfig{URL: *flags.NATSURL, Name: *flags.Name, Logger: p.Logger, Metrics: p.Metrics, Limits: bus.Limits{}.Scaled(p.Memory.Scale)}
+	config.Restricted = func() bool { return p.Network.Guard().Restriction().Any() }
 	if files := flags.NATSFiles; files != nil {
 		config.CredsFile, config.NKeyFile = files.Creds, files.NKey
 		if files.CA != "" || files.Cert != "" || files.Key != "" {
@@ -43,6 +44,12 @@ func (p *Process) Bus() (bus.Bus, error) {
 		return nil, err
 	}
 	p.Defer(nats.Close)
-	p.Network.NoteOpenHop(config.Unauthenticated())
+	p.Network.AddWarning(func() string {
+		if !bus.Withheld(nats) {
+			return ""
+		}
+		return "NATS demands no credentials while clients are restricted, so changes use direct streams: " +
+			"give NATS users, and set --nats-creds-file, --nats-nkey-file or --nats-cert-file"
+	})
 	return nats, nil
 }

@@ -64,6 +64,7 @@ type Config struct {
 	ActiveSince func(id uint64) time.Time
 	Silence     func(ctx context.Context, member, term uint64) (time.Duration, error)
 	Forward     func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
+	CheckPorts  func(context.Context) error
 	// StartedLevel returns the feature level that all started members support.
 	StartedLevel func() feature.Level
 }
@@ -97,7 +98,7 @@ func New(cfg Config) *Server {
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward, AskOwner: forwarder.Ask,
 			SubmitRevoke: coordinator.SubmitRevoke,
 			Maintenance:  maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
-			Auth:         &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords},
+			Auth:         &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, CheckPorts: cfg.CheckPorts},
 		}),
 		Manager:     members,
 		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),

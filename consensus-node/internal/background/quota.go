@@ -10,7 +10,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
@@ -55,7 +54,7 @@ func (q QuotaAlarm) raise(ctx context.Context, leaderID uint64) {
 	}
 	leader, _ := q.Node.Members().Get(leaderID)
 	request := &pb.AlarmRequest{MemberID: q.MemberID, Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
-	if err := q.Client.Call(ctx, leader, consensusv1.Method_METHOD_ALARM, 0, request, &pb.AlarmResponse{}); err != nil {
+	if err := q.Client.Alarm(ctx, leader, request); err != nil {
 		q.Log.Warn("failed to raise the NOSPACE alarm; will retry", "error", err)
 	}
 }

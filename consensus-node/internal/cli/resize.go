@@ -31,6 +31,7 @@ func resizeCommand() command.Command {
 		ServerFlags: []string{
 			"initial-cluster", "initial-cluster-token", "config-file", "heartbeat-interval", "election-timeout",
 			"peer-trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-client-cert-file", "peer-client-key-file",
+			"cluster-secret-file",
 		},
 	}, resize)
 }

@@ -24,12 +24,14 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -56,12 +58,14 @@ type Client struct {
 	Timing  timing.Model
 	// RoundTrip, if set, returns the one to the leader, which lengthens waits that Timing makes too short.
 	RoundTrip func() time.Duration
-	// Hello identifies this member. Only Call needs it.
+	// Hello identifies this member. Only Ping and Alarm need it.
 	Hello *consensusv1.Hello
 	// PeerURLs are those of this process if it has a cluster's data. Inspect sends them.
 	PeerURLs []string
 	// Connected, if set, returns the URL at which Raft is connected to a member, or "".
 	Connected func(id uint64) string
+
+	proves bool
 }
 
 // URLsOf returns the URLs at which to call a member: the one at which it is known to answer, or else the listed ones.
@@ -82,6 +86,13 @@ func (c Client) Within(ctx context.Context, wait timing.Wait) (context.Context, 
 	return context.WithTimeout(ctx, c.Timing.Of(wait))
 }
 
+// proving returns a client whose calls prove that this process belongs to the cluster. Only the members' URLs may
+// get those.
+func (c Client) proving() Client {
+	c.proves = true
+	return c
+}
+
 // invoke runs call with a Consensus client on a new connection.
 func (c Client) invoke[T any](peerURLs []string, call func(consensusv1.ConsensusClient) (T, error)) (T, error) {
 	return c.dial(peerURLs, func(conn grpc.ClientConnInterface) (T, error) {
@@ -94,7 +105,11 @@ func (c Client) dial[T any](peerURLs []string, call func(grpc.ClientConnInterfac
 	if len(peerURLs) == 0 {
 		return none, errors.New("no peer URL is known for the member to call")
 	}
-	conn, err := c.Network.Dial(grpcclient.Config{Timing: c.Timing}, peerURLs...)
+	dial := c.Network.Dial
+	if c.proves {
+		dial = c.Network.DialWithProof
+	}
+	conn, err := dial(grpcclient.Config{Timing: c.Timing}, peerURLs...)
 	if err != nil {
 		return none, err
 	}
@@ -113,13 +128,17 @@ func AskAll[Target, Result any](targets []Target, ask func(Target) Result) []Res
 	return results
 }
 
-// Ping returns an error unless a process answers at a member's URLs. It takes at most QueryTimeout.
+// Ping returns an error unless the member answers at its URLs. It takes at most QueryTimeout.
 func (c Client) Ping(ctx context.Context, to member.Member) error {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	_, err := c.dial(c.URLsOf(to), func(conn grpc.ClientConnInterface) (*peerv1.IdentifyResponse, error) {
+	who, err := c.dial(c.URLsOf(to), func(conn grpc.ClientConnInterface) (*peerv1.IdentifyResponse, error) {
 		return peerv1.NewPeerClient(conn).Identify(ctx, &peerv1.IdentifyRequest{})
 	})
+	if err == nil && (who.GetClusterId() != c.Hello.GetClusterId() || who.GetMemberId() != to.ID) {
+		return status.Errorf(codes.FailedPrecondition,
+			"its address is that of member %x of cluster %x", who.GetMemberId(), who.GetClusterId())
+	}
 	return err
 }
 
@@ -127,13 +146,14 @@ func (c Client) Ping(ctx context.Context, to member.Member) error {
 func (c Client) StorageState(ctx context.Context, of member.Member) (*peerv1.StorageState, error) {
 	ctx, cancel := c.Within(ctx, QueryTimeout)
 	defer cancel()
-	return c.dial(c.URLsOf(of), func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
+	return c.proving().dial(c.URLsOf(of), func(conn grpc.ClientConnInterface) (*peerv1.StorageState, error) {
 		return peerv1.NewStorageClient(conn).State(ctx, &peerv1.StorageStateRequest{})
 	})
 }
 
 // TableSums returns a member's checksums of its users, roles and leases.
 func (c Client) TableSums(ctx context.Context, of member.Member) (*statusv1.TableSums, error) {
+	c = c.proving()
 	description, err := c.dial(c.URLsOf(of), func(conn grpc.ClientConnInterface) (*statusv1.DescribeResponse, error) {
 		return statusv1.NewNodeClient(conn).Describe(ctx, &statusv1.DescribeRequest{TableSums: true})
 	})
@@ -173,7 +193,7 @@ func (c Client) Topologies(ctx context.Context, peerURLs []string) map[string]*c
 
 // SetMember asks the leader to record a member's name and client URLs.
 func (c Client) SetMember(ctx context.Context, leader member.Member, m *consensusv1.Member) error {
-	_, err := c.invoke(c.URLsOf(leader), func(client consensusv1.ConsensusClient) (any, error) {
+	_, err := c.proving().invoke(c.URLsOf(leader), func(client consensusv1.ConsensusClient) (any, error) {
 		return client.SetMember(ctx, m)
 	})
 	return err
@@ -181,22 +201,48 @@ func (c Client) SetMember(ctx context.Context, leader member.Member, m *consensu
 
 // Forward passes a client's call to the leader and returns the answer unchanged.
 func (c Client) Forward(ctx context.Context, leader member.Member, call *consensusv1.Call) (*consensusv1.Answer, error) {
-	return c.invoke(c.URLsOf(leader), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+	return c.proving().invoke(c.URLsOf(leader), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		return client.Single(ctx, call)
 	})
 }
 
-// Call makes an etcd request to a member as a proxy does, and decodes the reply into response. The
-// member first waits until it has applied minRevision.
-func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.Method, minRevision int64, request, response proto.Message) error {
+// newCall returns a call that Holdfast makes on its own behalf.
+func newCall(method consensusv1.Method, request proto.Message) (*consensusv1.Call, error) {
 	data, err := proto.Marshal(request)
 	if err != nil {
-		return fmt.Errorf("encoding a call: %w", err)
+		return nil, fmt.Errorf("encoding a call: %w", err)
 	}
-	call := &consensusv1.Call{
-		Id: 1, Method: method, Request: data, MinRevision: minRevision, Credentials: api.InternalCredentials(),
+	return &consensusv1.Call{Id: 1, Method: method, Request: data, Credentials: api.InternalCredentials()}, nil
+}
+
+// HashKV returns a member's hash at a revision, once it has applied minRevision. That needs no proof, so it works
+// before this member serves its peer URLs.
+func (c Client) HashKV(ctx context.Context, of member.Member, revision, minRevision int64) (*pb.HashKVResponse, error) {
+	call, err := newCall(consensusv1.Method_METHOD_HASH_KV, &pb.HashKVRequest{Revision: revision})
+	if err != nil {
+		return nil, err
 	}
-	answer, err := c.invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+	call.MinRevision = minRevision
+	answer, err := c.invoke(c.URLsOf(of), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+		return client.Single(ctx, call)
+	})
+	if err = cmp.Or(err, status.Error(codes.Code(answer.GetCode()), answer.GetMessage())); err != nil {
+		return nil, err
+	}
+	hash := &pb.HashKVResponse{}
+	if err := proto.Unmarshal(answer.GetResponse(), hash); err != nil {
+		return nil, status.Errorf(codes.Internal, "its response cannot be decoded: %v", err)
+	}
+	return hash, nil
+}
+
+// Alarm passes a request for an alarm to the leader, as a proxy does.
+func (c Client) Alarm(ctx context.Context, to member.Member, request *pb.AlarmRequest) error {
+	call, err := newCall(consensusv1.Method_METHOD_ALARM, request)
+	if err != nil {
+		return err
+	}
+	_, err = c.proving().invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {
 			return nil, err
@@ -217,11 +263,5 @@ func (c Client) Call(ctx context.Context, to member.Member, method consensusv1.M
 			}
 		}
 	})
-	if err != nil {
-		return err
-	}
-	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
-		return status.Errorf(codes.Internal, "its response cannot be decoded: %v", err)
-	}
-	return nil
+	return err
 }

@@ -101,7 +101,7 @@ func (c Client) refuses(ctx context.Context, url string) bool {
 func (c Client) Reconcile(ctx context.Context, leaderURLs []string, request *peerv1.ReconcileRequest) *peerv1.ReconcileResponse {
 	ctx, cancel := c.Within(ctx, reconcileTimeout)
 	defer cancel()
-	response, err := c.dial(leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
+	response, err := c.proving().dial(leaderURLs, func(conn grpc.ClientConnInterface) (*peerv1.ReconcileResponse, error) {
 		return peerv1.NewMembershipClient(conn).Reconcile(ctx, request)
 	})
 	if err != nil {

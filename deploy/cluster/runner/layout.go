@@ -52,6 +52,8 @@ type Config struct {
 	Via map[string]int
 	// TLS, if set, turns on mutual TLS. Only the metrics URLs stay plaintext.
 	TLS *Credentials
+	// Secret, if not empty, is the content of every service's --cluster-secret-file.
+	Secret string
 }
 
 // The names of the processes are fixed: scripts and `make cluster-start` use them.
@@ -186,9 +188,14 @@ func (c Config) service(name, program, dir string, args ...string) Process {
 	if c.OTLPEndpoint != "" {
 		args = append(args, "--otlp-endpoint", c.OTLPEndpoint)
 	}
-	return Process{
+	process := Process{
 		Name: name, Path: filepath.Join(c.Bin, program), Args: append(args, c.Extra[name]...),
 		Dir: dir, Metrics: metrics + "/metrics",
 		Ready: metrics + "/health?exclude=NOSPACE&exclude=CORRUPT", // clients must be able to connect to clear an alarm
 	}
+	if c.Secret != "" {
+		path := filepath.Join(c.Data, "cluster-secret")
+		process.Env, process.Files = []string{"HOLDFAST_CLUSTER_SECRET_FILE=" + path}, map[string]string{path: c.Secret}
+	}
+	return process
 }

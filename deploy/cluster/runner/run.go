@@ -70,6 +70,9 @@ func prepare(p Process) error {
 		}
 	}
 	for path, text := range p.Files {
+		if old, err := os.ReadFile(path); err == nil && string(old) == text { // another process may be reading it
+			continue
+		}
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			return fmt.Errorf("write a file for %s: %w", p.Name, err)
 		}

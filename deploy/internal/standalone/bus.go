@@ -30,6 +30,8 @@ type processBus struct {
 
 	backlog *busBacklog // of the embedded server
 	limits  bus.Limits  // of the connections to it
+	// restricted is bus.NATSConfig.Restricted. It is nil if subscribers need credentials.
+	restricted func() bool
 }
 
 // newProcessBus starts the bus. Without --bus-listen, the bus is in memory and opens no port.
@@ -60,7 +62,22 @@ func newProcessBus(s busSettings, n *network.Network, memory *memory.Budget, log
 	}
 	memory.Track("bus_subscribers", backlog.heldBytes.Load)
 	limits := bus.Limits{}.Scaled(memory.Scale)
-	return &processBus{nats: nats, url: address.String(), logger: logger, backlog: backlog, limits: limits}, nil
+	changes := &processBus{nats: nats, url: address.String(), logger: logger, backlog: backlog, limits: limits}
+	if !s.demandsCredentials() {
+		local := nats.Addr()
+		changes.restricted = func() bool { return n.Guard().ShutsOut(local) }
+		n.AddWarning(changes.warning)
+	}
+	return changes, nil
+}
+
+// warning returns what `holdfast status` says about a server that demands no credentials.
+func (l *processBus) warning() string {
+	if !l.restricted() {
+		return ""
+	}
+	return "--bus-listen admits callers that the client URLs do not, so it carries only lease events: " +
+		"set --bus-users-file or --bus-trusted-ca-file"
 }
 
 // serverOptions returns the options of a server on which only the holder of password can publish.
@@ -100,7 +117,9 @@ func (l *processBus) connect(name string) (bus.Bus, error) {
 	if l.memory != nil {
 		return l.memory.Connect(), nil
 	}
-	return bus.NewNATS(bus.NATSConfig{URL: l.url, Name: name, Logger: l.logger, InProcess: l.backlog, Limits: l.limits})
+	return bus.NewNATS(bus.NATSConfig{
+		URL: l.url, Name: name, Logger: l.logger, InProcess: l.backlog, Limits: l.limits, Restricted: l.restricted,
+	})
 }
 
 // close shuts down the embedded server. Call it after its users have stopped.

@@ -34,16 +34,3 @@ func TestIncompleteBusTLS(t *testing.T) {
 	require.ErrorContains(t, (&busSettings{certFile: "crt"}).validate(), "--bus-key-file")
 	require.ErrorContains(t, (&busSettings{caFile: "ca"}).validate(), "--bus-trusted-ca-file needs TLS")
 }
-
-func TestUnauthenticatedBus(t *testing.T) {
-	for s, want := range map[busSettings]string{
-		{}:                                 "",
-		{listen: ":1"}:                     "--bus-listen :1 (no TLS, no credentials)",
-		{listen: ":1", usersFile: "users"}: "--bus-listen :1 (no TLS)",
-		{listen: ":1", certFile: "crt"}:    "--bus-listen :1 (no credentials)",
-		{listen: ":1", certFile: "crt", caFile: "ca"}:   "",
-		{listen: ":1", certFile: "crt", usersFile: "u"}: "",
-	} {
-		require.Equal(t, want, s.unauthenticated())
-	}
-}

@@ -1,9 +1,6 @@
 package standalone
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
@@ -35,18 +32,5 @@ func (s *busSettings) validate() error {
 	return nil
 }
 
-// unauthenticated returns "" if there is no server, or if subscribers need both TLS and a
-// certificate or login. Otherwise it returns a description such as "--bus-listen :4222 (no TLS)".
-func (s *busSettings) unauthenticated() string {
-	var missing []string
-	if s.certFile == "" {
-		missing = append(missing, "no TLS")
-	}
-	if s.caFile == "" && s.usersFile == "" {
-		missing = append(missing, "no credentials")
-	}
-	if s.listen == "" || len(missing) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("--bus-listen %s (%s)", s.listen, strings.Join(missing, ", "))
-}
+// demandsCredentials reports whether subscribers need a certificate or a login.
+func (s *busSettings) demandsCredentials() bool { return s.caFile != "" || s.usersFile != "" }

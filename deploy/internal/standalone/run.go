@@ -40,6 +40,7 @@ func (s *settings) run(ctx context.Context, p *process.Process, ready readyFunc)
 		p.Logger.Warn("ignoring another directory that has data: set --data-dir to its full path to use it",
 			"path", path, "data_dir", s.node.DataDir)
 	}
+	p.Network.Guard().SetStandalone()
 	joining := consensus.Dependencies{Logger: component(p.Logger, consensus.Program), Network: p.Network, Metrics: p.Metrics, Audit: p.Audit}
 	if err := consensus.Join(ctx, s.node, joining); err != nil {
 		return lifecycle.StartError(ctx, err)
@@ -95,7 +96,6 @@ func (a *assembly) assemble(ctx context.Context) (_ []lifecycle.Part, err error)
 		return nil, err
 	}
 	a.Defer(a.changes.close)
-	a.Network.NoteOpenHop(s.bus.unauthenticated())
 	if err := a.buildNode(ctx); err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (a *assembly) dial(address string) (cluster.Conn, error) {
 	}
 	node := a.settings.node
 	model := timing.OfMilliseconds(node.HeartbeatMs, node.ElectionMs)
-	return a.Network.Dial(grpcclient.Config{Payloads: a.buffers, Timing: model}, address)
+	return a.Network.DialWithProof(grpcclient.Config{Payloads: a.buffers, Timing: model}, address)
 }
 
 // announceReady logs and calls a.ready once every service is ready.

@@ -40,13 +40,11 @@ func TestClusterWithSimpleTokens(t *testing.T) {
 		}
 		s := start(t, run, options, "--quota-backend-bytes=2097152")
 		s.run(t,
-			step{"no warning while auth is off", noWarningWhileAuthIsOff},
 			step{"enabling ends anonymous watches", enablingEndsAnonymousWatches})
 		if !s.enabled { // -run has left out that step
 			s.enable(t)
 		}
 		s.run(t,
-			step{"the warning names each open hop", warningNamesEachOpenHop},
 			step{"changes end the affected watches", changesEndTheAffectedWatches},
 			step{"the Go client reports a revocation", goClientReportsARevocation},
 			step{"overlapping watches stay apart", overlappingWatchesStayApart},

@@ -4,13 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
@@ -18,14 +15,11 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/network/certs"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 )
-
-const authWarning = "auth is enabled, but an inner hop is unauthenticated"
 
 // enableAuth adds the users root and alice, and more. Only root has permissions.
 func enableAuth(t *testing.T, client *clientv3.Client, more ...string) {
@@ -37,128 +31,10 @@ func enableAuth(t *testing.T, client *clientv3.Client, more ...string) {
 	must(client.AuthEnable(bounded(t)))
 }
 
-// awaitWarned waits until `holdfast status` has a warning with the text for exactly the named processes.
-func awaitWarned(t *testing.T, c *framework.Cluster, endpoint, text string, want ...string) {
-	t.Helper()
-	args := append([]string{"status", "--endpoints", endpoint}, c.TLSFlags(t, "root")...)
-	require.EventuallyWithT(t, func(ct *assert.CollectT) {
-		output, err := run(t, "holdfast", append(args, "-w", "json")...)
-		require.NoError(ct, err, output)
-		var overview struct {
-			Instances []struct {
-				Name     string
-				Warnings []string
-			}
-		}
-		require.NoError(ct, json.Unmarshal([]byte(output), &overview))
-		var warned []string
-		for _, i := range overview.Instances {
-			if strings.Contains(strings.Join(i.Warnings, ""), text) && !slices.Contains(warned, i.Name) {
-				warned = append(warned, i.Name)
-			}
-		}
-		require.ElementsMatch(ct, want, warned)
-	}, timeout, tick)
-	table := must(run(t, "holdfast", args...))
-	var named []string
-	for line := range strings.Lines(table) {
-		if strings.Contains(line, text) { // processes with the same problem share a line
-			names, _, _ := strings.Cut(strings.TrimPrefix(line, "warning: "), ": ")
-			named = append(named, strings.Split(names, ", ")...)
-		}
-	}
-	require.ElementsMatch(t, want, named, table)
-}
-
 // oneCA returns kubeadm's flags for a member whose name differs from that in its certificate.
 func oneCA(t *testing.T, m *member) []string {
 	t.Helper()
 	return append(kubeadmFlags(t, m), "--name=default", "--initial-cluster=default=https://"+m.peer)
-}
-
-func TestOpenPeerPortOfAMemberIsReported(t *testing.T) {
-	need.FullRun(t)
-	t.Parallel()
-	for name, c := range map[string]struct {
-		flags  func(*testing.T, *member) []string
-		remedy string
-	}{
-		"kubeadm": {oneCA, "--peer-cert-allowed-cn"},
-		"plaintext": {func(_ *testing.T, m *member) []string {
-			url := "http://" + m.peer
-			return m.flags("--listen-peer-urls", url, "--initial-advertise-peer-urls", url, "--initial-cluster=default="+url)
-		}, "--peer-trusted-ca-file"},
-		"no peer CA": {func(_ *testing.T, m *member) []string {
-			return m.flags("--peer-trusted-ca-file=", "--peer-client-cert-auth=false")
-		}, "--peer-trusted-ca-file"},
-		"separate CAs": {flags: func(_ *testing.T, m *member) []string { return m.flags() }},
-		"allowed names": {flags: func(t *testing.T, m *member) []string {
-			t.Helper()
-			return append(oneCA(t, m), "--peer-cert-allowed-cn=control-plane")
-		}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			m := newMember(t)
-			m.start(t, "holdfast", c.flags(t, m))
-			cluster, url := &framework.Cluster{Credentials: m.Credentials}, "https://"+m.client
-			if c.remedy != "" {
-				m.awaitLog(t, `"warn"`, m.peer, c.remedy)
-			}
-			enableAuth(t, cluster.ClientAt(t, url))
-			if c.remedy == "" {
-				awaitWarned(t, cluster, url, "--peer-")
-				require.NotContains(t, m.process.Output(), "remedy")
-				return
-			}
-			m.awaitLog(t, authWarning, m.peer, c.remedy)
-			awaitWarned(t, cluster, url, c.remedy, "default")
-		})
-	}
-}
-
-// Only the proxies have client flags, so the others must learn of them.
-func TestOpenPeerPortsOfTheSplitSystemAreReported(t *testing.T) {
-	need.FullRun(t)
-	t.Parallel()
-	inner := []string{"n1", "n2", "n3", "hub1", "hub2", "lease1", "lease2"}
-	extra := map[string][]string{}
-	for _, name := range inner {
-		extra[name] = []string{"--trusted-ca-file=", "--client-cert-auth=false"}
-	}
-	c := framework.Split(t, framework.Options{TLS: true, Extra: extra})
-	url := c.Endpoints()[0]
-	awaitWarned(t, c, url, "--peer-")
-
-	both := slices.Concat(c.Credentials.PeerCA.Pair().Cert, c.Credentials.ClientCA.Pair().Cert)
-	require.NoError(t, os.WriteFile(c.Credentials.PeerCAFile, both, 0o600))
-	awaitWarned(t, c, url, "--peer-cert-allowed-cn", inner...)
-	enableAuth(t, c.ClientAt(t, url))
-	for _, name := range inner {
-		awaitOutput(t, c, name+" ", authWarning, "--peer-cert-allowed-cn")
-	}
-	require.NoError(t, os.WriteFile(c.Credentials.PeerCAFile, c.Credentials.PeerCA.Pair().Cert, 0o600))
-	awaitWarned(t, c, url, "--peer-")
-}
-
-func TestPlaintextPeerPortsBehindAProxyWithCertificatesAreReported(t *testing.T) {
-	need.FullRun(t)
-	t.Parallel()
-	c, m := framework.Split(t, framework.Options{}), newMember(t)
-	url := "https://" + m.client
-	stop(t, c, "proxy1")
-	c.Redefine("proxy1", func(p *runner.Process) {
-		p.Args = slices.Concat(p.Args, []string{
-			"--listen-client-urls", c.Endpoints()[0] + "," + url,
-			"--cert-file", m.ServerCertFile, "--key-file", m.ServerKeyFile, "--trusted-ca-file", m.ClientCAFile,
-		})
-	})
-	c.Start(t, "proxy1")
-	inner := []string{"n1", "n2", "n3", "hub1", "hub2", "lease1", "lease2"}
-	awaitWarned(t, &framework.Cluster{Credentials: m.Credentials}, url, "--peer-trusted-ca-file", inner...)
-	for _, name := range inner {
-		awaitOutput(t, c, name+" ", "clients need a certificate, but an inner hop is unauthenticated", "--listen-peer-urls")
-	}
 }
 
 // peerClient returns a client of the member's peer port.
@@ -169,6 +45,7 @@ func (m *member) peerClient(t *testing.T, config *tls.Config) consensusv1.Consen
 	return consensusv1.NewConsensusClient(conn)
 }
 
+// servesHistory reports whether the holder of a certificate gets keys from the peer port.
 func (m *member) servesHistory(t *testing.T, caller certs.Pair) bool {
 	t.Helper()
 	ctx, cancel := context.WithCancel(bounded(t))
@@ -180,6 +57,48 @@ func (m *member) servesHistory(t *testing.T, caller certs.Pair) bool {
 	return err == nil
 }
 
+// topologies opens a stream that needs only a certificate that the peer port accepts. It returns the result of
+// the first response.
+func (m *member) topologies(t *testing.T, caller certs.Pair) (consensusv1.Consensus_JoinClient, error) {
+	t.Helper()
+	stream, err := m.peerClient(t, presenting(caller)).Join(bounded(t))
+	if err == nil {
+		_ = stream.Send(&consensusv1.Announcement{}) // Recv reports the failure
+		_, err = stream.Recv()
+	}
+	return stream, err
+}
+
+func TestOnlyACertificateThatNoClientCanHaveOpensThePeerPort(t *testing.T) {
+	need.FullRun(t)
+	t.Parallel()
+	t.Run("separate CAs", func(t *testing.T) {
+		t.Parallel()
+		m := newMember(t)
+		m.start(t, "holdfast", m.flags())
+		must((&framework.Cluster{Credentials: m.Credentials}).ClientAt(t, "https://"+m.client).Put(bounded(t), "key", ""))
+		peer := must(m.PeerCA.Issue(certs.Request{CommonName: "proxy"}))
+		require.True(t, m.servesHistory(t, peer))
+
+		// During the rotation of a CA, the bundles can overlap.
+		require.NoError(t, os.WriteFile(m.PeerCAFile, slices.Concat(m.PeerCA.Pair().Cert, m.ClientCA.Pair().Cert), 0o600))
+		require.Eventually(t, func() bool {
+			_, err := m.topologies(t, m.caller("root"))
+			return err == nil
+		}, timeout, tick)
+		require.False(t, m.servesHistory(t, m.caller("root")))
+		require.True(t, m.servesHistory(t, peer))
+	})
+	t.Run("allowed names", func(t *testing.T) {
+		t.Parallel()
+		m := newMember(t)
+		m.start(t, "holdfast", append(oneCA(t, m), "--peer-cert-allowed-cn=control-plane"))
+		must((&framework.Cluster{Credentials: m.Credentials}).ClientAt(t, "https://"+m.client).Put(bounded(t), "key", ""))
+		require.True(t, m.servesHistory(t, m.caller("control-plane")))
+		require.False(t, m.servesHistory(t, m.caller("root")))
+	})
+}
+
 func TestPeerPortOfAMemberRefusesKnownClients(t *testing.T) {
 	need.FullRun(t)
 	t.Parallel()
@@ -188,19 +107,22 @@ func TestPeerPortOfAMemberRefusesKnownClients(t *testing.T) {
 	m.start(t, "holdfast", append(oneCA(t, m), "--client-crl-file", m.write(t, "crl", must(m.ClientCA.CRL(revoked)))))
 	client := (&framework.Cluster{Credentials: m.Credentials}).ClientAt(t, "https://"+m.client)
 	must(client.Put(bounded(t), "key", "secret"))
-	require.False(t, m.servesHistory(t, revoked))
+	connects := func(caller certs.Pair) bool {
+		_, err := m.topologies(t, caller)
+		return err == nil
+	}
+	require.False(t, connects(revoked))
 
-	feed := must(m.peerClient(t, presenting(m.caller("alice"))).Feed(bounded(t), &consensusv1.FeedRequest{}))
-	_, err := feed.Recv()
+	stream, err := m.topologies(t, m.caller("alice"))
 	require.NoError(t, err, "auth is off")
 	enableAuth(t, client, "default", "control-plane")
 	for err == nil {
-		_, err = feed.Recv()
+		_, err = stream.Recv()
 	}
 	require.Equal(t, codes.Unavailable, status.Code(err), "the open connection is closed")
 
-	require.False(t, m.servesHistory(t, m.caller("alice")))
-	require.False(t, m.servesHistory(t, must(m.ClientCA.Issue(certs.Request{
+	require.False(t, connects(m.caller("alice")))
+	require.False(t, connects(must(m.ClientCA.Issue(certs.Request{
 		CommonName: "alice", Hosts: []string{"127.0.0.1"}, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}))))
 	m.awaitLog(t, "TLS handshake failed", "alice", "--peer-cert-allowed-cn")
@@ -211,6 +133,7 @@ func TestPeerPortOfAMemberRefusesKnownClients(t *testing.T) {
 		"the name of its own":       m.caller("control-plane"),
 		"one that can serve a peer": m.caller("alice", "127.0.0.1"),
 	} {
-		require.True(t, m.servesHistory(t, caller), what)
+		require.True(t, connects(caller), what)
+		require.False(t, m.servesHistory(t, caller), what)
 	}
 }

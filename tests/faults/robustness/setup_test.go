@@ -174,7 +174,7 @@ func (u *setup) configure(t *testing.T, name string, build func(testing.TB, stri
 			}
 		}
 		if u.config.on("small-memory") {
-			p.Env = []string{"GOMEMLIMIT=64MiB"}
+			p.Env = append(slices.Clip(p.Env), "GOMEMLIMIT=64MiB")
 		}
 	})
 }

@@ -41,7 +41,12 @@ func (s *system) upgradeOrder(t *testing.T) []string {
 	t.Helper()
 	leader := s.leader(t).name
 	order := append(except(s.names(), leader), leader)
-	return append(order, except(s.services, "nats")...)
+	services := except(s.services, "nats")
+	if s.Credentials != nil {
+		return append(order, services...)
+	}
+	slices.Reverse(services) // the upgrade adds the cluster secret, so the callers come first
+	return append(services, order...)
 }
 
 // replace restarts one process with another build, and waits until clients make progress again.

@@ -32,6 +32,8 @@ type Service struct {
 	Backend   *backend.Backend
 	Tokens    Tokens
 	Passwords *Hasher
+	// CheckPorts returns an error if a port of the cluster would bypass auth.
+	CheckPorts func(context.Context) error
 
 	refusals refusalLog
 }
@@ -113,6 +115,11 @@ func (s *Service) Change(ctx context.Context, call *consensusv1.Call, id Identit
 	b := s.Backend
 	if !b.Leads() {
 		return b.Redirect(ctx, call, b.Raft.Status().Leader)
+	}
+	if request.GetAuthEnable() != nil {
+		if err := s.CheckPorts(ctx); err != nil {
+			return b.Failed(ctx, call, err)
+		}
 	}
 	if err := s.prepare(ctx, request); err != nil {
 		return b.Failed(ctx, call, err)

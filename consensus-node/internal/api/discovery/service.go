@@ -96,7 +96,7 @@ func (s *Service) sendTopologies(ctx context.Context, stream consensusv1.Consens
 	for due := false; ; {
 		_, leaderChanged := s.backend.Raft.Leadership()
 		changed := s.registry.watch()
-		topology, err := s.topology()
+		topology, err := s.Topology()
 		if err != nil {
 			return err
 		}
@@ -127,7 +127,8 @@ func message(topology *consensusv1.Topology, unchanged bool) *consensusv1.Topolo
 	return proto.CloneOf(topology)
 }
 
-func (s *Service) topology() (*consensusv1.Topology, error) {
+// Topology returns what a Join stream would send now.
+func (s *Service) Topology() (*consensusv1.Topology, error) {
 	view, err := s.backend.Node.Current()
 	if err != nil {
 		return nil, err
@@ -152,7 +153,9 @@ func (s *Service) topology() (*consensusv1.Topology, error) {
 		topology.ReplicaCurrent = new(s.registry.current.Load() && !topology.GetUnhealthy())
 	}
 	topology.Conflict, topology.Outnumbered = s.backend.Conflict()
-	s.backend.Network.SawServices(topology.GetServices())
+	guard := s.backend.Network.Guard()
+	guard.SawServices(topology.GetServices())
+	topology.OpenPorts = guard.OpenPorts()
 	// A node that is missing from its own list has just joined and has a stale list, or was removed.
 	if _, ok := view.Members.Get(s.backend.MemberID); !ok {
 		return topology, nil

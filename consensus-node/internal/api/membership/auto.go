@@ -62,16 +62,22 @@ func (a *Auto) Reconcile(ctx context.Context, request *peerv1.ReconcileRequest) 
 			return nil, err
 		}
 	}
-	return a.Serve(ctx, request), nil
+	return a.serve(ctx, request, !a.Manager.backend.Network.Guard().Proven(ctx)), nil
 }
 
-// Serve makes changes until the request's goal is reached or the caller has to wait.
+// Serve is Reconcile for this member's own requests.
 func (a *Auto) Serve(ctx context.Context, request *peerv1.ReconcileRequest) *peerv1.ReconcileResponse {
+	return a.serve(ctx, request, false)
+}
+
+// serve makes changes until the request's goal is reached or the caller has to wait.
+func (a *Auto) serve(ctx context.Context, request *peerv1.ReconcileRequest, unproven bool) *peerv1.ReconcileResponse {
 	if !a.Enabled {
 		return &peerv1.ReconcileResponse{Wait: "the leader runs without --auto-membership: set it on every member"}
 	}
 	for {
-		decision, err := a.step(ctx, request)
+		decision, err := a.step(ctx, request, unproven)
+		unproven = false // a step may remove the member whose URLs have made the request acceptable
 		switch {
 		case errors.Is(err, errOutdated):
 		case err != nil:
@@ -82,11 +88,14 @@ func (a *Auto) Serve(ctx context.Context, request *peerv1.ReconcileRequest) *pee
 	}
 }
 
-func (a *Auto) step(ctx context.Context, request *peerv1.ReconcileRequest) (decision automember.Decision, _ error) {
+func (a *Auto) step(
+	ctx context.Context, request *peerv1.ReconcileRequest, unproven bool,
+) (decision automember.Decision, _ error) {
 	o, err := a.observe(ctx)
 	if err != nil {
 		return decision, err
 	}
+	o.Unproven = unproven
 	if refusal := o.Refusal(request); refusal != "" { // before the leader dials what the caller names
 		err := status.Error(codes.PermissionDenied, refusal)
 		a.audit(ctx, "MemberReconcile", map[string]string{"name": request.GetName()}, err)

@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
@@ -83,7 +82,7 @@ func (m Local) Disarm(ctx context.Context, id uint64) error {
 	defer cancel()
 	request := &pb.AlarmRequest{MemberID: id, Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE}
 	if leader, _ := m.Views.Members().Get(m.Raft.Status().Leader); leader.ID != m.MemberID {
-		return m.Client.Call(ctx, leader, consensusv1.Method_METHOD_ALARM, 0, request, &pb.AlarmResponse{})
+		return m.Client.Alarm(ctx, leader, request)
 	}
 	_, err := m.Packer.Await(ctx, propose.Write{Command: apply.AlarmCommand(request)})
 	return err

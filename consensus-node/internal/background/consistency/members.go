@@ -14,7 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/transport"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
-	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
 // Members is the [Cluster] of a running member.
@@ -91,11 +90,10 @@ func (m Members) Others(ctx context.Context, revision int64, wait bool) []Sample
 	}
 	others := slices.DeleteFunc(slices.Clone(m.Node.Members().Members()), func(other member.Member) bool { return other.ID == m.MemberID })
 	return peers.AskAll(others, func(other member.Member) Sample {
-		r := &pb.HashKVResponse{}
+		var r *pb.HashKVResponse
 		err := m.Client.Ping(ctx, other)
 		if err == nil {
-			request := &pb.HashKVRequest{Revision: revision}
-			err = m.Client.Call(ctx, other, consensusv1.Method_METHOD_HASH_KV, minRevision, request, r)
+			r, err = m.Client.HashKV(ctx, other, revision, minRevision)
 		}
 		return Sample{Member: other.ID, Err: err, Hash: Hash{
 			Sum: r.GetHash(), Revision: r.GetHashRevision(), Compact: r.GetCompactRevision(),

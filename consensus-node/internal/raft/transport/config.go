@@ -71,6 +71,16 @@ type Witness interface {
 	Forget(id uint64)
 }
 
+// Tokens exchanges the tokens with which members prove to each other that they belong to the cluster. Its methods are
+// called concurrently and must not block.
+type Tokens interface {
+	// For returns the tokens to give to member id, and Take records those that it has given to this member.
+	For(id uint64) map[uint64]string
+	Take(id uint64, tokens map[uint64]string)
+	// Identified records the release that member id has named at one of its addresses.
+	Identified(id uint64, release string)
+}
+
 // Config is common to the sending and the receiving side of one member. All of its functions and interfaces, and
 // Metrics, must be set.
 type Config struct {
@@ -119,6 +129,7 @@ type Config struct {
 	StartedEmpty func() bool
 	// Witness compares the running hashes.
 	Witness Witness
+	Tokens  Tokens
 	// Admit is called with the URLs of member id before streams to or from that member open, and then every
 	// identifyEvery. An error disconnects the member. It is not called for a member that reports that its generation has
 	// not begun. It may block until ctx ends, and is called concurrently.

@@ -12,7 +12,7 @@ func newServer(cfg Config, n Node) *Server { return NewServer(withFakes(cfg), n)
 
 // withFakes completes a test's Config with dependencies that allow everything and report nothing.
 func withFakes(c Config) Config {
-	c.Metrics, c.Witness = NewMetrics(), noWitness{}
+	c.Metrics, c.Witness, c.Tokens = NewMetrics(), noWitness{}, noTokens{}
 	c.Confidential = func() bool { return false }
 	c.StartedEmpty = func() bool { return false }
 	c.Unverified = func() error { return nil }
@@ -41,6 +41,13 @@ func withFakes(c Config) Config {
 	}
 	return c
 }
+
+// noTokens exchanges nothing.
+type noTokens struct{}
+
+func (noTokens) For(uint64) map[uint64]string   { return nil }
+func (noTokens) Take(uint64, map[uint64]string) {}
+func (noTokens) Identified(uint64, string)      {}
 
 // noWitness has no running hash.
 type noWitness struct{}

@@ -63,6 +63,7 @@ func (p *peer) identify(ctx context.Context, conn grpc.ClientConnInterface, to t
 	p.mu.Lock()
 	p.link.level, p.link.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
 	p.mu.Unlock()
+	p.cfg.Tokens.Identified(p.id, who.GetRelease())
 	p.cfg.OnHints(p.id, who.GetHints())
 	return p.check(ctx, who, to)
 }
@@ -107,7 +108,9 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient, to target)
 }
 
 func (p *peer) question() *peerv1.IdentifyRequest {
-	return &peerv1.IdentifyRequest{Hello: p.cfg.hello(p.id), Hints: p.cfg.Hints(), Indexes: p.cfg.Witness.Ask(p.id)}
+	return &peerv1.IdentifyRequest{
+		Hello: p.cfg.hello(p.id), Hints: p.cfg.Hints(), Indexes: p.cfg.Witness.Ask(p.id), Tokens: p.cfg.Tokens.For(p.id),
+	}
 }
 
 // check returns the error of the Witness or of Config.Admit for the member that has answered at an address.

@@ -54,6 +54,7 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	response.History = s.cfg.Witness.Answer(request.GetIndexes())
 	if s.cfg.checkHello(hello) == nil {
 		s.cfg.OnHints(hello.GetFrom(), request.GetHints())
+		s.cfg.Tokens.Take(hello.GetFrom(), request.GetTokens())
 		response.Hints, response.WallMs = s.cfg.Hints(), host.Now().UnixMilli()
 	}
 	if hello.GetClusterId() != s.cfg.ClusterID || otherGeneration(hello, s.cfg.hello(0)) {

@@ -33,6 +33,8 @@ type Cluster struct {
 	Names       []string
 	ListedURLs  map[string][]string
 	LearnersMax uint32
+	// Unproven is set if the caller has not proved that it belongs to the cluster, and may be shut out as a client.
+	Unproven bool
 }
 
 // Link is the state of replication from the leader to one member.
@@ -69,8 +71,7 @@ func remove(m member.Member, why string) Decision {
 // Stays reports whether a voter is one of the Successors.
 func (d Decision) Stays(id uint64) bool { return slices.Contains(d.Successors, id) }
 
-// Refusal returns why the caller has no business with this cluster, or "". It reads only Token, Generation
-// and StartedEmpty.
+// Refusal returns why the caller has no business with this cluster, or "". It reads neither Reports nor Links.
 func (c *Cluster) Refusal(r *peerv1.ReconcileRequest) string {
 	switch {
 	case r.GetToken() != c.Token:
@@ -79,8 +80,38 @@ func (c *Cluster) Refusal(r *peerv1.ReconcileRequest) string {
 		return "this member's data is of a later generation than the running cluster: stop that cluster, or move the data directory away to join it"
 	case c.StartedEmpty && r.GetGeneration() != 0 && r.GetGeneration() != c.Generation:
 		return "the running cluster started empty, and this member has the data of an earlier generation: keep it until holdfast status has shown which is wanted"
+	case c.Unproven && !c.expects(r):
+		return "the cluster restricts its clients, so this change needs the members' --cluster-secret-file or a peer " +
+			"certificate that no client can have; without them, use member add, member update or member remove"
 	}
 	return ""
+}
+
+// expects reports whether a request needs no proof. It then changes nothing, or only lets a process join at
+// addresses that the operator has given to its name. The leader checks that the process answers there.
+func (c *Cluster) expects(r *peerv1.ReconcileRequest) bool {
+	if goal := r.GetGoal(); goal != Join && goal != Release {
+		return goal == Confirm || goal == Resize && c.hasNames(r.GetNames())
+	}
+	known := c.ListedURLs[r.GetName()]
+	for _, m := range c.List.Members() {
+		if m.Name == r.GetName() || !m.Started() {
+			known = slices.Concat(known, m.PeerURLs)
+		}
+	}
+	urls := r.GetPeerUrls()
+	return len(urls) > 0 && !slices.ContainsFunc(urls, func(url string) bool { return !slices.Contains(known, url) })
+}
+
+// hasNames reports whether the members other than replicas have exactly these names.
+func (c *Cluster) hasNames(names []string) bool {
+	var own []string
+	for _, m := range c.List.Members() {
+		if !Replica(m) {
+			own = append(own, m.Name)
+		}
+	}
+	return slices.Equal(slices.Sorted(slices.Values(own)), slices.Sorted(slices.Values(names)))
 }
 
 // Decide returns the next step towards the goal of a request.

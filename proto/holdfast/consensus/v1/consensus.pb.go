@@ -1601,9 +1601,12 @@ type Announcement struct {
 	EnforcesAuth bool `protobuf:"varint,15,opt,name=enforces_auth,json=enforcesAuth,proto3" json:"enforces_auth,omitempty"`
 	// A proxy's --trace-keys, which lease-services follow.
 	TraceKeys string `protobuf:"bytes,60,opt,name=trace_keys,json=traceKeys,proto3" json:"trace_keys,omitempty"`
-	// Set by a proxy that requires client certificates: hashes that identify the CAs that it trusts. Other
-	// processes warn if their peer ports accept the same certificates, or need none.
+	// Set by a proxy that verifies client certificates: hashes that identify the CAs that it trusts. A certificate of
+	// those proves nothing on a peer port.
 	ClientAuthorities []uint64 `protobuf:"fixed64,30,rep,packed,name=client_authorities,json=clientAuthorities,proto3" json:"client_authorities,omitempty"`
+	// The proxy also serves the same clients without a certificate, as it does during a move to TLS.
+	CertificatesOptional bool        `protobuf:"varint,31,opt,name=certificates_optional,json=certificatesOptional,proto3" json:"certificates_optional,omitempty"`
+	OpenPorts            []*OpenPort `protobuf:"bytes,32,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
 	// Always set, because a node of 0.9 otherwise sends no members while Topology.lineage_pending is set.
 	AwaitsLineage bool `protobuf:"varint,16,opt,name=awaits_lineage,json=awaitsLineage,proto3" json:"awaits_lineage,omitempty"`
 	// The service's --zone.
@@ -1723,6 +1726,20 @@ func (x *Announcement) GetClientAuthorities() []uint64 {
 	return nil
 }
 
+func (x *Announcement) GetCertificatesOptional() bool {
+	if x != nil {
+		return x.CertificatesOptional
+	}
+	return false
+}
+
+func (x *Announcement) GetOpenPorts() []*OpenPort {
+	if x != nil {
+		return x.OpenPorts
+	}
+	return nil
+}
+
 func (x *Announcement) GetAwaitsLineage() bool {
 	if x != nil {
 		return x.AwaitsLineage
@@ -1751,6 +1768,114 @@ func (x *Announcement) GetOtherAddresses() []string {
 	return nil
 }
 
+// OpenPort is a port that serves all keys to callers that a restriction of clients may shut out.
+type OpenPort struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Url   string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	// It is an admin port, which checks users but no certificates. Otherwise it is a peer port.
+	Admin bool `protobuf:"varint,2,opt,name=admin,proto3" json:"admin,omitempty"`
+	// The CAs whose certificates a peer port requires. Empty if it accepts every caller.
+	Authorities   []*Authority `protobuf:"bytes,3,rep,name=authorities,proto3" json:"authorities,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenPort) Reset() {
+	*x = OpenPort{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenPort) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenPort) ProtoMessage() {}
+
+func (x *OpenPort) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
+func (*OpenPort) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *OpenPort) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *OpenPort) GetAdmin() bool {
+	if x != nil {
+		return x.Admin
+	}
+	return false
+}
+
+func (x *OpenPort) GetAuthorities() []*Authority {
+	if x != nil {
+		return x.Authorities
+	}
+	return nil
+}
+
+// Authority identifies a CA by the hashes that Announcement.client_authorities may have for it.
+type Authority struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hashes        []uint64               `protobuf:"fixed64,1,rep,packed,name=hashes,proto3" json:"hashes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Authority) Reset() {
+	*x = Authority{}
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Authority) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Authority) ProtoMessage() {}
+
+func (x *Authority) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Authority.ProtoReflect.Descriptor instead.
+func (*Authority) Descriptor() ([]byte, []int) {
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Authority) GetHashes() []uint64 {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
 // ServiceHealth is the result of a service's check of itself.
 type ServiceHealth struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1758,8 +1883,8 @@ type ServiceHealth struct {
 	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Changes that the service knows to exist and has not processed yet.
 	Lag uint64 `protobuf:"varint,2,opt,name=lag,proto3" json:"lag,omitempty"`
-	// Settings of the process that need attention, each with its remedy: for example a port that bypasses the
-	// checks of clients, or a certificate that expires soon.
+	// Settings of the process that need attention, each with its remedy: for example a certificate that
+	// expires soon.
 	Warnings []string `protobuf:"bytes,30,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The commit of the build.
 	Commit string `protobuf:"bytes,31,opt,name=commit,proto3" json:"commit,omitempty"`
@@ -1778,7 +1903,7 @@ type ServiceHealth struct {
 
 func (x *ServiceHealth) Reset() {
 	*x = ServiceHealth{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1915,7 @@ func (x *ServiceHealth) String() string {
 func (*ServiceHealth) ProtoMessage() {}
 
 func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[14]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1928,7 @@ func (x *ServiceHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceHealth.ProtoReflect.Descriptor instead.
 func (*ServiceHealth) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ServiceHealth) GetProblem() string {
@@ -1904,7 +2029,7 @@ type Causes struct {
 
 func (x *Causes) Reset() {
 	*x = Causes{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2041,7 @@ func (x *Causes) String() string {
 func (*Causes) ProtoMessage() {}
 
 func (x *Causes) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[15]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2054,7 @@ func (x *Causes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Causes.ProtoReflect.Descriptor instead.
 func (*Causes) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Causes) GetNoLeader() bool {
@@ -2042,7 +2167,7 @@ type MemoryBudget struct {
 
 func (x *MemoryBudget) Reset() {
 	*x = MemoryBudget{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2179,7 @@ func (x *MemoryBudget) String() string {
 func (*MemoryBudget) ProtoMessage() {}
 
 func (x *MemoryBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[16]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2192,7 @@ func (x *MemoryBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryBudget.ProtoReflect.Descriptor instead.
 func (*MemoryBudget) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MemoryBudget) GetSizeBytes() int64 {
@@ -2102,7 +2227,7 @@ type BusLink struct {
 
 func (x *BusLink) Reset() {
 	*x = BusLink{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2239,7 @@ func (x *BusLink) String() string {
 func (*BusLink) ProtoMessage() {}
 
 func (x *BusLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[17]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2252,7 @@ func (x *BusLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusLink.ProtoReflect.Descriptor instead.
 func (*BusLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BusLink) GetServers() string {
@@ -2218,14 +2343,15 @@ type Topology struct {
 	// The leader has been unable to commit for 2 T.
 	WritesStalled bool `protobuf:"varint,29,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
 	// The node's Holdfast version. 0.9 omits it, and reports it only in holdfast.status.v1.Node.Describe.
-	Release       string `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
+	Release       string      `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
+	OpenPorts     []*OpenPort `protobuf:"bytes,31,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2363,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[18]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2376,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Topology) GetClusterId() uint64 {
@@ -2442,6 +2568,13 @@ func (x *Topology) GetRelease() string {
 	return ""
 }
 
+func (x *Topology) GetOpenPorts() []*OpenPort {
+	if x != nil {
+		return x.OpenPorts
+	}
+	return nil
+}
+
 type Member struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2460,7 +2593,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2472,7 +2605,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[19]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2485,7 +2618,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Member) GetId() uint64 {
@@ -2545,7 +2678,7 @@ type SetMemberResponse struct {
 
 func (x *SetMemberResponse) Reset() {
 	*x = SetMemberResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2557,7 +2690,7 @@ func (x *SetMemberResponse) String() string {
 func (*SetMemberResponse) ProtoMessage() {}
 
 func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[20]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2570,7 +2703,7 @@ func (x *SetMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberResponse.ProtoReflect.Descriptor instead.
 func (*SetMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
 }
 
 type FeedRequest struct {
@@ -2589,7 +2722,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2601,7 +2734,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[21]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2614,7 +2747,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FeedRequest) GetName() string {
@@ -2656,7 +2789,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2668,7 +2801,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[22]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2681,7 +2814,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HistoryRequest) GetAfterRevision() int64 {
@@ -2730,7 +2863,7 @@ type KeyRange struct {
 
 func (x *KeyRange) Reset() {
 	*x = KeyRange{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2742,7 +2875,7 @@ func (x *KeyRange) String() string {
 func (*KeyRange) ProtoMessage() {}
 
 func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[23]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2755,7 +2888,7 @@ func (x *KeyRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
 func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeyRange) GetKey() []byte {
@@ -2781,7 +2914,7 @@ type PreviousValuesRequest struct {
 
 func (x *PreviousValuesRequest) Reset() {
 	*x = PreviousValuesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +2926,7 @@ func (x *PreviousValuesRequest) String() string {
 func (*PreviousValuesRequest) ProtoMessage() {}
 
 func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[24]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +2939,7 @@ func (x *PreviousValuesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesRequest.ProtoReflect.Descriptor instead.
 func (*PreviousValuesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PreviousValuesRequest) GetKeys() []*KeyAt {
@@ -2826,7 +2959,7 @@ type KeyAt struct {
 
 func (x *KeyAt) Reset() {
 	*x = KeyAt{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +2971,7 @@ func (x *KeyAt) String() string {
 func (*KeyAt) ProtoMessage() {}
 
 func (x *KeyAt) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[25]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +2984,7 @@ func (x *KeyAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyAt.ProtoReflect.Descriptor instead.
 func (*KeyAt) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *KeyAt) GetKey() []byte {
@@ -2879,7 +3012,7 @@ type PreviousValuesResponse struct {
 
 func (x *PreviousValuesResponse) Reset() {
 	*x = PreviousValuesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2891,7 +3024,7 @@ func (x *PreviousValuesResponse) String() string {
 func (*PreviousValuesResponse) ProtoMessage() {}
 
 func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[26]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2904,7 +3037,7 @@ func (x *PreviousValuesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValuesResponse.ProtoReflect.Descriptor instead.
 func (*PreviousValuesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PreviousValuesResponse) GetKvs() [][]byte {
@@ -2930,7 +3063,7 @@ type LeaseTableRequest struct {
 
 func (x *LeaseTableRequest) Reset() {
 	*x = LeaseTableRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3075,7 @@ func (x *LeaseTableRequest) String() string {
 func (*LeaseTableRequest) ProtoMessage() {}
 
 func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[27]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3088,7 @@ func (x *LeaseTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableRequest.ProtoReflect.Descriptor instead.
 func (*LeaseTableRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LeaseTableRequest) GetAfterId() int64 {
@@ -3001,7 +3134,7 @@ type LeaseTableResponse struct {
 
 func (x *LeaseTableResponse) Reset() {
 	*x = LeaseTableResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3146,7 @@ func (x *LeaseTableResponse) String() string {
 func (*LeaseTableResponse) ProtoMessage() {}
 
 func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[28]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3159,7 @@ func (x *LeaseTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseTableResponse.ProtoReflect.Descriptor instead.
 func (*LeaseTableResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LeaseTableResponse) GetSequence() uint64 {
@@ -3082,7 +3215,7 @@ type LeaseEntry struct {
 
 func (x *LeaseEntry) Reset() {
 	*x = LeaseEntry{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3227,7 @@ func (x *LeaseEntry) String() string {
 func (*LeaseEntry) ProtoMessage() {}
 
 func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[29]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3240,7 @@ func (x *LeaseEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseEntry.ProtoReflect.Descriptor instead.
 func (*LeaseEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaseEntry) GetId() int64 {
@@ -3165,7 +3298,7 @@ type LeaseHeartbeatRequest struct {
 
 func (x *LeaseHeartbeatRequest) Reset() {
 	*x = LeaseHeartbeatRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3177,7 +3310,7 @@ func (x *LeaseHeartbeatRequest) String() string {
 func (*LeaseHeartbeatRequest) ProtoMessage() {}
 
 func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[30]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3190,7 +3323,7 @@ func (x *LeaseHeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaseHeartbeatRequest) GetInstance() *v1.Instance {
@@ -3247,7 +3380,7 @@ type LeaseHeartbeatResponse struct {
 
 func (x *LeaseHeartbeatResponse) Reset() {
 	*x = LeaseHeartbeatResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3392,7 @@ func (x *LeaseHeartbeatResponse) String() string {
 func (*LeaseHeartbeatResponse) ProtoMessage() {}
 
 func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[31]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3405,7 @@ func (x *LeaseHeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseHeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*LeaseHeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LeaseHeartbeatResponse) GetSequence() uint64 {
@@ -3335,7 +3468,7 @@ type ExpireLeasesRequest struct {
 
 func (x *ExpireLeasesRequest) Reset() {
 	*x = ExpireLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3480,7 @@ func (x *ExpireLeasesRequest) String() string {
 func (*ExpireLeasesRequest) ProtoMessage() {}
 
 func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[32]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3493,7 @@ func (x *ExpireLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExpireLeasesRequest) GetIds() []int64 {
@@ -3420,7 +3553,7 @@ type ExpireLeasesResponse struct {
 
 func (x *ExpireLeasesResponse) Reset() {
 	*x = ExpireLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3565,7 @@ func (x *ExpireLeasesResponse) String() string {
 func (*ExpireLeasesResponse) ProtoMessage() {}
 
 func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[33]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3578,7 @@ func (x *ExpireLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExpireLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExpireLeasesResponse) GetSequence() uint64 {
@@ -3487,7 +3620,7 @@ type LeaseKeys struct {
 
 func (x *LeaseKeys) Reset() {
 	*x = LeaseKeys{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3632,7 @@ func (x *LeaseKeys) String() string {
 func (*LeaseKeys) ProtoMessage() {}
 
 func (x *LeaseKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[34]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3645,7 @@ func (x *LeaseKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeys.ProtoReflect.Descriptor instead.
 func (*LeaseKeys) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LeaseKeys) GetFirst() [][]byte {
@@ -3545,7 +3678,7 @@ type CheckpointLeasesRequest struct {
 
 func (x *CheckpointLeasesRequest) Reset() {
 	*x = CheckpointLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3557,7 +3690,7 @@ func (x *CheckpointLeasesRequest) String() string {
 func (*CheckpointLeasesRequest) ProtoMessage() {}
 
 func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[35]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3570,7 +3703,7 @@ func (x *CheckpointLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesRequest.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CheckpointLeasesRequest) GetCheckpoints() []*v1.LeaseCheckpoint {
@@ -3617,7 +3750,7 @@ type CheckpointLeasesResponse struct {
 
 func (x *CheckpointLeasesResponse) Reset() {
 	*x = CheckpointLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +3762,7 @@ func (x *CheckpointLeasesResponse) String() string {
 func (*CheckpointLeasesResponse) ProtoMessage() {}
 
 func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[36]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +3775,7 @@ func (x *CheckpointLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeasesResponse.ProtoReflect.Descriptor instead.
 func (*CheckpointLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckpointLeasesResponse) GetSequence() uint64 {
@@ -3661,7 +3794,7 @@ type ReadLeasesRequest struct {
 
 func (x *ReadLeasesRequest) Reset() {
 	*x = ReadLeasesRequest{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3673,7 +3806,7 @@ func (x *ReadLeasesRequest) String() string {
 func (*ReadLeasesRequest) ProtoMessage() {}
 
 func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[37]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3686,7 +3819,7 @@ func (x *ReadLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ReadLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReadLeasesRequest) GetIds() []int64 {
@@ -3707,7 +3840,7 @@ type ReadLeasesResponse struct {
 
 func (x *ReadLeasesResponse) Reset() {
 	*x = ReadLeasesResponse{}
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3852,7 @@ func (x *ReadLeasesResponse) String() string {
 func (*ReadLeasesResponse) ProtoMessage() {}
 
 func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[38]
+	mi := &file_holdfast_consensus_v1_consensus_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3865,7 @@ func (x *ReadLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ReadLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_consensus_v1_consensus_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadLeasesResponse) GetSequence() uint64 {
@@ -3868,7 +4001,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x9b\x04\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x90\x05\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -3881,11 +4014,20 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12\x1d\n" +
 	"\n" +
 	"trace_keys\x18< \x01(\tR\ttraceKeys\x12-\n" +
-	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x12%\n" +
+	"\x12client_authorities\x18\x1e \x03(\x06R\x11clientAuthorities\x123\n" +
+	"\x15certificates_optional\x18\x1f \x01(\bR\x14certificatesOptional\x12>\n" +
+	"\n" +
+	"open_ports\x18  \x03(\v2\x1f.holdfast.consensus.v1.OpenPortR\topenPorts\x12%\n" +
 	"\x0eawaits_lineage\x18\x10 \x01(\bR\rawaitsLineage\x12\x12\n" +
 	"\x04zone\x18\x11 \x01(\tR\x04zone\x12+\n" +
 	"\x11accepts_unchanged\x18\x12 \x01(\bR\x10acceptsUnchanged\x12'\n" +
-	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddresses\"\xe6\x03\n" +
+	"\x0fother_addresses\x18\x13 \x03(\tR\x0eotherAddresses\"v\n" +
+	"\bOpenPort\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12\x14\n" +
+	"\x05admin\x18\x02 \x01(\bR\x05admin\x12B\n" +
+	"\vauthorities\x18\x03 \x03(\v2 .holdfast.consensus.v1.AuthorityR\vauthorities\"#\n" +
+	"\tAuthority\x12\x16\n" +
+	"\x06hashes\x18\x01 \x03(\x06R\x06hashes\"\xe6\x03\n" +
 	"\rServiceHealth\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x10\n" +
 	"\x03lag\x18\x02 \x01(\x04R\x03lag\x12\x1a\n" +
@@ -3930,7 +4072,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
 	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xb1\b\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xf1\b\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -3961,7 +4103,9 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x06fenced\x18\x1b \x01(\bR\x06fenced\x12\x18\n" +
 	"\astalled\x18\x1c \x01(\bR\astalled\x12%\n" +
 	"\x0ewrites_stalled\x18\x1d \x01(\bR\rwritesStalled\x12\x18\n" +
-	"\arelease\x18\x1e \x01(\tR\arelease\x1a;\n" +
+	"\arelease\x18\x1e \x01(\tR\arelease\x12>\n" +
+	"\n" +
+	"open_ports\x18\x1f \x03(\v2\x1f.holdfast.consensus.v1.OpenPortR\topenPorts\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
@@ -4162,7 +4306,7 @@ func file_holdfast_consensus_v1_consensus_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_consensus_v1_consensus_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_holdfast_consensus_v1_consensus_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(Method)(0),                      // 0: holdfast.consensus.v1.Method
 	(ServiceKind)(0),                 // 1: holdfast.consensus.v1.ServiceKind
@@ -4181,38 +4325,40 @@ var file_holdfast_consensus_v1_consensus_proto_goTypes = []any{
 	(*StreamPart)(nil),               // 14: holdfast.consensus.v1.StreamPart
 	(*ReadBarrierResponse)(nil),      // 15: holdfast.consensus.v1.ReadBarrierResponse
 	(*Announcement)(nil),             // 16: holdfast.consensus.v1.Announcement
-	(*ServiceHealth)(nil),            // 17: holdfast.consensus.v1.ServiceHealth
-	(*Causes)(nil),                   // 18: holdfast.consensus.v1.Causes
-	(*MemoryBudget)(nil),             // 19: holdfast.consensus.v1.MemoryBudget
-	(*BusLink)(nil),                  // 20: holdfast.consensus.v1.BusLink
-	(*Topology)(nil),                 // 21: holdfast.consensus.v1.Topology
-	(*Member)(nil),                   // 22: holdfast.consensus.v1.Member
-	(*SetMemberResponse)(nil),        // 23: holdfast.consensus.v1.SetMemberResponse
-	(*FeedRequest)(nil),              // 24: holdfast.consensus.v1.FeedRequest
-	(*HistoryRequest)(nil),           // 25: holdfast.consensus.v1.HistoryRequest
-	(*KeyRange)(nil),                 // 26: holdfast.consensus.v1.KeyRange
-	(*PreviousValuesRequest)(nil),    // 27: holdfast.consensus.v1.PreviousValuesRequest
-	(*KeyAt)(nil),                    // 28: holdfast.consensus.v1.KeyAt
-	(*PreviousValuesResponse)(nil),   // 29: holdfast.consensus.v1.PreviousValuesResponse
-	(*LeaseTableRequest)(nil),        // 30: holdfast.consensus.v1.LeaseTableRequest
-	(*LeaseTableResponse)(nil),       // 31: holdfast.consensus.v1.LeaseTableResponse
-	(*LeaseEntry)(nil),               // 32: holdfast.consensus.v1.LeaseEntry
-	(*LeaseHeartbeatRequest)(nil),    // 33: holdfast.consensus.v1.LeaseHeartbeatRequest
-	(*LeaseHeartbeatResponse)(nil),   // 34: holdfast.consensus.v1.LeaseHeartbeatResponse
-	(*ExpireLeasesRequest)(nil),      // 35: holdfast.consensus.v1.ExpireLeasesRequest
-	(*ExpireLeasesResponse)(nil),     // 36: holdfast.consensus.v1.ExpireLeasesResponse
-	(*LeaseKeys)(nil),                // 37: holdfast.consensus.v1.LeaseKeys
-	(*CheckpointLeasesRequest)(nil),  // 38: holdfast.consensus.v1.CheckpointLeasesRequest
-	(*CheckpointLeasesResponse)(nil), // 39: holdfast.consensus.v1.CheckpointLeasesResponse
-	(*ReadLeasesRequest)(nil),        // 40: holdfast.consensus.v1.ReadLeasesRequest
-	(*ReadLeasesResponse)(nil),       // 41: holdfast.consensus.v1.ReadLeasesResponse
-	nil,                              // 42: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	nil,                              // 43: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	nil,                              // 44: holdfast.consensus.v1.Topology.DegradedEntry
-	(*v1.View)(nil),                  // 45: holdfast.feed.v1.View
-	(*v1.Instance)(nil),              // 46: holdfast.feed.v1.Instance
-	(*v1.LeaseCheckpoint)(nil),       // 47: holdfast.feed.v1.LeaseCheckpoint
-	(*v1.Message)(nil),               // 48: holdfast.feed.v1.Message
+	(*OpenPort)(nil),                 // 17: holdfast.consensus.v1.OpenPort
+	(*Authority)(nil),                // 18: holdfast.consensus.v1.Authority
+	(*ServiceHealth)(nil),            // 19: holdfast.consensus.v1.ServiceHealth
+	(*Causes)(nil),                   // 20: holdfast.consensus.v1.Causes
+	(*MemoryBudget)(nil),             // 21: holdfast.consensus.v1.MemoryBudget
+	(*BusLink)(nil),                  // 22: holdfast.consensus.v1.BusLink
+	(*Topology)(nil),                 // 23: holdfast.consensus.v1.Topology
+	(*Member)(nil),                   // 24: holdfast.consensus.v1.Member
+	(*SetMemberResponse)(nil),        // 25: holdfast.consensus.v1.SetMemberResponse
+	(*FeedRequest)(nil),              // 26: holdfast.consensus.v1.FeedRequest
+	(*HistoryRequest)(nil),           // 27: holdfast.consensus.v1.HistoryRequest
+	(*KeyRange)(nil),                 // 28: holdfast.consensus.v1.KeyRange
+	(*PreviousValuesRequest)(nil),    // 29: holdfast.consensus.v1.PreviousValuesRequest
+	(*KeyAt)(nil),                    // 30: holdfast.consensus.v1.KeyAt
+	(*PreviousValuesResponse)(nil),   // 31: holdfast.consensus.v1.PreviousValuesResponse
+	(*LeaseTableRequest)(nil),        // 32: holdfast.consensus.v1.LeaseTableRequest
+	(*LeaseTableResponse)(nil),       // 33: holdfast.consensus.v1.LeaseTableResponse
+	(*LeaseEntry)(nil),               // 34: holdfast.consensus.v1.LeaseEntry
+	(*LeaseHeartbeatRequest)(nil),    // 35: holdfast.consensus.v1.LeaseHeartbeatRequest
+	(*LeaseHeartbeatResponse)(nil),   // 36: holdfast.consensus.v1.LeaseHeartbeatResponse
+	(*ExpireLeasesRequest)(nil),      // 37: holdfast.consensus.v1.ExpireLeasesRequest
+	(*ExpireLeasesResponse)(nil),     // 38: holdfast.consensus.v1.ExpireLeasesResponse
+	(*LeaseKeys)(nil),                // 39: holdfast.consensus.v1.LeaseKeys
+	(*CheckpointLeasesRequest)(nil),  // 40: holdfast.consensus.v1.CheckpointLeasesRequest
+	(*CheckpointLeasesResponse)(nil), // 41: holdfast.consensus.v1.CheckpointLeasesResponse
+	(*ReadLeasesRequest)(nil),        // 42: holdfast.consensus.v1.ReadLeasesRequest
+	(*ReadLeasesResponse)(nil),       // 43: holdfast.consensus.v1.ReadLeasesResponse
+	nil,                              // 44: holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	nil,                              // 45: holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	nil,                              // 46: holdfast.consensus.v1.Topology.DegradedEntry
+	(*v1.View)(nil),                  // 47: holdfast.feed.v1.View
+	(*v1.Instance)(nil),              // 48: holdfast.feed.v1.Instance
+	(*v1.LeaseCheckpoint)(nil),       // 49: holdfast.feed.v1.LeaseCheckpoint
+	(*v1.Message)(nil),               // 50: holdfast.feed.v1.Message
 }
 var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	3,  // 0: holdfast.consensus.v1.CallBatch.hello:type_name -> holdfast.consensus.v1.Hello
@@ -4222,7 +4368,7 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	6,  // 4: holdfast.consensus.v1.Call.credentials:type_name -> holdfast.consensus.v1.Credentials
 	7,  // 5: holdfast.consensus.v1.Credentials.session:type_name -> holdfast.consensus.v1.Session
 	6,  // 6: holdfast.consensus.v1.Authorization.credentials:type_name -> holdfast.consensus.v1.Credentials
-	26, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
+	28, // 7: holdfast.consensus.v1.Authorization.readable:type_name -> holdfast.consensus.v1.KeyRange
 	3,  // 8: holdfast.consensus.v1.AnswerBatch.hello:type_name -> holdfast.consensus.v1.Hello
 	11, // 9: holdfast.consensus.v1.AnswerBatch.answers:type_name -> holdfast.consensus.v1.Answer
 	12, // 10: holdfast.consensus.v1.Answer.stages:type_name -> holdfast.consensus.v1.Stage
@@ -4230,56 +4376,59 @@ var file_holdfast_consensus_v1_consensus_proto_depIdxs = []int32{
 	5,  // 12: holdfast.consensus.v1.StreamCall.call:type_name -> holdfast.consensus.v1.Call
 	5,  // 13: holdfast.consensus.v1.StreamPart.rest:type_name -> holdfast.consensus.v1.Call
 	1,  // 14: holdfast.consensus.v1.Announcement.kind:type_name -> holdfast.consensus.v1.ServiceKind
-	17, // 15: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
-	20, // 16: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
-	19, // 17: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
-	42, // 18: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
-	18, // 19: holdfast.consensus.v1.ServiceHealth.causes:type_name -> holdfast.consensus.v1.Causes
-	43, // 20: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
-	22, // 21: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
-	16, // 22: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
-	45, // 23: holdfast.consensus.v1.Topology.lease_membership:type_name -> holdfast.feed.v1.View
-	44, // 24: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
-	26, // 25: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
-	28, // 26: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
-	45, // 27: holdfast.consensus.v1.LeaseTableResponse.lease_membership:type_name -> holdfast.feed.v1.View
-	32, // 28: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
-	46, // 29: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
-	45, // 30: holdfast.consensus.v1.LeaseHeartbeatResponse.lease_membership:type_name -> holdfast.feed.v1.View
-	2,  // 31: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
-	37, // 32: holdfast.consensus.v1.ExpireLeasesResponse.keys:type_name -> holdfast.consensus.v1.LeaseKeys
-	47, // 33: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
-	4,  // 34: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
-	13, // 35: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
-	16, // 36: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
-	24, // 37: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
-	25, // 38: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
-	27, // 39: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
-	30, // 40: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
-	33, // 41: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
-	35, // 42: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
-	38, // 43: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
-	22, // 44: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
-	40, // 45: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
-	5,  // 46: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
-	10, // 47: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
-	14, // 48: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
-	21, // 49: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
-	48, // 50: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
-	48, // 51: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
-	29, // 52: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
-	31, // 53: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
-	34, // 54: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
-	36, // 55: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
-	39, // 56: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
-	23, // 57: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
-	41, // 58: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
-	11, // 59: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
-	47, // [47:60] is the sub-list for method output_type
-	34, // [34:47] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	19, // 15: holdfast.consensus.v1.Announcement.health:type_name -> holdfast.consensus.v1.ServiceHealth
+	17, // 16: holdfast.consensus.v1.Announcement.open_ports:type_name -> holdfast.consensus.v1.OpenPort
+	18, // 17: holdfast.consensus.v1.OpenPort.authorities:type_name -> holdfast.consensus.v1.Authority
+	22, // 18: holdfast.consensus.v1.ServiceHealth.bus:type_name -> holdfast.consensus.v1.BusLink
+	21, // 19: holdfast.consensus.v1.ServiceHealth.memory:type_name -> holdfast.consensus.v1.MemoryBudget
+	44, // 20: holdfast.consensus.v1.ServiceHealth.movable_streams:type_name -> holdfast.consensus.v1.ServiceHealth.MovableStreamsEntry
+	20, // 21: holdfast.consensus.v1.ServiceHealth.causes:type_name -> holdfast.consensus.v1.Causes
+	45, // 22: holdfast.consensus.v1.MemoryBudget.held_bytes:type_name -> holdfast.consensus.v1.MemoryBudget.HeldBytesEntry
+	24, // 23: holdfast.consensus.v1.Topology.members:type_name -> holdfast.consensus.v1.Member
+	16, // 24: holdfast.consensus.v1.Topology.services:type_name -> holdfast.consensus.v1.Announcement
+	47, // 25: holdfast.consensus.v1.Topology.lease_membership:type_name -> holdfast.feed.v1.View
+	46, // 26: holdfast.consensus.v1.Topology.degraded:type_name -> holdfast.consensus.v1.Topology.DegradedEntry
+	17, // 27: holdfast.consensus.v1.Topology.open_ports:type_name -> holdfast.consensus.v1.OpenPort
+	28, // 28: holdfast.consensus.v1.HistoryRequest.ranges:type_name -> holdfast.consensus.v1.KeyRange
+	30, // 29: holdfast.consensus.v1.PreviousValuesRequest.keys:type_name -> holdfast.consensus.v1.KeyAt
+	47, // 30: holdfast.consensus.v1.LeaseTableResponse.lease_membership:type_name -> holdfast.feed.v1.View
+	34, // 31: holdfast.consensus.v1.LeaseTableResponse.leases:type_name -> holdfast.consensus.v1.LeaseEntry
+	48, // 32: holdfast.consensus.v1.LeaseHeartbeatRequest.instance:type_name -> holdfast.feed.v1.Instance
+	47, // 33: holdfast.consensus.v1.LeaseHeartbeatResponse.lease_membership:type_name -> holdfast.feed.v1.View
+	2,  // 34: holdfast.consensus.v1.ExpireLeasesResponse.outcomes:type_name -> holdfast.consensus.v1.ExpireOutcome
+	39, // 35: holdfast.consensus.v1.ExpireLeasesResponse.keys:type_name -> holdfast.consensus.v1.LeaseKeys
+	49, // 36: holdfast.consensus.v1.CheckpointLeasesRequest.checkpoints:type_name -> holdfast.feed.v1.LeaseCheckpoint
+	4,  // 37: holdfast.consensus.v1.Consensus.Calls:input_type -> holdfast.consensus.v1.CallBatch
+	13, // 38: holdfast.consensus.v1.Consensus.Stream:input_type -> holdfast.consensus.v1.StreamCall
+	16, // 39: holdfast.consensus.v1.Consensus.Join:input_type -> holdfast.consensus.v1.Announcement
+	26, // 40: holdfast.consensus.v1.Consensus.Feed:input_type -> holdfast.consensus.v1.FeedRequest
+	27, // 41: holdfast.consensus.v1.Consensus.History:input_type -> holdfast.consensus.v1.HistoryRequest
+	29, // 42: holdfast.consensus.v1.Consensus.PreviousValues:input_type -> holdfast.consensus.v1.PreviousValuesRequest
+	32, // 43: holdfast.consensus.v1.Consensus.LeaseTable:input_type -> holdfast.consensus.v1.LeaseTableRequest
+	35, // 44: holdfast.consensus.v1.Consensus.LeaseHeartbeat:input_type -> holdfast.consensus.v1.LeaseHeartbeatRequest
+	37, // 45: holdfast.consensus.v1.Consensus.ExpireLeases:input_type -> holdfast.consensus.v1.ExpireLeasesRequest
+	40, // 46: holdfast.consensus.v1.Consensus.CheckpointLeases:input_type -> holdfast.consensus.v1.CheckpointLeasesRequest
+	24, // 47: holdfast.consensus.v1.Consensus.SetMember:input_type -> holdfast.consensus.v1.Member
+	42, // 48: holdfast.consensus.v1.Consensus.ReadLeases:input_type -> holdfast.consensus.v1.ReadLeasesRequest
+	5,  // 49: holdfast.consensus.v1.Consensus.Single:input_type -> holdfast.consensus.v1.Call
+	10, // 50: holdfast.consensus.v1.Consensus.Calls:output_type -> holdfast.consensus.v1.AnswerBatch
+	14, // 51: holdfast.consensus.v1.Consensus.Stream:output_type -> holdfast.consensus.v1.StreamPart
+	23, // 52: holdfast.consensus.v1.Consensus.Join:output_type -> holdfast.consensus.v1.Topology
+	50, // 53: holdfast.consensus.v1.Consensus.Feed:output_type -> holdfast.feed.v1.Message
+	50, // 54: holdfast.consensus.v1.Consensus.History:output_type -> holdfast.feed.v1.Message
+	31, // 55: holdfast.consensus.v1.Consensus.PreviousValues:output_type -> holdfast.consensus.v1.PreviousValuesResponse
+	33, // 56: holdfast.consensus.v1.Consensus.LeaseTable:output_type -> holdfast.consensus.v1.LeaseTableResponse
+	36, // 57: holdfast.consensus.v1.Consensus.LeaseHeartbeat:output_type -> holdfast.consensus.v1.LeaseHeartbeatResponse
+	38, // 58: holdfast.consensus.v1.Consensus.ExpireLeases:output_type -> holdfast.consensus.v1.ExpireLeasesResponse
+	41, // 59: holdfast.consensus.v1.Consensus.CheckpointLeases:output_type -> holdfast.consensus.v1.CheckpointLeasesResponse
+	25, // 60: holdfast.consensus.v1.Consensus.SetMember:output_type -> holdfast.consensus.v1.SetMemberResponse
+	43, // 61: holdfast.consensus.v1.Consensus.ReadLeases:output_type -> holdfast.consensus.v1.ReadLeasesResponse
+	11, // 62: holdfast.consensus.v1.Consensus.Single:output_type -> holdfast.consensus.v1.Answer
+	50, // [50:63] is the sub-list for method output_type
+	37, // [37:50] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_consensus_v1_consensus_proto_init() }
@@ -4288,20 +4437,20 @@ func file_holdfast_consensus_v1_consensus_proto_init() {
 		return
 	}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[3].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[14].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[18].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[21].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[28].OneofWrappers = []any{}
-	file_holdfast_consensus_v1_consensus_proto_msgTypes[29].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[16].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[20].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[23].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[30].OneofWrappers = []any{}
 	file_holdfast_consensus_v1_consensus_proto_msgTypes[31].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[32].OneofWrappers = []any{}
+	file_holdfast_consensus_v1_consensus_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_consensus_v1_consensus_proto_rawDesc), len(file_holdfast_consensus_v1_consensus_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   42,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -55,7 +55,8 @@ type ConsensusClient interface {
 	Stream(ctx context.Context, in *StreamCall, opts ...grpc.CallOption) (grpc.ServerStreamingClient[StreamPart], error)
 	// Join registers the caller for the life of the stream and streams the topology: members,
 	// leader, hubs and the lease-service membership. A Topology is sent at once, on every change, and every
-	// second, so that the caller can detect an unresponsive node and discard its information.
+	// second, so that the caller can detect an unresponsive node and discard its information. A caller that
+	// announces no name is not registered, and need not prove that it belongs to the cluster.
 	Join(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Announcement, Topology], error)
 	// Feed streams the changes that this node applies from now on, with heartbeats. It is the
 	// alternative to the bus. The first message is a heartbeat with the starting position.
@@ -90,7 +91,7 @@ type ConsensusClient interface {
 	ReadLeases(ctx context.Context, in *ReadLeasesRequest, opts ...grpc.CallOption) (*ReadLeasesResponse, error)
 	// Single carries one client call that another member received on its admin address and
 	// forwards to the leader. The result is in the Answer, as on a Calls stream. A watch-hub takes its
-	// read barriers this way too.
+	// read barriers this way too, and a member the hashes of the others.
 	Single(ctx context.Context, in *Call, opts ...grpc.CallOption) (*Answer, error)
 }
 
@@ -283,7 +284,8 @@ type ConsensusServer interface {
 	Stream(*StreamCall, grpc.ServerStreamingServer[StreamPart]) error
 	// Join registers the caller for the life of the stream and streams the topology: members,
 	// leader, hubs and the lease-service membership. A Topology is sent at once, on every change, and every
-	// second, so that the caller can detect an unresponsive node and discard its information.
+	// second, so that the caller can detect an unresponsive node and discard its information. A caller that
+	// announces no name is not registered, and need not prove that it belongs to the cluster.
 	Join(grpc.BidiStreamingServer[Announcement, Topology]) error
 	// Feed streams the changes that this node applies from now on, with heartbeats. It is the
 	// alternative to the bus. The first message is a heartbeat with the starting position.
@@ -318,7 +320,7 @@ type ConsensusServer interface {
 	ReadLeases(context.Context, *ReadLeasesRequest) (*ReadLeasesResponse, error)
 	// Single carries one client call that another member received on its admin address and
 	// forwards to the leader. The result is in the Answer, as on a Calls stream. A watch-hub takes its
-	// read barriers this way too.
+	// read barriers this way too, and a member the hashes of the others.
 	Single(context.Context, *Call) (*Answer, error)
 	mustEmbedUnimplementedConsensusServer()
 }

@@ -391,8 +391,12 @@ type IdentifyRequest struct {
 	// Set by a member that sends Raft messages to this address.
 	Hello *Hello `protobuf:"bytes,7,opt,name=hello,proto3" json:"hello,omitempty"`
 	// The log indexes at which the caller wants to compare the running hash.
-	Indexes       []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
-	Hints         *Hints   `protobuf:"bytes,9,opt,name=hints,proto3" json:"hints,omitempty"`
+	Indexes []uint64 `protobuf:"varint,8,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	Hints   *Hints   `protobuf:"bytes,9,opt,name=hints,proto3" json:"hints,omitempty"`
+	// The tokens with which the receiver proves to members that it belongs to the cluster, by member ID: the sender's, and
+	// those that the sender has got from their owners. Only listed members get them. A response never has any, because
+	// anyone may call.
+	Tokens        map[uint64]string `protobuf:"bytes,10,rep,name=tokens,proto3" json:"tokens,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +448,13 @@ func (x *IdentifyRequest) GetIndexes() []uint64 {
 func (x *IdentifyRequest) GetHints() *Hints {
 	if x != nil {
 		return x.Hints
+	}
+	return nil
+}
+
+func (x *IdentifyRequest) GetTokens() map[uint64]string {
+	if x != nil {
+		return x.Tokens
 	}
 	return nil
 }
@@ -1172,11 +1183,16 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\"E\n" +
 	"\rSnapshotReply\x12\x1c\n" +
 	"\tinstalled\x18\x01 \x01(\bR\tinstalled\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x89\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x8b\x02\n" +
 	"\x0fIdentifyRequest\x12-\n" +
 	"\x05hello\x18\a \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
 	"\aindexes\x18\b \x03(\x04R\aindexes\x12-\n" +
-	"\x05hints\x18\t \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\"\xd2\x02\n" +
+	"\x05hints\x18\t \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\x12E\n" +
+	"\x06tokens\x18\n" +
+	" \x03(\v2-.holdfast.peer.v1.IdentifyRequest.TokensEntryR\x06tokens\x1a9\n" +
+	"\vTokensEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd2\x02\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1250,7 +1266,7 @@ func file_holdfast_peer_v1_peer_proto_rawDescGZIP() []byte {
 	return file_holdfast_peer_v1_peer_proto_rawDescData
 }
 
-var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_holdfast_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*Hello)(nil),            // 0: holdfast.peer.v1.Hello
 	(*MessageBatch)(nil),     // 1: holdfast.peer.v1.MessageBatch
@@ -1267,33 +1283,35 @@ var file_holdfast_peer_v1_peer_proto_goTypes = []any{
 	(*Distance)(nil),         // 12: holdfast.peer.v1.Distance
 	(*LatencyEcho)(nil),      // 13: holdfast.peer.v1.LatencyEcho
 	(*Suspicion)(nil),        // 14: holdfast.peer.v1.Suspicion
-	(*History)(nil),          // 15: holdfast.peer.v1.History
+	nil,                      // 15: holdfast.peer.v1.IdentifyRequest.TokensEntry
+	(*History)(nil),          // 16: holdfast.peer.v1.History
 }
 var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: holdfast.peer.v1.MessageBatch.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 1: holdfast.peer.v1.SnapshotChunk.hello:type_name -> holdfast.peer.v1.Hello
 	0,  // 2: holdfast.peer.v1.IdentifyRequest.hello:type_name -> holdfast.peer.v1.Hello
 	7,  // 3: holdfast.peer.v1.IdentifyRequest.hints:type_name -> holdfast.peer.v1.Hints
-	15, // 4: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
-	7,  // 5: holdfast.peer.v1.IdentifyResponse.hints:type_name -> holdfast.peer.v1.Hints
-	8,  // 6: holdfast.peer.v1.Hints.unlisted:type_name -> holdfast.peer.v1.UnlistedURLs
-	0,  // 7: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
-	13, // 8: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
-	14, // 9: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
-	12, // 10: holdfast.peer.v1.LatencyReport.distances:type_name -> holdfast.peer.v1.Distance
-	1,  // 11: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
-	3,  // 12: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
-	5,  // 13: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	9,  // 14: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2,  // 15: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4,  // 16: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6,  // 17: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	10, // 18: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	15, // [15:19] is the sub-list for method output_type
-	11, // [11:15] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	15, // 4: holdfast.peer.v1.IdentifyRequest.tokens:type_name -> holdfast.peer.v1.IdentifyRequest.TokensEntry
+	16, // 5: holdfast.peer.v1.IdentifyResponse.history:type_name -> holdfast.peer.v1.History
+	7,  // 6: holdfast.peer.v1.IdentifyResponse.hints:type_name -> holdfast.peer.v1.Hints
+	8,  // 7: holdfast.peer.v1.Hints.unlisted:type_name -> holdfast.peer.v1.UnlistedURLs
+	0,  // 8: holdfast.peer.v1.SilenceRequest.hello:type_name -> holdfast.peer.v1.Hello
+	13, // 9: holdfast.peer.v1.LatencyReport.echoes:type_name -> holdfast.peer.v1.LatencyEcho
+	14, // 10: holdfast.peer.v1.LatencyReport.suspicions:type_name -> holdfast.peer.v1.Suspicion
+	12, // 11: holdfast.peer.v1.LatencyReport.distances:type_name -> holdfast.peer.v1.Distance
+	1,  // 12: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
+	3,  // 13: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
+	5,  // 14: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
+	9,  // 15: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 16: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 17: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 18: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	10, // 19: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_peer_v1_peer_proto_init() }
@@ -1309,7 +1327,7 @@ func file_holdfast_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_peer_v1_peer_proto_rawDesc), len(file_holdfast_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,7 +32,7 @@ const maxFailoverPause = 15 * time.Second
 func (c *cluster) killLeader(t *testing.T) {
 	c.first.WriteFile(t, "/var/tmp/rolling.yaml", fmt.Sprintf(rollingDeployment, c.Image(t, "pause")))
 	c.first.Run(t, "kubectl apply -f /var/tmp/rolling.yaml; kubectl rollout status deployment rolling")
-	c.awaitOneWarning(t)
+	c.awaitOK(t)
 	c.first.Run(t, `kubectl rollout restart deployment rolling
 		kubectl wait deployment rolling --for 'jsonpath={.status.updatedReplicas}=2' --timeout 2m`)
 
@@ -52,5 +52,5 @@ func (c *cluster) killLeader(t *testing.T) {
 		t.Errorf("the API took no write for %s, want at most %s", pause, maxFailoverPause)
 	}
 	leader.Restart(t)
-	c.awaitOneWarning(t)
+	c.awaitOK(t)
 }

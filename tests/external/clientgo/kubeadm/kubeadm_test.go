@@ -11,7 +11,7 @@ func TestKubeadm(t *testing.T) {
 	t.Run("new", func(t *testing.T) {
 		c := startCluster(t, realnode.Config{Cluster: imageConfig(t)})
 		c.startPods(t)
-		c.step(t, "status", c.awaitOneWarning)
+		c.step(t, "status", c.awaitOK)
 		c.step(t, "restore", c.restore)
 		c.step(t, "join", c.growToThree)
 		t.Run("kill-leader", c.killLeader)

@@ -19,7 +19,7 @@ func (c *cluster) move(t *testing.T) {
 	if pause > maxMovePause {
 		t.Errorf("the API took no write for %s, want at most %s", pause, maxMovePause)
 	}
-	c.awaitOneWarning(t)
+	c.awaitOK(t)
 }
 
 func (c *cluster) goBack(t *testing.T) {

@@ -4,7 +4,7 @@ import "testing"
 
 func (c *cluster) restore(t *testing.T) {
 	c.checkRestore(t, blocks(t, "Restore a snapshot", 3)...)
-	c.awaitOneWarning(t)
+	c.awaitOK(t)
 }
 
 // restoreWithoutFlags follows Kubernetes' documentation, which gives etcdutl neither the member's name nor its URL,

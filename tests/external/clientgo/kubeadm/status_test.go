@@ -5,11 +5,6 @@ import (
 	"testing"
 )
 
-// awaitOneWarning allows only the warning whose remedy the page gives.
-func (c *cluster) awaitOneWarning(t *testing.T) {
-	c.awaitStatus(t, "test $problems = 1; grep -q -e --peer-cert-allowed-cn status")
-}
-
 func (c *cluster) awaitOK(t *testing.T) { c.awaitStatus(t, "test $problems = 0; grep -q ^ok: status") }
 
 func (c *cluster) awaitStatus(t *testing.T, check string) {

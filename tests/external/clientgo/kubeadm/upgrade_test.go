@@ -17,7 +17,7 @@ func (c *cluster) recordConfig(t *testing.T, config string) {
 	c.first.Run(t, "export KUBE_EDITOR='sed -i -f /var/tmp/edit.sed'\n"+blocks(t, "Record the image", 2)[0])
 }
 
-// upgrade rolls out a higher tag of the same image, and the remedy for the warning.
+// upgrade rolls out a higher tag of the same image, and the page's list of peer names.
 func (c *cluster) upgrade(t *testing.T) {
 	const tag = "2.0.0"
 	next := withTag(*image, tag)
