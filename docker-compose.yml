@@ -52,7 +52,13 @@ x-ours: &ours
     timeout: 5s
     retries: 20
 
+# The first container that starts writes the secret with which the services recognize each other.
+x-secret: &secret
+  HOLDFAST_CLUSTER_SECRET_FILE: /secret/cluster
+  HOLDFAST_CREATE_CLUSTER_SECRET: "true"
+
 x-inner-environment: &inner
+  <<: *secret
   HOLDFAST_CONSENSUS_ENDPOINTS: http://consensus-1:2380,http://consensus-2:2380,http://consensus-3:2380
   HOLDFAST_OTLP_ENDPOINT: ${HOLDFAST_OTLP_ENDPOINT-jaeger:4317}
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9100
@@ -67,6 +73,7 @@ x-consensus: &consensus
   cpu_shares: 4096
 
 x-consensus-environment: &consensus-environment
+  <<: *secret
   ETCD_DATA_DIR: /data
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
   ETCD_INITIAL_CLUSTER: consensus-1=http://consensus-1:2380,consensus-2=http://consensus-2:2380,consensus-3=http://consensus-3:2380
@@ -108,7 +115,7 @@ services:
       <<: *consensus-environment
       ETCD_NAME: consensus-1
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://consensus-1:2380
-    volumes: ["data-1:/data"]
+    volumes: ["data-1:/data", "secret:/secret"]
 
   consensus-2:
     <<: *consensus
@@ -116,7 +123,7 @@ services:
       <<: *consensus-environment
       ETCD_NAME: consensus-2
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://consensus-2:2380
-    volumes: ["data-2:/data"]
+    volumes: ["data-2:/data", "secret:/secret"]
     depends_on: [consensus-1]
 
   consensus-3:
@@ -125,7 +132,7 @@ services:
       <<: *consensus-environment
       ETCD_NAME: consensus-3
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://consensus-3:2380
-    volumes: ["data-3:/data"]
+    volumes: ["data-3:/data", "secret:/secret"]
     depends_on: [consensus-1]
 
   replica-1:
@@ -137,7 +144,7 @@ services:
       ETCD_NAME: replica-1
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://replica-1:2380
       HOLDFAST_REPLICA: "true"
-    volumes: ["replica-1:/data"]
+    volumes: ["replica-1:/data", "secret:/secret"]
     depends_on: *with-consensus
 
   watch-hub:
@@ -150,6 +157,7 @@ services:
       <<: *inner
       HOLDFAST_NATS_URL: nats://nats:4222
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+    volumes: ["secret:/secret"]
     depends_on: *with-consensus
 
   lease-service:
@@ -164,6 +172,7 @@ services:
       HOLDFAST_OTLP_SAMPLE_RATIO: ${HOLDFAST_OTLP_SAMPLE_RATIO-}
       HOLDFAST_OTLP_SAMPLE_LIMIT: ${HOLDFAST_OTLP_SAMPLE_LIMIT:-auto}
       ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
+    volumes: ["secret:/secret"]
     depends_on: *with-consensus
 
   proxy:
@@ -210,7 +219,7 @@ services:
       HOLDFAST_TRACE_KEYS: ${HOLDFAST_TRACE_KEYS-unset}
       HOLDFAST_TRUSTED_FORWARDERS: ${HOLDFAST_TRUSTED_FORWARDERS-unset}
     # For the values of a large undo in the console. The files have no names, so proxies can share it.
-    volumes: ["proxy-scratch:/data"]
+    volumes: ["proxy-scratch:/data", "secret:/secret"]
     # The same check as HAProxy's. During an alarm, reads still work and clients must be able to
     # connect to disarm it.
     healthcheck:
@@ -378,3 +387,4 @@ volumes:
   backup: {}
   metrics: {}
   proxy-scratch: {}
+  secret: {}

@@ -223,9 +223,18 @@ none) ;;
 *) fail "BUILD is \"$BUILD\": set it to docker, host or none" ;;
 esac || fail "the build failed, and no container was replaced"
 
-update_voters
-for service in $(services 'replica-[0-9]+'); do recreate "$service"; done
-for service in watch-hub lease-service proxy; do roll "$service"; done
+update_members() {
+	update_voters
+	for service in $(services 'replica-[0-9]+'); do recreate "$service"; done
+}
+# A process with the cluster secret refuses callers without it, so the callers get it first.
+if inspect "$(containers consensus-1)" '{{.Config.Env}}' 2>/dev/null | grep -qv HOLDFAST_CLUSTER_SECRET_FILE=; then
+	for service in proxy watch-hub lease-service; do roll "$service"; done
+	update_members
+else
+	update_members
+	for service in watch-hub lease-service proxy; do roll "$service"; done
+fi
 tag=$(inspect "$(containers proxy | sed -n 1p)" '{{.Config.Image}}' | sed 's/.*://') # HOLDFAST_TAG may be new
 update_balancer # after the proxies, because it may need their new ports
 for service in $(services backup); do recreate "$service"; done

@@ -46,7 +46,7 @@ COPY watch-hub /src/watch-hub
 COPY lease-service /src/lease-service
 RUN go build -o /out/ ../watch-hub/cmd/watch-hub ../lease-service/cmd/lease-service
 COPY --from=imports /src /src
-RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health && mkdir -p -m 700 /out/layout/data
+RUN go build -o /out/ ../proxy/cmd/proxy ./holdfast ./health && mkdir -p -m 700 /out/layout/data /out/layout/secret
 RUN mkdir /out/doc && install -m 644 /src/LICENSE /out/doc/ && \
     packaging/licenses.sh ./holdfast ./health >/out/doc/THIRD_PARTY_LICENSES
 
@@ -56,7 +56,7 @@ COPY --from=build /out/health /health
 # The public CAs, for a backup to an https bucket.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/doc /usr/share/doc/holdfast
-# A new named volume mounted here inherits this directory's owner and mode.
+# A new named volume mounted at /data or /secret inherits that directory's owner and mode.
 COPY --from=build --chown=65532:65532 /out/layout /
 WORKDIR /data
 USER 65532:65532

@@ -45,7 +45,7 @@ copy_ca_bundle() {
 assemble() {
 	local stage=$1
 	shift
-	install -d -m 700 "$work/context/out/layout/data"
+	install -d -m 700 "$work/context/out/layout/"{data,secret}
 	install -m 755 "$programs/health" "$work/context/out/"
 	# The classic builder would also build the stages before the target, so keep only those that it needs.
 	local stages=$stage name

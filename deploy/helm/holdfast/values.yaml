@@ -49,6 +49,9 @@ auth:
   # members enable authentication before they serve a call. With tls.mode secrets, `helm test` needs the
   # Secret RELEASE-hooks-tls, with client.crt, client.key and client-ca.crt of root.
   rootSecret: ""
+  # A Secret whose entry "secret" becomes every process's --cluster-secret-file. With tls.mode none, the chart
+  # generates one. Set this if your tool uses `helm template`, which cannot keep a generated secret.
+  clusterSecret: ""
 
 # The web console, on port 2400 of the Service RELEASE-console, for networkPolicy.admins.
 console:

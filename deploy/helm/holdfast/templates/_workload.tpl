@@ -153,6 +153,10 @@ VARIABLES, but add to the console's hosts. PERCENT is for holdfast.goMemoryLimit
 {{- if include "holdfast.hasConsole" $w }}
 {{- $_ := set $env "HOLDFAST_LISTEN_CONSOLE_URLS" (print (include "holdfast.scheme" $) "://0.0.0.0:2400") }}
 {{- end }}
+{{- with and (has "peer" $w.certs) (include "holdfast.clusterSecret" $w) }}
+{{- $_ := set $env "HOLDFAST_CLUSTER_SECRET_FILE" "/cluster-secret/secret" }}
+{{- include "holdfast.mount" (list $w "cluster-secret" "/cluster-secret" (dict "secret" (dict "secretName" . "defaultMode" 0440))) }}
+{{- end }}
 {{- range $more := list (include "holdfast.tls.env" $w | fromYaml) $.Values.env $w.values.env }}
 {{- range $name, $value := $more }}{{ $_ := set $env $name $value }}{{ end }}
 {{- end }}
