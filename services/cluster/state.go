@@ -10,6 +10,7 @@ import (
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
@@ -45,6 +46,8 @@ type State struct {
 	ownDecided bool                  // the node in this process has reported, and its generation is not pending
 	list       *consensusv1.Topology // the report that Members comes from
 	failures   map[string]error
+	// runs has the start of each member's process, from the last report that came from the member.
+	runs map[uint64]uint64
 }
 
 // Member is one entry of the member list.
@@ -65,6 +68,7 @@ type Member struct {
 // caller's process, or empty; that member keeps this address even if its peer URLs change.
 func NewState(endpoints []string, own string) *State {
 	s := &State{own: own, Reports: map[string]*consensusv1.Topology{}, failures: map[string]error{}}
+	s.runs = map[uint64]uint64{}
 	for _, text := range endpoints {
 		s.configured = appendNew(s.configured, dialEndpoint(text))
 	}
@@ -83,6 +87,8 @@ func (s *State) Joined(address string, report *consensusv1.Topology) (*State, er
 	next.ClusterID, next.Term = report.GetClusterId(), max(s.Term, report.GetTerm())
 	next.History = cmp.Or(generationOf(report), s.History)
 	next.Reports[address] = report
+	next.runs = maps.Clone(s.runs)
+	next.runs[report.GetMemberId()] = report.GetRun()
 	delete(next.failures, address)
 	if address == s.own {
 		next.ownID, next.ownDecided = report.GetMemberId(), !report.GetLineagePending()
@@ -144,6 +150,14 @@ func (s *State) Member(id uint64) Member {
 		return s.Members[i]
 	}
 	return Member{}
+}
+
+// Published reports whether a bus message comes from the process that answered last at the address of its member.
+// A copy of a member has the same IDs and generation, and may reach the same bus. A node of 0.9 does not identify
+// its process.
+func (s *State) Published(m *feedv1.Message) bool {
+	run, known := s.runs[m.GetPublisher()]
+	return known && (run == 0 || run == m.GetPublisherRun()) && m.GetClusterId() == s.ClusterID && !s.History.Excludes(m)
 }
 
 func (s *State) clone() *State {

@@ -103,7 +103,7 @@ func New(cfg Config) *Server {
 		Manager:     members,
 		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),
 		Coordinator: coordinator,
-		Service:     discovery.New(b, cfg.Registry),
+		Service:     discovery.New(b, cfg.Registry, cfg.Origin.Run),
 		backend:     b,
 		usage:       usage.New(b),
 		forwarder:   forwarder,

@@ -104,7 +104,7 @@ func (f *source) fromBus(message bus.Message) {
 		f.service.cfg.Logger.Warn("failed to decode a bus message", "error", err)
 		return
 	}
-	if f.service.follow(decoded) {
+	if state, _ := f.service.cfg.Nodes.State(); state.Published(decoded) && f.service.follow(decoded) {
 		f.mu.Lock()
 		if decoded.GetLeaseSequence() >= f.known {
 			f.bus = f.service.cfg.Clock.Now()
@@ -190,7 +190,7 @@ func (s *Service) fetch(ctx context.Context, after, upTo uint64) error {
 // follow applies a feed message and reports whether its cluster, generation and version match.
 func (s *Service) follow(message *feedv1.Message) bool {
 	state, _ := s.cfg.Nodes.State()
-	if message.GetVersion() != feedVersion || message.GetClusterId() != state.ClusterID || state.History.Excludes(message) {
+	if message.GetVersion() != feedVersion || message.GetClusterId() != state.ClusterID {
 		return false
 	}
 	s.mu.Lock()

@@ -17,6 +17,17 @@ import (
 
 // A cluster that was restored under its old token shares its subjects with any old leader that still runs.
 func TestChangesOfAnotherGenerationAreIgnored(t *testing.T) {
+	requireIgnored(t, func(m *feedv1.Message) { m.Lineage = new(m.GetLineage() - 1) })
+}
+
+// A process that runs on a copy of a node's data differs from the node only in its start.
+func TestChangesOfACopyAreIgnored(t *testing.T) {
+	requireIgnored(t, func(m *feedv1.Message) { m.PublisherRun++ })
+}
+
+// requireIgnored publishes a change as the leader would, except for what differ changes.
+func requireIgnored(t *testing.T, differ func(*feedv1.Message)) {
+	t.Helper()
 	c := framework.Split(t, framework.Options{Without: []string{"hub2", "lease2"}})
 	client := c.Client(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -27,18 +38,21 @@ func TestChangesOfAnotherGenerationAreIgnored(t *testing.T) {
 	defer func() { require.NoError(t, old.Close()) }()
 	require.Eventually(t, old.Connected, waitTimeout, tick)
 	f := follow(t, old, header.GetClusterId())
-	generation := f.next(ctx).GetLineage()
-	require.Positive(t, generation)
+	leader := f.next(ctx)
+	require.Positive(t, leader.GetLineage())
 
 	next := header.GetRevision() + 1
 	kv, err := proto.Marshal(&mvccpb.KeyValue{Key: []byte("k"), Value: []byte("old"), CreateRevision: next, ModRevision: next, Version: 1})
 	require.NoError(t, err)
-	require.NoError(t, old.PublishValue(bus.ChangesSubject(header.GetClusterId()), nil, &feedv1.Message{
-		Version: 1, ClusterId: header.GetClusterId(), Lineage: new(generation - 1), Publisher: 1, PublisherRun: 1, HasLeader: true,
+	forged := &feedv1.Message{
+		Version: 1, ClusterId: header.GetClusterId(), Lineage: leader.Lineage, HasLeader: true,
+		Publisher: leader.GetPublisher(), PublisherRun: leader.GetPublisherRun(),
 		HeadRevision: next, PreviousRevision: next - 1, LastRevision: next,
 		Revisions: []*feedv1.Revision{{Revision: next, Events: []*feedv1.Event{{Key: []byte("k"), Kv: kv}}}},
-	}))
-	for f.next(ctx).GetLineage() == generation { // the server has then sent it to the hub too
+	}
+	differ(forged)
+	require.NoError(t, old.PublishValue(bus.ChangesSubject(header.GetClusterId()), nil, forged))
+	for f.next(ctx).GetHeadRevision() != next { // the server has then sent it to the hub too
 		continue
 	}
 	_, err = client.Put(ctx, "k", "new")

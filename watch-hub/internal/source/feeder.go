@@ -136,7 +136,7 @@ func (f *Feeder) fromBus(message bus.Message) {
 		return
 	}
 	state, _ := f.config.Topology.State()
-	if m.GetClusterId() != f.config.ClusterID || state.History.Excludes(m) {
+	if !state.Published(m) {
 		return
 	}
 	if own := f.config.Own; own != "" && state.Member(m.GetPublisher()).Address == own {

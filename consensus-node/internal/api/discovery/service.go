@@ -27,13 +27,14 @@ const refusalLogInterval = 10 * time.Second
 type Service struct {
 	backend  *backend.Backend
 	registry *Registry
+	run      uint64
 	// refusals limits the warnings about services that are too old, because they retry forever.
 	refusals rate.Sometimes
 }
 
-// New returns a Service that records its callers in registry.
-func New(b *backend.Backend, registry *Registry) *Service {
-	return &Service{backend: b, registry: registry, refusals: rate.Sometimes{Interval: refusalLogInterval}}
+// New returns a Service that records its callers in registry. run identifies this start of the process.
+func New(b *backend.Backend, registry *Registry, run uint64) *Service {
+	return &Service{backend: b, registry: registry, run: run, refusals: rate.Sometimes{Interval: refusalLogInterval}}
 }
 
 // topologyInterval is how often an unchanged topology is confirmed. Packet loss does not end a stream,
@@ -141,6 +142,7 @@ func (s *Service) Topology() (*consensusv1.Topology, error) {
 		Busy: s.registry.busy.Load(), Unhealthy: s.backend.Raft.Fault() != nil, Stalled: s.backend.Raft.Stalled(),
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 		Release:         version.Holdfast,
+		Run:             s.run,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
 		Fenced:          view.Alarms.Fenced(),
 		WritesStalled:   s.backend.Raft.WritesStalled(),

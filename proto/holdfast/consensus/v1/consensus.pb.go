@@ -2343,8 +2343,10 @@ type Topology struct {
 	// The leader has been unable to commit for 2 T.
 	WritesStalled bool `protobuf:"varint,29,opt,name=writes_stalled,json=writesStalled,proto3" json:"writes_stalled,omitempty"`
 	// The node's Holdfast version. 0.9 omits it, and reports it only in holdfast.status.v1.Node.Describe.
-	Release       string      `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
-	OpenPorts     []*OpenPort `protobuf:"bytes,31,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
+	Release   string      `protobuf:"bytes,30,opt,name=release,proto3" json:"release,omitempty"`
+	OpenPorts []*OpenPort `protobuf:"bytes,31,rep,name=open_ports,json=openPorts,proto3" json:"open_ports,omitempty"`
+	// The publisher_run of the node's messages on the bus. 0.9 omits it.
+	Run           uint64 `protobuf:"varint,32,opt,name=run,proto3" json:"run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2573,6 +2575,13 @@ func (x *Topology) GetOpenPorts() []*OpenPort {
 		return x.OpenPorts
 	}
 	return nil
+}
+
+func (x *Topology) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
 }
 
 type Member struct {
@@ -4072,7 +4081,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x16\n" +
 	"\x06denied\x18\x03 \x03(\tR\x06denied\x12\x1a\n" +
 	"\breceived\x18\x04 \x01(\x04R\breceived\x12\x16\n" +
-	"\x06silent\x18\x05 \x01(\bR\x06silent\"\xf1\b\n" +
+	"\x06silent\x18\x05 \x01(\bR\x06silent\"\x83\t\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
@@ -4105,7 +4114,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x0ewrites_stalled\x18\x1d \x01(\bR\rwritesStalled\x12\x18\n" +
 	"\arelease\x18\x1e \x01(\tR\arelease\x12>\n" +
 	"\n" +
-	"open_ports\x18\x1f \x03(\v2\x1f.holdfast.consensus.v1.OpenPortR\topenPorts\x1a;\n" +
+	"open_ports\x18\x1f \x03(\v2\x1f.holdfast.consensus.v1.OpenPortR\topenPorts\x12\x10\n" +
+	"\x03run\x18  \x01(\x04R\x03run\x1a;\n" +
 	"\rDegradedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x12\n" +
