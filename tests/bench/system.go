@@ -105,7 +105,10 @@ func splitLayout(s settings, r row, data string, ports runner.PortPlan) runner.L
 			extra[name] = append(extra[name], "--zone", siteOf(name))
 		}
 	}
-	layout := runner.Split(runner.Config{Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, Via: s.via, TLS: s.tls})
+	layout := runner.Split(runner.Config{
+		Bin: s.bin, Data: data, Host: host, Ports: ports, Extra: extra, Via: s.via, TLS: s.tls,
+		Secret: "the secret of a benchmark",
+	})
 	if r.replica {
 		addReplica(layout, data, ports)
 	}
