@@ -63,6 +63,11 @@ var mayAnswer = []string{
 	"holdfast.peer.v1.Peer.", "holdfast.peer.v1.Membership.", "holdfast.peer.v1.Locator.", "holdfast.status.v1.Cluster.",
 }
 
+// mayWait lists the unary methods that do not return by themselves if they admit the stranger.
+var mayWait = []protoreflect.FullName{
+	"v3lockpb.Lock.Lock", "v3electionpb.Election.Campaign", "holdfast.lease.v1.Forwarder.Remaining",
+}
+
 // requestsFor returns the requests with which a method would return or change a key. Each is for a call of its own.
 func requestsFor(method protoreflect.MethodDescriptor) (requests []proto.Message) {
 	key, victim := []byte(secretKey), []byte(victimKey)
@@ -138,7 +143,7 @@ func (f *findings) tryRPCs(ctx context.Context, address string, config *tls.Conf
 	var unary, streams sync.WaitGroup
 	for _, method := range methods() {
 		calls := &unary
-		if method.IsStreamingServer() || method.Name() == "Lock" || method.Name() == "Campaign" { // those may wait too
+		if method.IsStreamingServer() || slices.Contains(mayWait, method.FullName()) {
 			calls = &streams
 		}
 		for _, request := range requestsFor(method) {
