@@ -258,8 +258,8 @@ func TestOperatorAddsToAClusterOfTheRelease(t *testing.T) {
 	a.put("key", "needs both members")
 }
 
-// The leader cannot know whether a member that has not connected since its start would accept a second learner.
-func TestAJoinThatWaitsForAnAbsentLearnerSaysWhatToDo(t *testing.T) {
+// Every release that may join accepts a second learner, so the leader need not have heard from each member.
+func TestAJoinDoesNotWaitForAnAbsentLearner(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		all := newMembers(t, "a", "b", "absent")
 		voters := all[:2]
@@ -269,7 +269,7 @@ func TestAJoinThatWaitsForAnAbsentLearnerSaysWhatToDo(t *testing.T) {
 		absent.start(members{a, absent}, stateExisting).await("ready to serve client requests")
 		absent.stop(syscall.SIGTERM)
 		a.stop(syscall.SIGTERM).start(all[:1], "--max-learners=2").await("ready to serve client requests")
-		voters[1].start(voters, stateExisting).waits("start each member that is down, or remove it")
+		voters[1].start(voters, stateExisting).await("ready to serve client requests")
 		a.removeMember(id)
 		require.Len(t, voters.whole(), 2)
 	})
