@@ -2,8 +2,10 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -37,26 +39,31 @@ func declareList(f *pflag.FlagSet) connect.Action {
 	from, format := DeclareLocation(f, "from"), config.NewChoice("table", "json")
 	f.VarP(format, "write-out", "w", "Output format.")
 	return func(ctx context.Context, c connect.Console) error {
-		a, err := from.open()
+		replayer, err := from.Replayer(c)
 		if err != nil {
 			return err
 		}
-		ranges, err := listRanges(ctx, a)
+		timelines, err := replayer.Archive.Timelines(ctx)
+		if err != nil {
+			return err
+		}
+		ranges, err := listRanges(ctx, replayer.Archive, timelines)
 		if err != nil {
 			return err
 		}
 		if format.String() == "table" {
-			return writeTable(c.Stdout, ranges)
+			err = writeTable(c.Stdout, ranges)
+		} else {
+			err = command.WriteJSON(c.Stdout, map[string]any{"ranges": ranges})
 		}
-		return command.WriteJSON(c.Stdout, map[string]any{"ranges": ranges})
+		if i := slices.IndexFunc(ranges, func(r listedRange) bool { return r.Problem != "" }); i >= 0 {
+			err = errors.Join(err, fmt.Errorf("the backup is damaged: %s", ranges[i].Problem))
+		}
+		return errors.Join(err, replayer.CheckEnd(ctx, timelines[len(timelines)-1], replay.Target{}))
 	}
 }
 
-func listRanges(ctx context.Context, a *archive.Archive) (listed []listedRange, _ error) {
-	timelines, err := a.Timelines(ctx)
-	if err != nil {
-		return nil, err
-	}
+func listRanges(ctx context.Context, a *archive.Archive, timelines []archive.Timeline) (listed []listedRange, _ error) {
 	for _, timeline := range timelines {
 		ranges, err := a.Ranges(ctx, timeline)
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // loggedChange is one line of "backup log". Every key is always present.
@@ -44,9 +45,14 @@ func declareLog(f *pflag.FlagSet) connect.Action {
 		if format.String() == "json" {
 			write = func(change loggedChange) error { return json.NewEncoder(out).Encode(change) }
 		}
+		listed := false
 		err = replayer.Changes(ctx, *timeline, []byte(*prefix), func(timeline uint32, r follow.Record, event *mvccpb.Event) error {
+			listed = true
 			return write(newLoggedChange(timeline, r, event))
 		})
+		if err == nil && !listed && *prefix != "" {
+			return fmt.Errorf("%w --prefix %q among the changes in the backup", history.ErrNoMatch, *prefix)
+		}
 		return errors.Join(err, out.Flush())
 	}
 }

@@ -38,11 +38,11 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 	plan := history.NewPlan(cluster, options)
 	defer plan.Close()
 	var result replay.Result
-	var now history.Point
 	err = replayer.View(ctx, r.target, history.Prefix(r.prefix), *r.tempDir, func(then *replay.State) (err error) {
 		result = then.Result
 		r.explain(c, result)
-		now, err = plan.AddRestore(ctx, then, history.Restore{Prefix: r.prefix, To: cmp.Or(r.toPrefix, r.prefix), KeepExtra: !r.deleteExtra})
+		restore := history.Restore{Prefix: r.prefix, To: cmp.Or(r.toPrefix, r.prefix), KeepExtra: !r.deleteExtra}
+		_, err = plan.AddRestore(ctx, then, restore)
 		return err
 	})
 	if err != nil {
@@ -72,7 +72,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 		err = listWrites(c.Stdout, plan)
 	} else {
 		warnUnproved(c.Stderr, unproved)
-		err = r.confirm(ctx, c, result.ClusterID, now.ClusterID, plan.Counts[history.Delete], unproved)
+		err = r.confirm(ctx, c, plan.Counts, unproved)
 		if err == nil && plan.Counts.Writes() > 0 {
 			err = apply(ctx, plan)
 		}
@@ -87,6 +87,9 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 	if !r.dryRun && plan.Counts.Writes() > 0 {
 		client.ReportChanged(c.Stderr)
 	}
+	if skipped := plan.Counts.Skips(); err == nil && skipped > 0 {
+		return connect.Partial("the restore leaves out %d keys", skipped)
+	}
 	return err
 }
 
@@ -98,21 +101,17 @@ func warnUnproved(w io.Writer, unproved error) {
 	}
 }
 
-// confirm asks before keys are deleted in another cluster than the backup's. unproved is the result of ProvePoint.
-func (r *restoreFlags) confirm(ctx context.Context, c connect.Console, backup, cluster uint64, extra int64,
-	unproved error,
-) error {
-	if _, foreign := errors.AsType[*history.ForeignError](unproved); r.yes || extra == 0 || backup == cluster && !foreign {
+// confirm asks before keys are changed in a cluster whose history is not proved to be the backup's. unproved is the
+// result of ProvePoint.
+func (r *restoreFlags) confirm(ctx context.Context, c connect.Console, counts history.Counts, unproved error) error {
+	if r.yes || unproved == nil || counts.Writes() == 0 {
 		return nil
 	}
-	owner := fmt.Sprintf("is of cluster %x", backup)
-	if backup == cluster {
-		owner = "may be of another cluster with that ID"
-	}
-	warning := fmt.Sprintf("--delete-extra would delete %d keys in cluster %x, but the backup %s", extra, cluster, owner)
-	return progress.Confirm(ctx, c.Stderr, warning+". Continue?",
+	effect := fmt.Sprintf("the restore would create %d, overwrite %d and delete %d keys in a cluster that may not be "+
+		"the backup's", counts[history.Recreate], counts[history.Revert], counts[history.Delete])
+	return progress.Confirm(ctx, c.Stderr, effect+". Continue?",
 		errors.New("the restore was not confirmed; nothing was changed"),
-		command.BadInput("%s: list them with --dry-run, and confirm it with --yes", warning))
+		command.BadInput("%s: list them with --dry-run, and confirm it with --yes", effect))
 }
 
 // listWrites writes a line for each put, and then for each deletion.

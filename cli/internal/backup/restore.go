@@ -42,7 +42,8 @@ func declareRestore(f *pflag.FlagSet) connect.Action {
 		"With --prefix, also restore the keys of locks and elections, and take keys from their leases.")
 	f.BoolVar(&r.dryRun, "dry-run", false, "With --prefix, list the keys that would be written or deleted, and change nothing.")
 	f.StringVar(&r.toPrefix, "to-prefix", "", "With --prefix, write its keys under this prefix instead, without their leases.")
-	f.BoolVar(&r.yes, "yes", false, "Do not ask before --delete-extra deletes keys in another cluster than the one that was backed up.")
+	f.BoolVar(&r.yes, "yes", false,
+		"With --prefix, do not ask before changing keys in another cluster than the one that was backed up.")
 	f.DurationVar(&r.timeout, "command-timeout", 0,
 		"With --prefix, time to wait for each response of the cluster, including retries; 0 means no limit.")
 	command.Mark(f, command.Harmless, "compact", "dry-run")

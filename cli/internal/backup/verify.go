@@ -27,11 +27,15 @@ func declareVerify(f *pflag.FlagSet) connect.Action {
 			fmt.Fprintf(c.Stdout, "Timeline %d, revisions %d-%d: %d segments replayed, %d later snapshots match, %d keys, hash %016x.\n",
 				v.Timeline, v.FirstRevision, v.LastRevision, v.Segments, v.Compared, v.Keys, v.Hash)
 		}
+		var compared error
 		if len(cluster.Endpoints) > 0 && len(report.Ranges) > 0 {
-			report.Problems = append(report.Problems, compare(ctx, c, replayer, cluster, report.Ranges[len(report.Ranges)-1]))
+			compared = compare(ctx, c, replayer, cluster, report.Ranges[len(report.Ranges)-1])
 		}
-		if err := errors.Join(report.Problems...); err != nil {
-			return err
+		switch problems := errors.Join(report.Problems...); {
+		case problems == nil && errors.Is(compared, replay.ErrOnlyKeys):
+			return connect.Partial("%v", compared)
+		case problems != nil || compared != nil:
+			return errors.Join(problems, compared)
 		}
 		_, err = fmt.Fprintln(c.Stdout, "The backup is intact.")
 		return err
@@ -50,11 +54,15 @@ func compare(ctx context.Context, c connect.Console, replayer *replay.Replayer, 
 		return err
 	}
 	newerAuth, differs := replayer.Compare(ctx, client, last)
-	if differs == nil {
+	onlyKeys := errors.Is(differs, replay.ErrOnlyKeys)
+	if differs == nil || onlyKeys {
 		fmt.Fprintf(c.Stdout, "The cluster has the same hash at revision %d.\n", last.LastRevision)
 	}
 	lag, err := replayer.Lag(ctx, client, newerAuth)
-	if err == nil && differs == nil {
+	switch {
+	case err != nil && onlyKeys: // the result is worse than partial
+		return err
+	case err == nil && (differs == nil || onlyKeys):
 		_, err = fmt.Fprintf(c.Stdout, "The backup is %s.\n", lag)
 	}
 	return errors.Join(differs, err)

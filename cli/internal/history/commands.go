@@ -128,6 +128,21 @@ func (o *options) hintAtPrefix(c connect.Console) {
 	}
 }
 
+// checkSelection is for a command that has found nothing. It returns an error if the source knows no key that the
+// argument or --prefix selects, because they were probably mistyped.
+func (o *options) checkSelection(ctx context.Context, c connect.Console, source history.Source, keys api.Range) error {
+	if keys == history.Prefix("") {
+		return nil
+	}
+	err := history.CheckMatches(ctx, source, keys)
+	if errors.Is(err, history.ErrNoMatch) {
+		o.hintAtPrefix(c)
+		return fmt.Errorf("%w %s, now or in the history that is left; check the key or --prefix",
+			err, showKey([]byte(keys.Key)))
+	}
+	return err
+}
+
 // session has the source of the past, and the cluster if it is needed.
 type session struct {
 	connect.Console
@@ -167,6 +182,9 @@ func (o *options) open(ctx context.Context, c connect.Console, needsCluster bool
 		defer s.noteLag()
 	}
 	err := use(s)
+	if err == nil && s.cluster != nil && s.cluster.Behind() {
+		return connect.Partial("the result may lack the latest changes: run the command on the primary")
+	}
 	if errors.Is(err, archive.ErrEmpty) {
 		return fmt.Errorf("--from is %q: %w", o.set.Lookup("from").Value, err)
 	}

@@ -57,7 +57,7 @@ func (d *diffCommand) run(ctx context.Context, c connect.Console) error {
 		}
 		s.explainRevision(ctx, since, keys)
 		return s.view(ctx, since, keys, func(source history.Source, then history.State) error {
-			return later.view(ctx, until, keys, func(_ history.Source, now history.State) error {
+			return later.view(ctx, until, keys, func(laterSource history.Source, now history.State) error {
 				if !withPresent && now.Point().Revision < then.Point().Revision {
 					return errUntilBeforeSince
 				}
@@ -66,27 +66,29 @@ func (d *diffCommand) run(ctx context.Context, c connect.Console) error {
 						fmt.Fprintf(c.Stderr, "Warning: %v.\n", plain(err))
 					}
 				}
-				return d.write(ctx, c, then, now)
+				found, err := d.write(ctx, c, then, now)
+				if err != nil || found {
+					return err
+				}
+				return d.checkSelection(ctx, c, laterSource, keys)
 			})
 		})
 	})
 }
 
-func (d *diffCommand) write(ctx context.Context, c connect.Console, then, now history.State) (result error) {
+// write prints the differences, and reports whether either state has a key.
+func (d *diffCommand) write(ctx context.Context, c connect.Console, then, now history.State,
+) (found bool, result error) {
 	out := bufio.NewWriter(c.Stdout)
 	patch := patchWriter{out: out, colour: c.Colour, showSecrets: d.showSecrets, then: then.Point().Revision, now: now.Point().Revision}
-	found := false
 	for difference, err := range history.Compare(then.Scan(ctx), now.Scan(ctx)) {
 		found = true
 		if err == nil && !difference.None() {
 			result, err = errDiffers, patch.write(difference)
 		}
 		if err != nil {
-			return cmp.Or(err, out.Flush())
+			return found, cmp.Or(err, out.Flush())
 		}
 	}
-	if !found {
-		d.hintAtPrefix(c)
-	}
-	return cmp.Or(out.Flush(), result)
+	return found, cmp.Or(out.Flush(), result)
 }

@@ -157,9 +157,14 @@ func (h *historyCommand) list(ctx context.Context, s session, source history.Sou
 		end.listed++
 	}
 	page.finish(end)
-	err := out.Flush()
-	if end.listed == 0 {
-		h.hintAtPrefix(s.Console)
+	if err := out.Flush(); err != nil {
+		return err
 	}
-	return err
+	switch {
+	case end.cut != nil && h.set.Changed("since"):
+		return connect.Partial("the list does not reach back to --since, because %v", end.cut)
+	case end.listed == 0:
+		return h.checkSelection(ctx, s.Console, source, q.Keys)
+	}
+	return nil
 }

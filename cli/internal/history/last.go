@@ -64,7 +64,8 @@ func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history
 }
 
 // checkUnlabelled handles a last change that may be an undo whose label was lost in a promotion, a
-// restore or a compaction. etcd never has labels, and a refusal there would apply to most changes.
+// restore or a compaction. etcd never has labels, so there it relies on ResemblesUndo as long as that
+// has seen the whole history.
 func (u *undoCommand) checkUnlabelled(
 	ctx context.Context, p *proposal, source history.Source, parts []history.Part,
 ) error {
@@ -75,7 +76,11 @@ func (u *undoCommand) checkUnlabelled(
 	}
 	revision := history.Newest(parts).Revision
 	doubt := fmt.Sprintf("this cluster has no record of whether revision %d is itself an undo", revision)
-	if u.yes && p.cluster.LabelsUndos() {
+	searched, err := p.cluster.SearchesWholeHistory(ctx, source, parts[0])
+	if err != nil {
+		return err
+	}
+	if u.yes && (p.cluster.LabelsUndos() || !searched) {
 		return fmt.Errorf(`nothing was changed: %s; check "holdfast history" and pass the revision that you mean`,
 			doubt)
 	}

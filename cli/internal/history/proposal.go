@@ -10,14 +10,12 @@ import (
 	"github.com/dustin/go-humanize"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/data/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
-
-// exitSkipped is the exit code of an undo that left keys out. Codes 2 and 3 have other meanings in all programs.
-const exitSkipped = 4
 
 // previewWrites is the number of writes that are listed before the question.
 const previewWrites = 10
@@ -75,9 +73,9 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 	case skipped == 0:
 		return nil
 	case dryRun:
-		return command.ExitError{Code: exitSkipped, Text: "the undo would skip " + count(skipped, "key")}
+		return connect.Partial("the undo would skip %s", count(skipped, "key"))
 	}
-	return command.ExitError{Code: exitSkipped, Text: "the undo skipped " + count(skipped, "key")}
+	return connect.Partial("the undo skipped %s", count(skipped, "key"))
 }
 
 // preview lists every key that is skipped, and the first writes or all of them.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
@@ -94,6 +95,17 @@ func newReport(response *statusv1.LoadResponse, storage *statusv1.StorageRespons
 	})
 	r.Storage = convert(first(storage.GetPrefixes(), rows), storageOf)
 	return r
+}
+
+// problem returns an error if the report is partial, or if nothing is stored under the --storage-prefix.
+func (r *report) problem(prefix string) error {
+	switch {
+	case prefix != "" && r.Total.Revisions == 0:
+		return fmt.Errorf("no key matches --storage-prefix %q", prefix)
+	case r.Incomplete != "":
+		return connect.Partial("the statistics are incomplete: %s", r.Incomplete)
+	}
+	return nil
 }
 
 func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }

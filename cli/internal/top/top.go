@@ -3,6 +3,7 @@
 package top
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -95,10 +96,11 @@ func (o *options) run(ctx context.Context, c connect.Console) error {
 	case err != nil:
 		return err
 	case o.format == "json":
-		return command.WriteJSON(c.Stdout, r)
+		err = command.WriteJSON(c.Stdout, r)
+	default:
+		_, err = io.WriteString(c.Stdout, r.tables(int(o.rows), true))
 	}
-	_, err = io.WriteString(c.Stdout, r.tables(int(o.rows), true))
-	return err
+	return cmp.Or(err, r.problem(o.prefix))
 }
 
 // source fetches the statistics.

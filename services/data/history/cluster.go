@@ -37,11 +37,14 @@ type Cluster struct {
 	revision       int64
 	holdfast       bool
 	copy           *historyv1.Copy
-	fenced         bool
+	fenced, behind bool
 }
 
 // Fenced reports whether the last read has shown the fence of a promotion or a migration. Reads of etcd do not show it.
 func (c *Cluster) Fenced() bool { return c.fenced }
+
+// Behind reports whether a read has found that the cluster copies another, and may lack its latest writes.
+func (c *Cluster) Behind() bool { return c.behind }
 
 // Copy returns nil unless the last read has shown that the cluster's history was copied from another.
 func (c *Cluster) Copy() *historyv1.Copy { return c.copy }
@@ -78,12 +81,14 @@ func (c *Cluster) View(ctx context.Context, at When, keys api.Range, use func(St
 // the cluster does not continue the history that the last call saw.
 func (c *Cluster) head(ctx context.Context, keys api.Range) (int64, error) {
 	count := &pb.RangeRequest{Key: []byte(keys.Key), CountOnly: true}
-	if keys.Key == noLimit { // a fence lets the count of this key pass, unless it is written as a range
+	count.Serializable = c.behind // each refusal takes seconds
+	if keys.Key == noLimit {      // a fence lets the count of this key pass, unless it is written as a range
 		count.RangeEnd = []byte(keys.Key + "\x00")
 	}
 	response, err := c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Range, count)
 	c.fenced = errors.Is(err, api.ErrFenced)
-	if status.Code(err) == codes.FailedPrecondition { // a fenced primary, whose history has ended
+	c.behind = c.behind || errors.Is(err, api.ErrBehind)
+	if status.Code(err) == codes.FailedPrecondition { // a fenced primary or a lagging standby still has a history
 		count.Serializable = true
 		response, err = c.call(ctx, "read keys", pb.NewKVClient(c.Conn).Range, count)
 	}

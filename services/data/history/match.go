@@ -21,6 +21,22 @@ func (c *Cluster) CheckExisted(ctx context.Context, keys api.Range, past Source,
 	return err
 }
 
+// CheckMatches returns ErrNoMatch unless one of the keys exists in the source, or has a change that it still has.
+func CheckMatches(ctx context.Context, source Source, keys api.Range) error {
+	exists := false
+	err := source.View(ctx, When{}, keys, func(now State) error {
+		for _, err := range now.Scan(ctx) {
+			exists = true
+			return err
+		}
+		return nil
+	})
+	if err != nil || exists {
+		return err
+	}
+	return findChange(ctx, source, Query{Keys: keys})
+}
+
 // findChange returns ErrNoMatch unless the source still has a change that the query selects.
 func findChange(ctx context.Context, source Source, q Query) error {
 	q.Limit = 1

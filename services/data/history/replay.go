@@ -136,7 +136,7 @@ func (c *Cluster) watch(
 	if c.RequireLeader {
 		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 	}
-	stream, err := pb.NewWatchClient(c.Conn).Watch(ctx)
+	stream, err := pb.NewWatchClient(c.Conn).Watch(api.IgnoringFence(ctx))
 	if err != nil {
 		return nil, err
 	}

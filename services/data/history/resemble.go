@@ -7,6 +7,7 @@ import (
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/services/api"
 )
@@ -59,6 +60,19 @@ func (p Part) ResemblesUndo(ctx context.Context, source Source) (bool, error) {
 		return hadValue(ctx, source, put, cut.Oldest)
 	}
 	return found, err
+}
+
+// SearchesWholeHistory reports whether ResemblesUndo sees every earlier value of a part's keys. That needs the cluster
+// itself as the source, with a short history that has never been compacted.
+func (c *Cluster) SearchesWholeHistory(ctx context.Context, source Source, p Part) (bool, error) {
+	if source != Source(c) || p.Change.Revision > resembleRevisions {
+		return false, nil
+	}
+	_, err := c.Get(ctx, [][]byte{[]byte(p.Keys.Key)}, 1)
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // MayBeUndo reports whether nothing rules out that an undo wrote a part. Only a source that would have its

@@ -33,6 +33,10 @@ func TestTopMergesAllProxiesForRootOnly(t *testing.T) {
 		}
 		root := "--user=root:" + passwordOf("root")
 
+		out, err := top(root, "--storage-prefix=/jbos/")
+		require.Error(t, err)
+		require.Contains(t, out, "no key matches")
+
 		type row struct {
 			User, Address, Prefix  string
 			Keys, Revisions, Bytes int

@@ -77,6 +77,7 @@ func TestDamageIsNamed(t *testing.T) {
 			require.Equal(t, states[3], fileState(t, restore(t, bucket, atRevision(3))))
 			if name == "missing" {
 				require.Regexp(t, want, list(t, bucket)[0].Problem+"\n")
+				require.Contains(t, fails(t, "list", "--from", bucket), "is missing")
 			}
 		})
 	}

@@ -145,6 +145,7 @@ func TestFindInspectAndUndo(t *testing.T) {
 
 	require.Regexp(t, `^TIMELINE +REVISION +TIME +CHANGE +KEY\n1 +2 +20\S+Z +put +"/app/a"\n1 +3 +\S+ +put +"/app/b\\n"\n`+
 		`1 +5 +\S+ +lease-ended +"/app/a"\n1 +6 +\S+ +put +"/app/new"\n$`, succeeds(t, "log", "--from", bucket, "--prefix=/app/"))
+	require.Contains(t, fails(t, "log", "--from", bucket, "--prefix=/ap/"), "no key matches")
 	var change struct {
 		Revision int64
 		Key      []byte

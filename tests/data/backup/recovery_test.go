@@ -77,7 +77,7 @@ func TestPrefixRestoreLeavesAKeyWithItsNewLease(t *testing.T) {
 	ok(client.Revoke(ctx, old))(t)
 	put(t, client, "/app/registered", "current", clientv3.WithLease(current))
 	for _, written := range []int{1, 0} { // the first run grants the old lease again
-		out := succeeds(t, "restore", "--from", bucket, "--prefix=/app/", "--delete-extra", endpoints(c))
+		out := isPartial(t, "restore", "--from", bucket, "--prefix=/app/", "--delete-extra", endpoints(c))
 		require.EqualValues(t, current, ok(client.Get(ctx, "/app/registered"))(t).Kvs[0].Lease)
 		require.Contains(t, out, fmt.Sprint(written, " keys written"))
 		require.Contains(t, out, "1 keys skipped")

@@ -83,6 +83,14 @@ func succeeds(t *testing.T, args ...string) (stdout string) {
 	return out.String()
 }
 
+// isPartial returns all output of a command that must exit with the code of a partial result.
+func isPartial(t *testing.T, args ...string) string {
+	t.Helper()
+	output, code := outcome(t, args...)
+	require.Equal(t, 4, code, output)
+	return output
+}
+
 // outcome returns all output of a command, and its exit code.
 func outcome(t *testing.T, args ...string) (string, int) {
 	t.Helper()
@@ -237,10 +245,14 @@ type listed struct {
 	LastTime             string `json:"last_time"`
 }
 
+// list returns the ranges of a bucket. The command must fail if one has a problem.
 func list(t *testing.T, bucket string) []listed {
 	t.Helper()
 	var out struct{ Ranges []listed }
-	require.NoError(t, json.NewDecoder(bytes.NewBufferString(succeeds(t, "list", "--from", bucket, "-w", "json"))).Decode(&out))
+	output, code := outcome(t, "list", "--from", bucket, "-w", "json")
+	require.NoError(t, json.NewDecoder(bytes.NewBufferString(output)).Decode(&out), output)
+	damaged := slices.ContainsFunc(out.Ranges, func(r listed) bool { return r.Problem != "" })
+	require.Equal(t, damaged || strings.Contains(output, "is lost or not stored yet"), code != 0, output)
 	return out.Ranges
 }
 

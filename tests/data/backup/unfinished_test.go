@@ -30,6 +30,7 @@ func TestTimelineWithoutASnapshotIsReported(t *testing.T) {
 		require.Contains(t, refusedRestore(t, bucket), problem)
 		require.Contains(t, refusedRestore(t, bucket, atRevision(revision)), problem)
 		require.Contains(t, fails(t, "verify", "--from", bucket), problem)
+		require.Contains(t, fails(t, "list", "--from", bucket), problem)
 		require.Equal(t, old, fileState(t, restore(t, bucket, "--timeline=1")))
 
 		startBackup(t, m.Cluster, bucket, quickTakeover).stop(t)

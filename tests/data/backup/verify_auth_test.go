@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 )
 
 // A change of users takes no revision, so the backup is behind although it has the last one.
@@ -20,6 +23,19 @@ func TestVerifyNoticesUsersThatTheBackupLacks(t *testing.T) {
 		ok(m.client.RoleAdd(bounded(t), "reader"))(t)
 		succeeds(t, "verify", "--from", bucket, endpoints(m.Cluster))
 	})
+}
+
+func TestVerifyWithoutTheRootRoleIsPartial(t *testing.T) {
+	t.Parallel()
+	m, bucket, ctx := startMember(t, false), t.TempDir(), bounded(t)
+	ok(m.client.RoleAdd(ctx, "reader"))(t)
+	ok(m.client.RoleGrantPermission(ctx, "reader", "\x00", "\x00", clientv3.PermissionType(clientv3.PermRead)))(t)
+	ok(m.client.UserAdd(ctx, "alice", "password"))(t)
+	ok(m.client.UserGrantRole(ctx, "alice", "reader"))(t)
+	harness.EnableAuth(t, m.client, "secret")
+	startBackup(t, m.Cluster, bucket, "--user=root:secret").catchUp(t)
+	output := isPartial(t, "verify", "--from", bucket, endpoints(m.Cluster), "--user=alice:password")
+	require.Contains(t, output, "only the keys were compared")
 }
 
 func TestVerifyNoticesAnEtcdRestoredToAnOldPassword(t *testing.T) {

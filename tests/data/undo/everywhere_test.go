@@ -44,12 +44,27 @@ func worksByRevision(t *testing.T, s store, knowsTimes bool) {
 	followsTheRulesOfLeases(t, s)
 	aSecondUndoChangesNothing(t, s)
 	stepsBackwards(t, s)
+	noticesAMistypedKey(t, s)
 	if !knowsTimes {
 		findsTheLastChange(t, s)
 		require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=10m", "--yes"), "does not record times")
 		require.Regexp(t, `\n\d+ +unknown `, s.run(success, "history"))
 	}
 	stopsAtACompaction(t, s)
+}
+
+func noticesAMistypedKey(t *testing.T, s store) {
+	before := s.put("/typed/old", "")
+	s.put("/typed/gone", "")
+	now := s.do(clientv3.OpDelete("/typed/gone"))
+	for _, mistyped := range []string{"/typed/", "--prefix=/tiped/"} {
+		require.Contains(t, s.run(failed, "history", mistyped), "no key matches")
+		require.Contains(t, s.run(trouble, "diff", mistyped, "--since", before), "no key matches")
+	}
+	for _, key := range []string{"/typed/old", "/typed/gone"} {
+		require.Contains(t, s.run(success, "history", key, "--since", now), "No changes.")
+		s.run(success, "diff", key, "--since", before)
+	}
 }
 
 func listsAndPages(t *testing.T, s store) {
@@ -170,6 +185,8 @@ func stopsAtACompaction(t *testing.T, s store) {
 	s.compact(compacted)
 	cut := fmt.Sprintf("the history before revision %d is compacted; a backup can have older revisions: pass it with --from", compacted)
 	require.Regexp(t, fmt.Sprintf(`CHANGE\n%d .* updated /c\nThe list ends here because %s`, last, cut), s.run(success, "history", "/c"))
+	require.Contains(t, s.run(partial, "history", "/c", "--since", compacted-2), cut)
+	s.run(success, "history", "/c", "--since", compacted)
 	require.Contains(t, s.run(failed, "undo", compacted, "--yes"), cut)
 	require.Contains(t, s.run(failed, "undo", "--prefix=/c", "--since", compacted-1, "--yes"), cut)
 	require.Contains(t, s.run(trouble, "diff", "/c", "--since", compacted-1), cut)

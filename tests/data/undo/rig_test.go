@@ -33,6 +33,7 @@ const (
 	differs = 1
 	trouble = 2
 	skipped = 4
+	partial = 4
 )
 
 // store is a cluster with a client, and the flags with which the commands reach it.

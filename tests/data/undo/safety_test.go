@@ -261,6 +261,22 @@ func TestABackupOfAnotherCluster(t *testing.T) {
 	})
 }
 
+// The compaction has removed the value by which the first undo could be recognized.
+func TestASecondUndoAfterACompaction(t *testing.T) {
+	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
+		s := newStore(t, c)
+		s.put("/app/changed", "good")
+		for _, key := range []string{"/app/changed", "/app/created"} {
+			want := s.contents()
+			mistake := s.put(key, "bad")
+			s.run(success, "undo", mistake, "--yes")
+			s.compact(mistake)
+			require.Regexp(t, "nothing was changed: .* an undo", s.run(failed, "undo", "last", "--yes"))
+			require.Equal(t, want, s.contents())
+		}
+	})
+}
+
 func TestASecondUndoAfterOneFromABackup(t *testing.T) {
 	onBoth(t, framework.Options{}, func(t *testing.T, c *framework.Cluster) {
 		s, bucket := newStore(t, c), t.TempDir()

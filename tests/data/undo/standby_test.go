@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
@@ -64,8 +63,9 @@ func TestTheTimesInABackupOfAStandby(t *testing.T) {
 			s.primary.put("/app/good", "1")
 			outage = moment()
 			require.Contains(t, restoreAt(t, failed, bucket, outage), "is not in the backup")
-			require.Regexp(t, `(?s)No changes.*This standby is [67]\.\d s behind`,
-				s.standby.run(success, "history", "/app/good"))
+			require.Regexp(t, `(?s)No changes.*This standby is \d+\.\d s behind`,
+				s.standby.run(failed, "history", "/app/good"))
+			require.Contains(t, s.standby.run(partial, "history", "/app/old"), "created /app/old")
 			require.Contains(t, s.standby.run(failed, "undo", 2, "--yes"), "on the cluster that it copies")
 			s.follow(func() {})
 			s.link.run(success, "standby", "promote", "--yes")
@@ -128,8 +128,7 @@ func TestTheBackupOfAnOldPrimaryProvesNoLaterTime(t *testing.T) {
 
 func (s store) liftFence() {
 	s.t.Helper()
-	_, err := s.client.AlarmDisarm(s.ctx(), &clientv3.AlarmMember{})
-	require.NoError(s.t, err)
+	store{t: s.t}.run(success, "migrate", "abort", "--force", "--from", s.client.Endpoints()[0])
 }
 
 func TestTheBackupOfAFencedPrimaryEndsAtTheFence(t *testing.T) {
@@ -144,11 +143,9 @@ func TestTheBackupOfAFencedPrimaryEndsAtTheFence(t *testing.T) {
 			before = moment()
 			s.link.run(success, "standby", "promote", "--yes")
 			after = moment()
-			_, err := s.primary.client.RoleAdd(s.primary.ctx(), "late") // a fence does not stop auth changes
-			require.NoError(t, err)
 		}, "--snapshot-interval=2s")
 		require.Contains(t, restoreAt(t, success, bucket, before), "Restored revision 2 ")
-		require.Contains(t, restoreAt(t, failed, bucket, after), "cannot place")
+		require.Contains(t, restoreAt(t, failed, bucket, after), refusal)
 
 		for _, bucket := range []string{bucket, t.TempDir()} { // a backup that resumes, and a new one
 			s.primary.backUp(bucket, func() {

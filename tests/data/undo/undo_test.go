@@ -84,7 +84,7 @@ func TestOneKey(t *testing.T) {
 		s.do(clientv3.OpPut("/app/a", "new"), clientv3.OpPut("/app/ab", "new"))
 		require.Contains(t, s.run(success, "undo", "/app/a", "--since", then, "--yes"), fmt.Sprintf("Returning /app/a to revision %d.", then))
 		require.Equal(t, map[string]string{"/app/a": "old", "/app/ab": "new"}, s.contents())
-		for command, code := range map[string]int{"history": success, "diff": success, "undo": failed} {
+		for command, code := range map[string]int{"history": failed, "diff": trouble, "undo": failed} {
 			require.Contains(t, s.run(code, command, "/app/", "--since", then), "use --prefix", command)
 			require.NotContains(t, s.run(success, command, "/app/a", "--since", then), "use --prefix", command)
 		}
@@ -155,7 +155,7 @@ func TestTimes(t *testing.T) {
 
 		written := fmt.Sprintf("Revision %d was written at 20", first)
 		require.Contains(t, s.run(success, "history", "--since", first), written)
-		require.Contains(t, s.run(success, "diff", "--prefix=/other/", "--since", first), written)
+		require.Contains(t, s.run(trouble, "diff", "--prefix=/other/", "--since", first), written)
 		require.Contains(t, s.run(success, "undo", "--prefix=/app/", "--since", first, "--dry-run"), written)
 
 		require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=2999-01-01", "--yes"), "is in the future")

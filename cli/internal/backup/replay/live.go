@@ -45,11 +45,13 @@ func (r *Replayer) Compare(ctx context.Context, client *connect.Client, v Verifi
 		newerAuth, err = source.CheckAuth(ctx, v.auth)
 	}
 	if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
-		r.Logger.WarnContext(ctx, "only the keys were compared: the generation, users and roles need the root role")
-		return false, nil
+		return false, ErrOnlyKeys
 	}
 	return newerAuth, err
 }
+
+// ErrOnlyKeys is returned by Compare if the keys are equal, and the user may compare nothing else.
+var ErrOnlyKeys = errors.New("only the keys were compared: the generation, users and roles need the root role")
 
 // Lag is how far the end of a backup is behind its cluster.
 type Lag struct {

@@ -110,7 +110,7 @@ func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, 
 		return Result{}, err
 	}
 	// If the end cannot be read, an error about an object that the restore needs takes precedence.
-	endErr := r.checkEnd(ctx, all[len(all)-1], t)
+	endErr := r.CheckEnd(ctx, all[len(all)-1], t)
 	if errors.Is(endErr, errNoSnapshot) {
 		return Result{}, endErr
 	}

@@ -77,9 +77,9 @@ func (r *Replayer) endsWithPrimary(ctx context.Context, ends []end) bool {
 
 var errNoSnapshot = errors.New("its first snapshot is lost or not stored yet")
 
-// checkEnd returns errNoSnapshot, wrapped, if the target may lie in a timeline after last, the last one that has
+// CheckEnd returns an error if the target may lie in a timeline after last, the last one that has
 // a snapshot. A time needs no check, because a replay refuses one after the end of its timeline.
-func (r *Replayer) checkEnd(ctx context.Context, last archive.Timeline, t Target) error {
+func (r *Replayer) CheckEnd(ctx context.Context, last archive.Timeline, t Target) error {
 	if t.Timeline != 0 || !t.Time.IsZero() {
 		return nil
 	}

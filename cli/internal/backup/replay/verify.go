@@ -67,7 +67,7 @@ func (r *Replayer) verify(ctx context.Context, tempDir string) (Report, error) {
 	defer file.Close()
 	v := &verifier{Archive: r.Archive, file: file, task: r.Reporter.Start("verifying", progress.Revisions, 0)}
 	defer v.task.End()
-	if err := r.checkEnd(ctx, timelines[len(timelines)-1], Target{}); errors.Is(err, errNoSnapshot) {
+	if err := r.CheckEnd(ctx, timelines[len(timelines)-1], Target{}); errors.Is(err, errNoSnapshot) {
 		v.note(err)
 	} else if err != nil {
 		return Report{}, err
