@@ -55,7 +55,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The alarm {{ $labels.alarm_type }} is raised"
-          description: Puts are refused. Run holdfast status for the cause and the next step. Do not disarm a migration's fence.
+          description: Puts are refused. Run holdfast status for the cause and the next step.
       - alert: HoldfastDiskSpaceLow
         expr: holdfast_disk_space_low > 0
         labels: {severity: warning}

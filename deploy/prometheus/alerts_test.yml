@@ -162,7 +162,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast-etcd, alarm_type: NOSPACE}
             exp_annotations:
               summary: The alarm NOSPACE is raised
-              description: Puts are refused. Run holdfast status for the cause and the next step. Do not disarm a migration's fence.
+              description: Puts are refused. Run holdfast status for the cause and the next step.
       - eval_time: 2m
         alertname: HoldfastBusLost
         exp_alerts:

@@ -102,6 +102,7 @@ type Proxy struct {
 	calls    *calls.Client
 	rights   *rights.Authorizer
 	hubs     *fanout.Hubs
+	watches  *fanout.Server
 	fresh    *freshness.Checker
 	leases   *lease.Instances
 	edge     *edge.Edge
@@ -252,6 +253,12 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	others, _ := deps.Tracers.(spans.OtherTracers)
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
+	p.watches = fanout.NewServer(fanout.Config{
+		Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
+		NotifyInterval: p.config.WatchNotifyInterval, Tracer: tracer, Log: p.log, Opened: movableWatches,
+		Known:  func() (wire.Header, bool) { return p.edge.KnownHeader() },
+		Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
+	})
 	p.edge = edge.New(edge.Config{
 		Writes: writes, Reads: fetch.New(fetch.Config{
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
@@ -261,12 +268,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Calls: p.calls, Rights: p.rights, Slow: logging.NewSlowLog(p.log, "slow request", slowAfter),
 		SlowAfter: slowAfter, Name: p.config.Name, TraceKeys: spans.Keys{Keys: p.config.shownKeys()},
 		Roots: roots, Others: others, Written: written,
-		Watches: fanout.NewServer(fanout.Config{
-			Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
-			NotifyInterval: p.config.WatchNotifyInterval, Tracer: tracer, Log: p.log, Opened: movableWatches,
-			Known:  func() (wire.Header, bool) { return p.edge.KnownHeader() },
-			Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
-		}),
+		Watches:  p.watches,
 		Leases:   lease.NewService(p.leases, p.topology, p.calls, p.rights, removal, p.log),
 		Topology: p.topology, Freshness: p.fresh, Metrics: p.metrics, Tracer: tracer, Buffers: deps.Buffers,
 	})
@@ -353,6 +355,7 @@ func (p *Proxy) Parts() []lifecycle.Part {
 		{Name: "proxy permissions", Run: endless(p.rights.Run)},
 		{Name: "proxy watch-hubs", Run: endless(p.hubs.Run)},
 		{Name: "proxy watch freshness", Run: endless(p.fresh.Run)},
+		{Name: "proxy watch fence", Run: endless(p.endFencedWatches)},
 		{Name: "proxy lease-services", Run: endless(p.leases.Run), Stop: closing(p.leases.Close)},
 		{Name: "proxy load reports", Run: endless(p.usage.Run)},
 		{Name: "proxy PROXY protocol ports", Run: endless(p.awaitNode)},

@@ -76,7 +76,8 @@ func cutover(ctx context.Context, st *stage) (err error) {
 
 func (st *stage) measureCutover(ctx context.Context, command func() error) error {
 	copied := func() error {
-		response, err := pb.NewKVClient(st.target.conn(0)).Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true})
+		all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Serializable: true}
+		response, err := pb.NewKVClient(st.target.conn(0)).Range(ctx, all)
 		if err == nil && response.GetCount() < cutoverKeys {
 			err = fmt.Errorf("the target has %d of %d keys", response.GetCount(), cutoverKeys)
 		}

@@ -1,5 +1,5 @@
 // Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
-// without a --command-timeout has an implementation of its own. `alarm disarm` first looks for a fence,
+// without a --command-timeout has an implementation of its own. `alarm disarm` refuses to lift a fence,
 // and `endpoint hashkv --cluster` first checks that it would reach each member. It also adds --password-file, and
 // keeps secrets out of the output.
 //
@@ -68,7 +68,7 @@ func run(ctx context.Context, in command.Input) error {
 	if d := parseDefrag(src); d != nil {
 		return d.run(ctx, stdout, stderr)
 	}
-	if err := cmp.Or(checkDisarm(ctx, src, stderr), checkHashKV(ctx, src)); err != nil {
+	if err := cmp.Or(checkDisarm(ctx, src), checkHashKV(ctx, src)); err != nil {
 		return err
 	}
 	ctlv3.MustStart()

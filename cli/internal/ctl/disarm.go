@@ -3,25 +3,20 @@ package ctl
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-const fenceWarning = "holdfast: warning: this lifts the fence of a live migration or a promoted standby. " +
-	"If the other cluster is in use, both will accept writes. " +
-	`"holdfast migrate status" shows that, and "holdfast migrate abort" lifts a fence safely.`
-
-// checkDisarm warns if the command is "alarm disarm" and would lift a fence. On a terminal it also asks, and returns an
-// error if the user declines.
-func checkDisarm(ctx context.Context, src config.Source, stderr io.Writer) error {
+// checkDisarm returns an error if the command is "alarm disarm" and the cluster has a fence, which etcd or an earlier
+// release would lift. etcd before 3.6 stops enforcing a fence even if only another alarm is disarmed.
+func checkDisarm(ctx context.Context, src config.Source) error {
 	var c connection
 	f := newFlags()
 	f.Bool("debug", false, "")
@@ -31,8 +26,8 @@ func checkDisarm(ctx context.Context, src config.Source, stderr io.Writer) error
 	if err := c.completeLogin(); err != nil || !c.fenced(ctx) {
 		return err
 	}
-	fmt.Fprintln(stderr, fenceWarning)
-	return progress.Confirm(ctx, stderr, "Lift the fence?", errors.New("no alarm was disarmed"), nil)
+	reason := strings.TrimPrefix(status.Convert(api.ErrDisarmsFence).Message(), "holdfast: ")
+	return errors.New("no alarm was disarmed: " + reason)
 }
 
 // fenced reports whether the cluster lists a fence. It ignores errors, which etcdctl meets too and explains.

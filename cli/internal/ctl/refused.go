@@ -2,15 +2,13 @@ package ctl
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"syscall"
 	"time"
 
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
@@ -24,21 +22,7 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 	if clock.Pause(ctx, noteAfter) != nil {
 		return
 	}
-	addresses := endpoints(src)
-	for _, address := range addresses {
-		socket, err := config.ParseSocket(config.DialAddress(address))
-		if err != nil {
-			return
-		}
-		conn, err := host.Current().Dial(ctx, socket.Network, socket.Address)
-		if err == nil {
-			_ = conn.Close() // nothing was written
-		}
-		if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ENOENT) {
-			return
-		}
-	}
-	if len(addresses) > 0 {
+	if addresses := endpoints(src); connect.NothingListens(ctx, addresses) {
 		_, _ = fmt.Fprintf(stderr, "holdfast: nothing listens at %q: start a member, or name one with --endpoints\n",
 			config.Redact(strings.Join(addresses, ",")))
 	}

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
@@ -85,7 +86,7 @@ func requiringLeader(ctx context.Context) context.Context {
 func (w *watcher) watch(ctx context.Context) error {
 	// Fragments save memory, but etcd's time to make them grows with the square of a revision's events.
 	holdfast := w.follower.generation != nil
-	streaming, cancel := context.WithCancel(requiringLeader(ctx))
+	streaming, cancel := context.WithCancel(api.IgnoringFence(requiringLeader(ctx)))
 	guarded := make(chan struct{})
 	go func() { defer close(guarded); w.guard(streaming); cancel() }()
 	defer func() { cancel(); <-guarded }()

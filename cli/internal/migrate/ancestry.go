@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,7 +134,7 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 	if err := checkCounters(l.snapshot, target.GetState(), l.head); err != nil || l.head == 1 {
 		return nil, err
 	}
-	keys, err := l.targetKeys(ctx, target.GetState().GetFinished().GetRevision())
+	keys, err := l.targetKeys(ctx, cmp.Or(target.GetState().GetFinished().GetRevision(), target.GetRevision()))
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +206,7 @@ func checkCounters(snapshot *follow.Snapshot, state *migrationv1.State, copied i
 	return sameGeneration(state, snapshot.Generation)
 }
 
-// targetKeys returns the keys that exist on the target at a revision; 0 is the latest.
+// targetKeys returns the keys that exist on the target at a revision. A read that named none would wait for the copy.
 func (l loader) targetKeys(ctx context.Context, revision int64) (map[string]copiedKey, error) {
 	keys := map[string]copiedKey{}
 	err := eachPage(l.log, revision, func(request *pb.RangeRequest) (*pb.RangeResponse, error) {

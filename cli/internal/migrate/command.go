@@ -45,6 +45,7 @@ func (c verb) group() string {
 func (o *options) lasting() bool { return o.name == "run" }
 
 func (o *options) hasSource() bool { return len(o.from.Endpoints) > 0 }
+func (o *options) hasTarget() bool { return len(o.to.Endpoints) > 0 }
 
 // verb describes one subcommand.
 type verb struct {
@@ -61,7 +62,7 @@ func migrateVerbs() []verb {
 		name: "run", summary: "Copy a running etcd into an empty Holdfast cluster and follow its changes.",
 		help: "The target refuses client writes until the cutover. The command can be stopped and run\n" +
 			"again. After the cutover it renews the leases that clients still renew on the source,\n" +
-			"and exits when none is left or the source no longer responds.",
+			"and exits when none is left. While the source is out of reach, it renews them all.",
 		flags: declareCopying, first: runMigration,
 	}, {
 		name: "status", summary: "Show the progress of a live migration and which side accepts writes.",
@@ -77,7 +78,8 @@ func migrateVerbs() []verb {
 		help: "It also undoes a finished cutover if no client has written to the target yet, and none of\n" +
 			"the target's leases has run out on the source.",
 		flags: func(f *pflag.FlagSet, o *options) {
-			f.BoolVar(&o.force, "force", false, "Lift the fence without asking the target. Stop the target first, or both may accept writes.")
+			f.BoolVar(&o.force, "force", false,
+				"Lift the fence although the target is stopped or lost. Without --to, do not ask it.")
 		},
 		first: abort,
 	}}
@@ -185,7 +187,7 @@ func (o *options) main(ctx context.Context, c connect.Console) error {
 	switch {
 	case !o.hasSource() && o.name != "status" && (!o.standby || !o.force):
 		return command.BadInput("--from is empty: set it to the client URLs of the source")
-	case len(o.to.Endpoints) == 0 && (o.standby || !o.force):
+	case !o.hasTarget() && (o.standby || !o.force):
 		return command.BadInput("--to is empty: set it to the client URLs of the target")
 	case o.timeout <= 0 || o.fenceTimeout <= 0:
 		return command.BadInput("a timeout must be positive")

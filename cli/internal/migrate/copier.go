@@ -132,7 +132,7 @@ func (c *copier) add(ctx context.Context, r follow.Record) error {
 		return c.addAuth(ctx, r.Auth)
 	case follow.KindProgress:
 		if !c.follower.Load().AuthBehind() {
-			c.writer.setCurrent(r.Time)
+			c.writer.setCurrent(r.Time, !r.Fenced)
 		}
 	}
 	return nil

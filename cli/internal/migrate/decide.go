@@ -20,6 +20,7 @@ const (
 	probeSource step = "read the source's revision within probeTimeout"
 	readFences  step = "read the source's alarms, and test them"
 	readTarget  step = "read the target's state"
+	probeTarget step = "read the target's state within probeTimeout"
 	awaitTarget step = "read the target's state once it answers"
 )
 

@@ -12,11 +12,29 @@ var errRetired = errors.New("the target is fenced, and cannot follow the source 
 
 // abort is "migrate abort".
 func abort(s *state) plan {
-	if s.force {
-		return do(liftAll).then(reportAbort)
+	switch {
+	case !s.force:
+		return do(readSource, readTarget).then(closeTarget)
+	case s.hasTarget():
+		return do(probeTarget).then(liftByForce)
 	}
-	return do(readSource, readTarget).then(closeTarget)
+	return liftByForce(s)
 }
+
+// liftByForce lifts all fences, unless the target has just shown that it accepts writes.
+func liftByForce(s *state) plan {
+	switch {
+	case s.interrupted:
+		return refuse("the abort was interrupted; nothing was changed")
+	case s.opened() && len(s.targetAlarms) == 0:
+		return refuse("the target still accepts writes, so no fence was lifted: " +
+			"stop it and run this command again, or omit --force")
+	}
+	return do(liftAll).then(reportAbort)
+}
+
+// liftTargetFence is the command that makes a retired target writable again.
+const liftTargetFence = `"holdfast migrate abort --force" with the target's URLs in --from, and no --to`
 
 // closeTarget cancels any cutover in progress, and undoes a finished one if the target allows that.
 func closeTarget(s *state) plan {
@@ -67,8 +85,8 @@ func checkRetired(s *state) plan {
 
 func finishRetiring(s *state) plan {
 	if s.err != nil {
-		return keepFence(fmt.Errorf(`%w; the target may now be fenced too: to continue with it, `+
-			`run "etcdctl alarm disarm" on it`, s.err))
+		return keepFence(fmt.Errorf("%w; the target may now be fenced too: to continue with it, run %s",
+			s.err, liftTargetFence))
 	}
 	return do(returnLeases).then(unfenceSource)
 }
@@ -98,7 +116,7 @@ func reportAbort(s *state) plan {
 	case len(s.alarms) > 0:
 		return refuse("another cutover has fenced the source since this command began")
 	case s.force:
-		return succeed("The source accepts writes. The target was not asked; make sure that it stays stopped.\n")
+		return succeed("The source accepts writes. Make sure that the target stays stopped.\n")
 	case s.diverged():
 		return succeed("The source accepts writes; %v.\n", errRetired)
 	}

@@ -119,6 +119,10 @@ func promoteByForce(s *state) plan {
 	case s.last == forceTarget && s.source != nil:
 		s.hold()
 		return do(raiseFence).then(reportForced)
+	case s.last == forceTarget && s.hasSource() && s.claim().GetSourceRefused():
+		// "standby run" has met the primary, perhaps since the probe, and has exited.
+		s.hold()
+		return do(checkOldPrimary, raiseFence).then(reportForced)
 	case s.last == forceTarget:
 		return reportForced(s)
 	case s.last == confirmForce:

@@ -36,6 +36,8 @@ func keepRunning(s *state) plan {
 	case errors.Is(s.err, errDisplaced):
 		s.displaced = s.displaced || s.last != relayLeases
 		return do(cleanUp, awaitTarget).then(keepRunning)
+	case errors.Is(s.err, errUnfenced):
+		return s.call(fenceOldPrimary, relayAgain)
 	case s.err != nil || s.last == relayLeases:
 		return end(s.err)
 	case s.standby && s.target.GetNowUnixMs() == 0:
@@ -95,15 +97,36 @@ func copySource(s *state) plan {
 	case s.last == copyChanges && s.standby && s.interrupted:
 		return do(releaseClaim).then(endWithCause)
 	case errors.Is(s.err, follow.ErrDiverged):
-		return do(recordRefusal).then(endWithCause)
-	case s.err != nil:
+		return do(recordRefusal).then(endUnlessPromoted)
+	case errors.Is(s.err, errDisplaced):
 		return keepRunning(s)
+	case s.err != nil:
+		return endUnlessPromoted(s)
 	case s.standby && s.target.GetState().GetStepUnixMs() == 0:
 		return end(errOldStandby)
 	}
 	s.hold()
 	return do(copyChanges).then(copySource)
 }
+
+// endUnlessPromoted ends a copy that has failed. A forced promotion does not wait for the copy, which can thus meet
+// the returning primary before it notices the promotion. The command must then stay and fence that primary.
+func endUnlessPromoted(s *state) plan {
+	if !s.standby || s.interrupted || !s.started() {
+		return endWithCause(s)
+	}
+	return do(cleanUp, awaitTarget).then(guardIfPromoted)
+}
+
+func guardIfPromoted(s *state) plan {
+	if s.err != nil || !s.opened() {
+		return endWithCause(s)
+	}
+	return keepRunning(s)
+}
+
+// relayAgain follows the repair of a migration's fence. The relay notices by itself what has prevented that.
+func relayAgain(*state) plan { return do(relayLeases).then(keepRunning) }
 
 // guard keeps the old primary of a promoted standby fenced, until the promotion is undone.
 func guard(s *state) plan {

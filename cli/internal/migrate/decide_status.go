@@ -70,7 +70,7 @@ func reportStatus(s *state) plan {
 		switch {
 		case s.fenced && s.retired():
 			err = errors.New(`neither side accepts writes: run "holdfast migrate abort" to lift the source's fence, ` +
-				`or "etcdctl alarm disarm" on the target to open it`)
+				"or open the target with " + liftTargetFence)
 		case s.fenced && !r.Target.Writable:
 			err = errors.New("neither side accepts writes: unless a cutover is running, " + s.neitherWritable())
 		case !s.fenced && r.Target.Writable && s.started():

@@ -69,7 +69,7 @@ func (x *executor) perform(ctx context.Context, s *state) (err error) {
 		ctx = context.WithoutCancel(ctx)
 	}
 	switch s.last {
-	case readSource, probeSource, readFences, readTarget, awaitTarget:
+	case readSource, probeSource, readFences, readTarget, probeTarget, awaitTarget:
 		return x.observe(ctx, s.last, &s.sites)
 	case claimToFollow, claimToCutOver, claimToCancel, claimToReopen, forceTarget:
 		return x.takeClaim(ctx, s)
@@ -183,6 +183,8 @@ func (x *executor) observe(ctx context.Context, read step, s *sites) (err error)
 		})
 	case readTarget:
 		s.target, err = x.within(ctx, "target", x.target.status)
+	case probeTarget:
+		s.target, err = x.withinLimit(ctx, min(x.timeout, x.target.wait(probeTimeout)), "target", x.target.status)
 	default: // awaitTarget
 		s.target, err = x.target.status(ctx)
 	}

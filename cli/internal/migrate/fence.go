@@ -16,7 +16,7 @@ import (
 // fence is the member ID of a CORRUPT alarm on the source. Under that alarm etcd refuses puts, deletes,
 // transactions that write, compactions, lease grants and revocations, including those of expired leases.
 // It still serves reads, watches, keepalives, snapshots and changes of users and members. Holdfast also refuses
-// keepalives, and linearizable reads of the latest keys.
+// keepalives, changes of users, linearizable reads of the latest keys and "alarm disarm", and ends watches.
 //
 // The ID of an alarm that a cutover raised is api.FenceMark, followed by fenceBits of the import's ID and
 // fenceBits of the claim's number.
@@ -47,6 +47,9 @@ func (m *migrator) alarm(ctx context.Context, side string, action pb.AlarmReques
 ) (all []fence, _ error) {
 	client := pb.NewMaintenanceClient(m.conn(side))
 	request := &pb.AlarmRequest{Action: action, MemberID: uint64(f), Alarm: pb.AlarmType_CORRUPT}
+	if action == pb.AlarmRequest_DEACTIVATE {
+		request = api.LiftFence(uint64(f))
+	}
 	response, err := connect.Call(ctx, m.log, "access the "+side+"'s alarms", client.Alarm, request)
 	for _, alarm := range response.GetAlarms() {
 		all = append(all, fence(alarm.GetMemberID()))

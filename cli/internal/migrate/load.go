@@ -55,7 +55,7 @@ func (c *copier) load(ctx context.Context, snapshot *follow.Snapshot) (err error
 		return err
 	}
 	c.writer.replaceLeases(snapshot.Leases)
-	c.writer.setCurrent(snapshot.Began)
+	c.writer.setCurrent(snapshot.Began, false)
 	c.writer.setLoading(false)
 	return c.writer.flush(ctx)
 }

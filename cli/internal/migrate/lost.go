@@ -8,11 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
@@ -39,10 +41,21 @@ func (m *migrator) printLost(ctx context.Context, read sites) error {
 	if shared != nil && !errors.Is(shared, errUncompared) {
 		return shared
 	}
-	if !read.fenced {
-		fmt.Fprintln(m.stderr, `The old primary still accepts writes. Run "holdfast standby promote" again to fence it.`)
+	if err := cmp.Or(m.listWrites(snapshot, copied), shared); err != nil {
+		return err
 	}
-	return cmp.Or(m.listWrites(snapshot, copied), shared)
+	var gaps []string
+	if !read.fenced {
+		gaps = append(gaps, `the old primary still accepts writes: run "holdfast standby promote" again to fence it`)
+	}
+	if snapshot.CompactRevision > copied {
+		gaps = append(gaps, fmt.Sprintf("the old primary was compacted at revision %d, "+
+			"so up to there the list lacks deletions and overwritten values", snapshot.CompactRevision))
+	}
+	if gaps != nil {
+		return connect.Partial("%s", strings.Join(gaps, "; "))
+	}
+	return nil
 }
 
 var errUncompared = errors.New("the list may be incomplete: the old primary was restored or recreated, and a " +
@@ -83,11 +96,6 @@ func (m *migrator) listWrites(snapshot *follow.Snapshot, after int64) error {
 		return err
 	}
 	fmt.Fprintf(m.stderr, "Writes that only the old primary has, after revision %d: %d.\n", after, count)
-	if snapshot.CompactRevision > after {
-		fmt.Fprintf(m.stderr,
-			"It was compacted at revision %d. Up to there, the list lacks deletions and overwritten values.\n",
-			snapshot.CompactRevision)
-	}
 	return nil
 }
 

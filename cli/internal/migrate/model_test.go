@@ -204,7 +204,7 @@ func (w *world) claim(s *state) error {
 // begin returns a command, such as "standby promote --force", before its first decision.
 func begin(line string) state {
 	name, force := strings.CutSuffix(line, " --force")
-	o := &options{from: &connect.Flags{Endpoints: []string{"source"}}, force: force}
+	o := &options{from: &connect.Flags{Endpoints: []string{"source"}}, to: &connect.Flags{}, force: force}
 	o.standby = strings.HasPrefix(name, "standby")
 	o.verb.first = map[string]rule{
 		"migrate run": runMigration, "migrate status": showStatus, "migrate cutover": cutover, "migrate abort": abort,

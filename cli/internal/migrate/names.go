@@ -39,7 +39,7 @@ func (x *executor) nameClusters(ctx context.Context, s state) {
 // clusterNames names the clusters that the command changes.
 func (x *executor) clusterNames() string {
 	var names []string
-	// A forced promotion leaves a silent primary alone, and a forced abort does not ask the target.
+	// A forced promotion leaves a silent primary alone, and a forced abort the target.
 	if x.source != nil && (x.source.Client.Identified() || !x.standby) {
 		names = append(names, x.source.Client.Name()+" (--from)")
 	}

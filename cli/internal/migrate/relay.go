@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
@@ -23,19 +25,57 @@ import (
 // than any lease TTL that suits the distance.
 const sourceTimeout = timing.T
 
+const (
+	// stopTime is how long a stopping etcd may still serve its streams after it has closed its listeners.
+	stopTime = 10 * timing.T
+	// restartTime is how long the relay waits for a stopped source to return, if a lease lasts that long.
+	restartTime = 15 * timing.T
+)
+
 // concurrentLeases limits the leases that are being checked at one time.
 const concurrentLeases = 32
 
 // relayed is a lease that clients may still renew on the source.
 type relayed struct {
+	ttl   time.Duration
 	due   time.Time
 	ended bool
 }
 
+// contact is what a relay knows about the keepalives that the source acknowledges.
+type contact uint8
+
+const (
+	// sourceUp means that the source answers, and shows them.
+	sourceUp contact = iota
+	// sourceSilent means that it may acknowledge any, so the relay renews all leases.
+	sourceSilent
+	// sourceGone means that it acknowledges none.
+	sourceGone
+)
+
+// errUnfenced means that a migration's source has just lost its fence.
+var errUnfenced = errors.New("the source has lost its fence")
+
+// leaseRelay holds what lasts from one round of relayLeases to the next.
+type leaseRelay struct {
+	*migrator
+	leases  map[int64]*relayed
+	contact contact
+	// urls has --from and the client URLs of the source's members. It is nil until the source has listed those.
+	urls []string
+	// running is when the source last answered, or was silent without being known to be stopped.
+	running time.Time
+	// changed is when contact last changed.
+	changed time.Time
+	// fencedAt is when the source's fence was last seen to hold, or zero.
+	fencedAt time.Time
+}
+
 // relayLeases keeps each lease on the target for at least as long as the source promises. A fenced etcd
 // still acknowledges keepalives, so a client that has not moved yet would not notice that it lost its
-// lease. It returns when no lease is left or the source refuses the lookups, and errDisplaced if the cutover was
-// undone. Once the source has been down for the command's timeout, a migration's relay returns, and a standby's waits.
+// lease. It returns when no lease is left, or the source stays stopped or refuses the lookups. It returns
+// errDisplaced if the cutover was undone, and errUnfenced if the caller should raise the fence again.
 func (m *migrator) relayLeases(ctx context.Context) error {
 	if m.source.RefusesKeepAlives(ctx) {
 		m.log.Info("the cutover has finished, and the source refuses keepalives, so none are passed on")
@@ -45,48 +85,151 @@ func (m *migrator) relayLeases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	leases := map[int64]*relayed{}
-	for id := range ttls {
-		leases[id] = &relayed{}
+	r := &leaseRelay{migrator: m, leases: map[int64]*relayed{}, running: time.Now()}
+	for id, ttl := range ttls {
+		r.leases[id] = &relayed{ttl: time.Duration(ttl) * time.Second}
 	}
-	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source, "+
-		"until the source is stopped", "leases", len(leases))
-	for answered, wasUp := time.Now(), true; len(leases) > 0; {
-		target, err := m.target.status(ctx)
-		if err != nil || target.GetState().GetFinished() == nil {
-			return cmp.Or(err, errDisplaced)
+	m.log.Info("the cutover has finished; renewing the leases that clients still renew on the source",
+		"leases", len(r.leases))
+	for {
+		target, err := r.readOpenTarget(ctx)
+		if err != nil {
+			return err
 		}
-		if read := (sites{target: target}); read.diverged() {
-			read.targetAlarms, _ = m.targetFences(ctx) // after an error, the next round asks again
-			if read.retired() {
-				return errRetired
-			}
+		if err := r.round(ctx); err != nil {
+			return err
 		}
-		_, sourceErr := m.sourceTTL(ctx, 0)
-		up := sourceErr == nil
-		if up {
-			answered = time.Now()
+		if err := r.checkFence(ctx, target); err != nil {
+			return err
 		}
-		// When the source goes down, any lease may have been renewed just before.
-		lost := !up && time.Since(answered) >= m.timeout
-		if !lost || wasUp {
-			if err := m.relayDue(ctx, leases, up, wasUp && !up); err != nil {
-				return err
-			}
-		}
-		if _, isStatus := status.FromError(sourceErr); !up && isStatus && !connect.Transient(sourceErr) {
-			return fmt.Errorf("the source: %w; its leases are no longer renewed on the target", plain(sourceErr))
-		}
-		if lost && !m.standby {
-			m.log.Warn("the source does not respond, so its leases are no longer renewed on the target; "+
-				"unless it was stopped, run this command again", "leases", len(leases), "error", plain(sourceErr))
+		if len(r.leases) == 0 {
+			m.log.Info("the migration is complete: the source renews no more leases")
 			return nil
 		}
-		if wasUp = up; clock.Pause(ctx, pollInterval) != nil {
-			return ctx.Err()
+		if r.contact == sourceGone && time.Since(r.changed) >= m.source.Client.Wait(restartTime) {
+			m.log.Info("the source stays stopped, so its leases are no longer renewed", "leases", len(r.leases))
+			return nil
+		}
+		if err := clock.Pause(ctx, pollInterval); err != nil {
+			return err
 		}
 	}
-	m.log.Info("the migration is complete: the source renews no more leases")
+}
+
+// readOpenTarget returns the target's state, or an error if the cutover has been undone.
+func (r *leaseRelay) readOpenTarget(ctx context.Context) (read sites, err error) {
+	if read.target, err = r.target.status(ctx); err != nil || !read.opened() {
+		return read, cmp.Or(err, errDisplaced)
+	}
+	if read.diverged() {
+		read.targetAlarms, _ = r.targetFences(ctx) // after an error, the next round asks again
+	}
+	if read.retired() {
+		return read, errRetired
+	}
+	return read, nil
+}
+
+// round asks whether the source is up, and renews the leases that are due.
+func (r *leaseRelay) round(ctx context.Context) error {
+	_, sourceErr := r.sourceTTL(ctx, 0)
+	before := r.contact
+	r.contact = r.classify(ctx, sourceErr)
+	changed := r.contact != before
+	if changed {
+		r.changed = time.Now()
+	}
+	_, isStatus := status.FromError(sourceErr)
+	refused := sourceErr != nil && isStatus && !connect.Transient(sourceErr)
+	switch {
+	case refused, changed && r.contact == sourceSilent && r.standby:
+	case changed && r.contact == sourceSilent:
+		r.log.Warn("the source does not respond, so all of its leases are renewed on the target; "+
+			"if it is stopped for good, stop this command too", "leases", len(r.leases), "error", plain(sourceErr))
+	case changed && r.contact == sourceGone:
+		r.log.Info("the source is stopped; waiting in case it restarts", "leases", len(r.leases))
+	case changed && r.source.RefusesKeepAlives(ctx):
+		clear(r.leases)
+	case r.contact == sourceGone: // if it restarts before a lease has run out, the holder can still renew that
+		gone := time.Since(r.changed)
+		maps.DeleteFunc(r.leases, func(_ int64, lease *relayed) bool { return lease.ttl < gone })
+		return nil
+	}
+	// When the contact changes, any lease may have been renewed just before.
+	if err := r.relayDue(ctx, r.leases, r.contact == sourceUp, changed); err != nil {
+		return err
+	}
+	if refused {
+		return fmt.Errorf("the source: %w; its leases are no longer renewed on the target", plain(sourceErr))
+	}
+	return nil
+}
+
+// classify returns the contact after a call to the source. The source counts as gone once nothing has listened at any
+// of its URLs for stopTime. A standby's primary does so after any silence of that length, because it is expected to
+// vanish, and the leases would then never end.
+func (r *leaseRelay) classify(ctx context.Context, sourceErr error) contact {
+	ctx, cancel := context.WithTimeout(ctx, r.source.Client.Wait(sourceTimeout))
+	defer cancel()
+	switch {
+	case sourceErr == nil:
+		r.running = time.Now()
+		r.learnURLs(ctx)
+		return sourceUp
+	case r.standby:
+	case status.Code(sourceErr) == codes.DeadlineExceeded || !connect.NothingListens(ctx, r.urls):
+		r.running = time.Now()
+	}
+	if time.Since(r.running) < r.source.Client.Wait(stopTime) {
+		return sourceSilent
+	}
+	return sourceGone
+}
+
+// learnURLs sets r.urls once. --from alone may name a tunnel or a load balancer, which can stop before the source does.
+func (r *leaseRelay) learnURLs(ctx context.Context) {
+	if r.urls != nil {
+		return
+	}
+	list, err := pb.NewClusterClient(r.source.Client).MemberList(ctx, &pb.MemberListRequest{})
+	if err != nil {
+		return // the next round asks again
+	}
+	r.urls = slices.Clone(r.from.Endpoints)
+	for _, member := range list.GetMembers() {
+		r.urls = append(r.urls, member.GetClientURLs()...)
+	}
+}
+
+// checkFence tests the fence of a migration's source every maintenanceInterval, and before the relay ends. A standby
+// has its guard for that. A fence that was not seen to hold recently is not raised again, because the operator may
+// have lifted it by force while the target was down.
+func (r *leaseRelay) checkFence(ctx context.Context, read sites) error {
+	last := len(r.leases) == 0
+	if r.standby || r.contact != sourceUp || !last && time.Since(r.fencedAt) < maintenanceInterval {
+		return nil
+	}
+	asking, cancel := context.WithTimeout(ctx, r.source.Client.Wait(sourceTimeout))
+	defer cancel()
+	fenced, err := r.source.Fenced(asking)
+	if err == nil {
+		read.source, err = r.source.Head(asking)
+	}
+	final := read.target.GetState().GetFinished().GetRevision()
+	switch {
+	case err != nil:
+		return nil //nolint:nilerr // the next round asks again
+	case !fenced && time.Since(r.fencedAt) < maintenanceInterval+r.timeout:
+		r.log.Warn("the source accepts writes; fencing it again unless the cutover was undone")
+		return errUnfenced
+	case !fenced:
+		_, err := r.readOpenTarget(ctx) // an abort may have lifted it
+		return cmp.Or(err, read.bothWritable())
+	case last && read.source.GetRevision() > final:
+		return fmt.Errorf(`the source has accepted writes after revision %d, while its fence was lifted: `+
+			`"holdfast standby lost" lists them`, final)
+	}
+	r.fencedAt = time.Now()
 	return nil
 }
 
@@ -104,13 +247,13 @@ func (m *migrator) relayAfter(ctx context.Context, returned <-chan struct{}) err
 	}
 }
 
-func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sourceUp, all bool) error {
+func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, up, all bool) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrentLeases)
 	now := time.Now()
 	for id, lease := range leases {
 		if all || !lease.due.After(now) {
-			group.Go(func() error { return m.relay(ctx, id, lease, sourceUp) })
+			group.Go(func() error { return m.relay(ctx, id, lease, up) })
 		}
 	}
 	err := group.Wait()
@@ -119,12 +262,12 @@ func (m *migrator) relayDue(ctx context.Context, leases map[int64]*relayed, sour
 }
 
 // relay renews one lease on the target unless it is known to outlast the source's.
-func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, sourceUp bool) error {
+func (m *migrator) relay(ctx context.Context, id int64, lease *relayed, up bool) error {
 	// The source is read first, so that a delay between the reads can only understate the target's TTL, which
 	// errs toward renewing.
 	promised := int64(math.MaxInt64)
 	overdue := false
-	if sourceUp {
+	if up {
 		if source, err := m.sourceTTL(ctx, id); err == nil {
 			promised = source.GetTTL()
 			overdue = promised < 0 // etcd counts on below 0

@@ -23,7 +23,7 @@ const (
 	// heartbeatInterval is the longest time between two requests to the target. Each request shows that this
 	// command is alive, and fails once another command has taken over the target.
 	heartbeatInterval = time.Second
-	// progressInterval is the least time between two requests that only report an idle standby's progress.
+	// progressInterval is the least time between two requests that only report the progress of an idle copy.
 	progressInterval = 200 * time.Millisecond
 )
 
@@ -55,6 +55,10 @@ type writer struct {
 	frozen bool
 	// taken is when the last batch was taken.
 	taken time.Time
+	// unconfirmed is the sequence of a step that the target answered at the time unconfirmedAt, or 0. The first read of
+	// the source that begins after that time confirms it; see migrationv1.Changes.CurrentAtSequence.
+	unconfirmed   uint64
+	unconfirmedAt time.Time
 }
 
 func newWriter(c *claim) *writer {
@@ -91,8 +95,19 @@ func (w *writer) flush(ctx context.Context) error {
 		batch, hold := w.takeBatch()
 		w.ended = w.claim.send(ctx, batch, hold)
 		w.last.Store(w.claim.last)
+		w.awaitConfirmation()
 	}
 	return w.ended
+}
+
+// awaitConfirmation makes the last step the next to be confirmed, unless an earlier one is still waiting for that.
+// The caller holds w.sending.
+func (w *writer) awaitConfirmation() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.unconfirmed == 0 {
+		w.unconfirmed, w.unconfirmedAt = w.claim.last.GetState().GetSequence(), w.claim.answered
+	}
 }
 
 // takeBatch returns the batch and begins the next. The caller holds w.sending.
@@ -132,15 +147,20 @@ func (w *writer) edit(change func()) {
 	}
 }
 
-// setCurrent records that every revision which the source committed before a time has been added.
-func (w *writer) setCurrent(current time.Time) {
+// setCurrent records that every revision which the source committed before a time has been added. primary is set if
+// no other cluster is known to have replaced the source by then; only such a time releases linearizable reads.
+func (w *writer) setCurrent(current time.Time, primary bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.frozen {
 		return
 	}
 	w.current = current
-	if w.claim.own.GetStandby() && time.Since(w.taken) >= progressInterval {
+	if w.unconfirmed != 0 && current.After(w.unconfirmedAt) && primary {
+		w.batch.CurrentAtSequence = w.unconfirmed
+		w.unconfirmed = 0
+	}
+	if time.Since(w.taken) >= progressInterval {
 		await.Notify(w.wake)
 	}
 }

@@ -78,22 +78,24 @@ func TestAbortFindsAWriteJustBeforeItFencesTheTarget(t *testing.T) {
 		}
 		return err
 	}))
-	relayed.start(t, "abort").fails(t, "have changed since the cutover", "etcdctl alarm disarm")
-	m.start(t, "abort").fails(t, "have changed since the cutover", "etcdctl alarm disarm")
+	relayed.start(t, "abort").fails(t, "have changed since the cutover", "abort --force")
+	m.start(t, "abort").fails(t, "have changed since the cutover", "abort --force")
 	m.requireWritable(t, false, false)
 }
 
-func TestDisarmWarnsAboutAFence(t *testing.T) {
+// etcd itself would lift the fence.
+func TestDisarmLeavesAFence(t *testing.T) {
 	t.Parallel()
 	m := prepared(t)
-	disarm := func() string {
+	disarm := func() *process {
 		args := []string{"ctl", "--command-timeout=60s", "alarm", "dis", "--endpoints", m.source.Endpoints()[0]}
-		return startProgram(t, "holdfast", args...).succeeds(t)
+		return startProgram(t, "holdfast", args...)
 	}
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 7, Alarm: pb.AlarmType_CORRUPT}
 	call(t, m.source, m.source.Alarm, alarm)
-	require.NotContains(t, disarm(), "fence")
+	require.NotContains(t, disarm().succeeds(t), "fence")
 	m.start(t, "cutover").succeeds(t)
-	require.Contains(t, disarm(), "both will accept writes")
-	m.requireWritable(t, true, true)
+	disarm().fails(t, "holdfast migrate abort")
+	m.start(t, "abort", "--force").fails(t, "the target still accepts writes")
+	m.requireWritable(t, false, true)
 }

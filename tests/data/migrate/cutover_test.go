@@ -270,7 +270,7 @@ func TestFenceWithoutEffect(t *testing.T) {
 	m.start(t, "cutover").succeeds(t)
 	alarms, err := proto.Marshal(call(t, m.source, m.source.Alarm, &pb.AlarmRequest{}))
 	require.NoError(t, err)
-	m.start(t, "abort", "--force").succeeds(t)
+	startProgram(t, "holdfast", "migrate", "abort", "--force", m.flags[0]).succeeds(t)
 	m = m.through(relay(t, m.source, func(_ context.Context, p passage) error {
 		if p.method == "Alarm" && p.response != nil {
 			p.response.ProtoReflect().SetUnknown(alarms)

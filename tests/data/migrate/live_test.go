@@ -18,6 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -229,9 +230,67 @@ func TestNoLeaseEndsEarly(t *testing.T) {
 	require.Contains(t, run.succeeds(t), "the migration is complete")
 }
 
+// The holder of a lock reaches etcd, although the command does not.
+func TestRunKeepsALockWhileTheSourceIsOutOfReach(t *testing.T) {
+	t.Parallel()
+	const ttl = 6
+	m := simple(t)
+	m.source.grant(t, 1, ttl)
+	stop := keepAlive(t, m.source, 1)
+	m.source.put(t, "lock", "", 1)
+	linked, silence := m.overLink(t)
+	run := linked.start(t, "run", "--command-timeout=3s")
+	run.Await(t, "following the source")
+	m.start(t, "cutover").succeeds(t)
+	run.Await(t, "the cutover has finished")
+	heal := silence()
+	run.Await(t, "the source does not respond")
+	for end := time.Now().Add((ttl + 4) * time.Second); time.Now().Before(end); time.Sleep(poll) {
+		require.True(t, m.target.has(t, "lock"))
+	}
+	heal()
+	stop()
+	require.Contains(t, run.succeeds(t), "the migration is complete")
+}
+
+func TestRunRestoresTheFenceOfEtcd(t *testing.T) {
+	t.Parallel()
+	m := simple(t)
+	m.source.grant(t, 1, 5)
+	stop := keepAlive(t, m.source, 1)
+	var paused sync.Mutex
+	var tested, seen atomic.Bool // the command has tested the fence, and has begun its next round
+	from := relay(t, m.source, func(_ context.Context, p passage) error {
+		paused.Lock()
+		defer paused.Unlock()
+		if p.method == "DeleteRange" {
+			tested.Store(true)
+		} else if p.method == "LeaseTimeToLive" && tested.Load() {
+			seen.Store(true)
+		}
+		return nil
+	})
+	run := m.through(from, m.target.Endpoints()[0]).follow(t)
+	m.start(t, "cutover").succeeds(t)
+	await(t, "the command to see the fence", seen.Load)
+	paused.Lock()
+	_, err := m.source.Client(t).AlarmDisarm(m.source.ctx(t), &clientv3.AlarmMember{})
+	assert.NoError(t, err)
+	m.source.put(t, "late", "value", 0)
+	paused.Unlock()
+	run.Await(t, "fencing it again")
+	await(t, "the fence to return", func() bool { return !m.source.writable(t) })
+	stop()
+	run.fails(t, "holdfast standby lost")
+	require.Contains(t, m.standby(t, "lost").succeeds(t), `PUT "late" "value"`)
+}
+
 func TestRunEndsWithTheSource(t *testing.T) {
 	t.Parallel()
-	m := prepared(t)
+	const ttl = 5
+	m := simple(t)
+	m.source.grant(t, 1, ttl)
+	stop := keepAlive(t, m.source, 1)
 	run := m.start(t, "run", "--command-timeout=5s")
 	run.Await(t, "following the source")
 	require.Contains(t, m.start(t, "cutover").succeeds(t), `only while "holdfast migrate run" is running`)
@@ -249,9 +308,10 @@ func TestRunEndsWithTheSource(t *testing.T) {
 	})
 	m.through(refusing, m.target.Endpoints()[0]).start(t, "run").fails(t, "permission denied", "no longer renewed")
 	m.source.Stop(t)
-	require.Contains(t, run.succeeds(t), "the source does not respond")
-	require.NotContains(t, run.Output(), "the migration is complete")
-	require.Equal(t, map[int64]int64{1: 600}, m.target.leases(t))
+	renewed := stop()
+	require.Contains(t, run.succeeds(t), "the source is stopped")
+	require.GreaterOrEqual(t, time.Since(renewed), ttl*time.Second, "until then, etcd could return to the holder")
+	await(t, "the lease to expire", func() bool { return len(m.target.leases(t)) == 0 })
 }
 
 // A client that has moved renews its lease only on the target.

@@ -111,12 +111,25 @@ func (o *operator) requireReady() {
 	require.NoError(t, o.target.login(t, "root", o.password))
 	require.Contains(t, o.command(o.target, "status").succeeds(t), "ok: This standby")
 	require.Equal(t, o.want, o.contents(o.source))
+	o.pause()
+	o.write()
+	require.Equal(t, o.want, o.contents(o.target), "a linearizable read of the standby")
 	o.requireEqual(t)
 	o.requireWritable(t, true, false)
 }
 
+// requireFenced checks that the old primary ends a watch, keeps its fence and its users, in an order and at moments
+// that the seed chooses.
+func (o *operator) requireFenced(watch pb.Watch_WatchClient) {
+	checks := []func(){func() { requireEndsAsFenced(o.t, watch) }, func() { o.source.requireKeepsItsFence(o.t) }}
+	for _, i := range o.random.Perm(len(checks)) {
+		time.Sleep(time.Duration(o.random.IntN(500)) * time.Millisecond)
+		checks[i]()
+	}
+}
+
 // lockTTL covers a forced promotion and the return of the old primary.
-const lockTTL = 20 * time.Second
+const lockTTL = 30 * time.Second
 
 // holder is a client with a lock.
 type holder struct {

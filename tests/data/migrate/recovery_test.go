@@ -48,8 +48,10 @@ func TestRecoveryRules(t *testing.T) {
 
 func (o *operator) failOverAsPlanned() {
 	holders := o.takeLocks()
+	watch := o.source.watch(o.t, 0)
 	o.write()
 	require.Contains(o.t, o.standby(o.t, "promote", "--yes").succeeds(o.t), "Nothing was lost")
+	o.requireFenced(watch)
 	o.requireOneHolder(holders)
 	o.goBack()
 }
@@ -64,13 +66,19 @@ func (o *operator) failOverByForce(restart func()) {
 		o.source.Kill(t, "s1", syscall.SIGKILL)
 	}
 	o.standby(t, "promote", "--yes").fails(t, "lose the writes that it has not copied, add --force")
+	time.Sleep(time.Duration(o.random.IntN(1000)) * time.Millisecond)
 	o.standby(t, "promote", "--yes", "--force").succeeds(t)
+	// The primary may return before "standby run" has noticed the promotion, which takes up to a second.
+	if o.random.IntN(3) == 0 {
+		o.pause()
+	}
+	heal()
 	if restart != nil {
 		restart()
 		o.source.awaitLogin(t, "root", o.password)
 	}
-	heal()
 	o.run.Await(t, "the old primary is fenced")
+	o.requireFenced(o.source.watch(t, 0))
 	o.requireOneHolder(holders)
 	require.Contains(t, o.standby(t, "lost").succeeds(t), fmt.Sprint(lost, ` PUT "/app/lost" "value"`))
 	o.goBack()
@@ -93,6 +101,8 @@ func (o *operator) rotatePassword() {
 func (o *operator) duringOutage(event func()) {
 	heal := o.silence()
 	o.write()
+	o.pause()
+	o.target.requireRefusesLatestReads(o.t, "/app/")
 	time.Sleep(time.Duration(11+o.random.IntN(10)) * time.Second)
 	require.Contains(o.t, o.command(o.target, "status").succeeds(o.t), "degraded: This standby")
 	event()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"path"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -52,8 +53,11 @@ func forward(client grpc.ServerStream, conn *grpc.ClientConn, h hook) error {
 	ctx, cancel := context.WithCancelCause(client.Context())
 	defer cancel(nil)
 	method, _ := grpc.Method(ctx)
-	if token := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC); len(token) > 0 {
-		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token[0])
+	incoming, _ := metadata.FromIncomingContext(ctx)
+	for key, values := range incoming {
+		if key == rpctypes.TokenFieldNameGRPC || strings.HasPrefix(key, "holdfast-") {
+			ctx = metadata.AppendToOutgoingContext(ctx, key, values[0])
+		}
 	}
 	server, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method, grpc.MaxCallRecvMsgSize(1<<30))
 	if err != nil {

@@ -114,7 +114,10 @@ func TestResumeDuringTheCopy(t *testing.T) {
 	run.Kill()
 	r, _ := m.status(t)
 	require.Equal(t, "copying", r.Phase)
-	require.True(t, target.has(t, "k/00000") && !target.has(t, "k/01999"))
+	for key, count := range map[string]int64{"k/00000": 1, "k/01999": 0} {
+		read := &pb.RangeRequest{Key: []byte(key), Serializable: true}
+		require.Equal(t, count, call(t, target, target.Range, read).GetCount(), key)
+	}
 	require.Equal(t, source.leases(t), target.leases(t), "the leases arrive before the keys")
 	startProgram(t, "holdfast", "snapshot", "restore", target.save(t), "--data-dir", filepath.Join(t.TempDir(), "data")).fails(t, "still copying keys")
 

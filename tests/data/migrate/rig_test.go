@@ -217,7 +217,18 @@ func (p *process) succeeds(t *testing.T) string {
 // fails waits for the process and checks that its output has each of the texts.
 func (p *process) fails(t *testing.T, texts ...string) {
 	t.Helper()
-	require.Equal(t, 1, p.ExitCode(t), p.Output())
+	p.exitsWith(t, 1, texts)
+}
+
+// isPartial is fails for the exit code of a partial result.
+func (p *process) isPartial(t *testing.T, texts ...string) {
+	t.Helper()
+	p.exitsWith(t, 4, texts)
+}
+
+func (p *process) exitsWith(t *testing.T, code int, texts []string) {
+	t.Helper()
+	require.Equal(t, code, p.ExitCode(t), p.Output())
 	for _, text := range texts {
 		require.Contains(t, p.Output(), text)
 	}
@@ -254,7 +265,7 @@ func (m *migration) awaitRevision(t *testing.T) {
 	t.Helper()
 	revision := m.source.revision(t)
 	await(t, "the target to catch up", func() bool {
-		response, err := m.target.Range(m.target.ctx(t), &pb.RangeRequest{Key: []byte("any")})
+		response, err := m.target.Range(m.target.ctx(t), &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
 		return err == nil && response.GetHeader().GetRevision() >= revision
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os/exec"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
+	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
@@ -49,6 +51,152 @@ func (s *side) forceNewCluster(t *testing.T) {
 	s.Restart(t, "s1", force)
 	s.Redefine("s1", func(p *runner.Process) {
 		p.Args = slices.DeleteFunc(slices.Clone(p.Args), func(arg string) bool { return arg == force })
+	})
+}
+
+// requireKeepsItsFence makes the calls of "alarm disarm" and of a user's administration, which must all be refused.
+func (s *side) requireKeepsItsFence(t *testing.T) {
+	t.Helper()
+	for _, alarm := range call(t, s, s.Alarm, &pb.AlarmRequest{Alarm: pb.AlarmType_CORRUPT}).GetAlarms() {
+		_, err := s.Alarm(s.ctx(t), &pb.AlarmRequest{
+			Action: pb.AlarmRequest_DEACTIVATE, MemberID: alarm.GetMemberID(), Alarm: alarm.GetAlarm(),
+		})
+		require.ErrorContains(t, err, "holdfast migrate abort")
+	}
+	require.False(t, s.writable(t))
+	before := call(t, s, s.AuthStatus, &pb.AuthStatusRequest{}).GetAuthRevision()
+	_, err := s.UserDelete(s.ctx(t), &pb.AuthUserDeleteRequest{Name: "app"})
+	require.ErrorContains(t, err, fencedText)
+	_, err = s.RoleAdd(s.ctx(t), &pb.AuthRoleAddRequest{Name: "late"})
+	require.ErrorContains(t, err, fencedText)
+	require.Equal(t, before, call(t, s, s.AuthStatus, &pb.AuthStatusRequest{}).GetAuthRevision())
+}
+
+// requireEndsAsFenced reads a watch to its end, which must come within 5 T.
+func requireEndsAsFenced(t *testing.T, watch pb.Watch_WatchClient) {
+	t.Helper()
+	began := time.Now()
+	var err error
+	for err == nil {
+		_, err = watch.Recv()
+	}
+	require.ErrorContains(t, err, fencedText)
+	require.Less(t, time.Since(began), 5*time.Second)
+}
+
+func TestAFencedPrimaryChangesNothing(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m := between(newSide(t, framework.Split(t, framework.Options{})), member(t))
+		old := m.source
+		old.addUser(t, "app", "password", "app")
+		m.runStandby(t)
+		m.standby(t, "promote", "--yes").succeeds(t)
+		old.requireKeepsItsFence(t)
+
+		m.start(t, "abort").succeeds(t)
+		call(t, old, old.UserDelete, &pb.AuthUserDeleteRequest{Name: "app"})
+	})
+}
+
+func TestAFencedPrimaryEndsItsWatches(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m := between(newSide(t, framework.Split(t, framework.Options{})), member(t))
+		old := m.source
+		m.runStandby(t)
+		open := old.watch(t, 0)
+		m.standby(t, "promote", "--yes").succeeds(t)
+		requireEndsAsFenced(t, open)
+		requireEndsAsFenced(t, old.watch(t, 0))
+
+		m.start(t, "abort").succeeds(t)
+		later := old.watch(t, old.revision(t)+1)
+		time.Sleep(10 * time.Second)
+		require.Len(t, events(t, later, old.put(t, "key", "", 0)), 1)
+	})
+}
+
+// The cutover's own watch outlasts those of the clients.
+func TestASlowCutoverOfHoldfast(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m := between(member(t), member(t))
+		m.source.put(t, "key", "", 0)
+		m.runStandby(t)
+		promote := m.holdAt(t, afterFence, func(m *migration) *process { return m.standby(t, "promote", "--yes") })
+		time.Sleep(8 * time.Second)
+		promote.resume <- nil
+		promote.succeeds(t)
+		m.requireWritable(t, false, true)
+	})
+}
+
+// holdingImports returns the migration with a target at which the matching steps wait until release is called.
+// reached is closed when the first arrives.
+func (m *migration) holdingImports(t *testing.T, matches func(*migrationv1.ImportRequest) bool,
+) (_ *migration, reached chan struct{}, release func()) {
+	t.Helper()
+	reached, released := make(chan struct{}), make(chan struct{})
+	arrive := sync.OnceFunc(func() { close(reached) })
+	to := relay(t, m.target, func(ctx context.Context, p passage) error {
+		if p.method == "Import" && p.response == nil && matches(decode(p.request, &migrationv1.ImportRequest{})) {
+			arrive()
+			select {
+			case <-released:
+			case <-ctx.Done():
+			}
+		}
+		return ctx.Err()
+	})
+	return m.through(m.source.Endpoints()[0], to), reached, func() { close(released) }
+}
+
+func TestTheOldPrimaryReturnsBeforeTheCopyNoticesThePromotion(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m := between(member(t), member(t))
+		m.source.put(t, "key", "", 0)
+		var slow atomic.Bool
+		held, _, _ := m.holdingImports(t, func(r *migrationv1.ImportRequest) bool {
+			return slow.Load() && r.GetPart() != nil
+		})
+		run := held.runStandby(t)
+		m.source.Kill(t, "s1", syscall.SIGKILL)
+		run.Await(t, "cannot read the source's revision")
+		slow.Store(true)
+		m.standby(t, "promote", "--force", "--yes").succeeds(t)
+		m.source.forceNewCluster(t)
+		run.Await(t, "the old primary is fenced")
+		m.requireWritable(t, false, true)
+	})
+}
+
+// "standby run" has exited by the time of the promotion, which must then raise the fence itself.
+func TestTheOldPrimaryReturnsDuringAForcedPromotion(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m := between(member(t), member(t))
+		m.source.put(t, "key", "", 0)
+		run := m.runStandby(t)
+		m.source.Kill(t, "s1", syscall.SIGKILL)
+		held, reached, release := m.holdingImports(t, func(*migrationv1.ImportRequest) bool { return true })
+		promote := held.standby(t, "promote", "--force", "--yes")
+		awaitClosed(t, reached)
+		m.source.forceNewCluster(t)
+		run.fails(t, "keeps its data")
+		release()
+		require.Contains(t, promote.succeeds(t), "The old primary is fenced")
+		m.requireWritable(t, false, true)
+	})
+}
+
+func TestTheListOfLostWritesFailsUnlessItIsComplete(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		m := between(member(t), member(t))
+		m.source.put(t, "key", "", 0)
+		m.runStandby(t).stop(t)
+		startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+		m.source.put(t, "lost", "first", 0)
+		m.standby(t, "lost").isPartial(t, `3 PUT "lost" "first"`, "still accepts writes")
+		m.source.compact(t, m.source.put(t, "lost", "second", 0))
+		m.standby(t, "promote", "--yes").succeeds(t)
+		m.standby(t, "lost").isPartial(t, `4 PUT "lost" "second"`, "compacted at revision 4")
 	})
 }
 

@@ -258,9 +258,7 @@ func TestStandbyAfterAPlannedPromotion(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.GreaterOrEqual(t, other.target.lag(t), time.Since(promoted).Seconds()-2)
 
-		fence := call(t, old, old.Alarm, &pb.AlarmRequest{}).GetAlarms()[0]
-		disarm := &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE, MemberID: fence.GetMemberID(), Alarm: fence.GetAlarm()}
-		call(t, old, old.Alarm, disarm)
+		startProgram(t, "holdfast", "migrate", "abort", "--force", m.flags[0]).succeeds(t)
 		await(t, "the fence to return", func() bool { return !old.writable(t) })
 
 		m.start(t, "abort").succeeds(t)
@@ -389,7 +387,6 @@ func TestStandbyOfEtcd(t *testing.T) {
 	require.Equal(t, copied+bump, m.target.revision(t))
 	m.standby(t, "run").Await(t, "the old primary is fenced")
 	m.requireWritable(t, false, true)
-	lost := m.standby(t, "lost", "-w", "json").succeeds(t)
-	require.Contains(t, lost, `{"revision":5,"type":"PUT","key":"bG9zdA==","value":"c2Vjb25k"}`)
-	require.Contains(t, lost, "compacted at revision 5")
+	m.standby(t, "lost", "-w", "json").isPartial(t,
+		`{"revision":5,"type":"PUT","key":"bG9zdA==","value":"c2Vjb25k"}`, "compacted at revision 5")
 }

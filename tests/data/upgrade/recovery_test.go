@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
@@ -80,7 +81,7 @@ func TestReleasedStandbyContinuesAndIsPromoted(t *testing.T) {
 		old.Kill()
 
 		upgradeAfter(t, standby, signal)
-		kept, err := standby.Client(t).Get(bounded(t), "second")
+		kept, err := standby.Client(t).Get(bounded(t), "second", clientv3.WithSerializable())
 		require.NoError(t, err)
 		require.Len(t, kept.Kvs, 1)
 		continueAndPromote(t, primary, standby)

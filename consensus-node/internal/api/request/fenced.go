@@ -1,7 +1,8 @@
 package request
 
 import (
-	"math"
+	"context"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -14,31 +15,24 @@ import (
 	"github.com/holdfastdb/holdfast/services/api"
 )
 
-// checkFencedRead refuses a client's read that promises the latest keys if the cluster is fenced, because another
-// cluster may have changed them. It also refuses a search for the holders of a lock that a standby cannot answer yet.
-func checkFencedRead(state *apply.View, call *consensusv1.Call, k keyRead) error {
-	if state.Alarms.Fenced() && !call.GetCredentials().GetInternal() && k.promisesLatest() {
+// errAwaitSource means that a read must be repeated after Dispatcher.awaitSource.
+var errAwaitSource = errors.New("the read must wait for the source of the import")
+
+// checkLatestRead returns an error for a client's read that promises the latest keys if another cluster may have
+// changed them, because this one is fenced or copies it. sourceAwaited is set once awaitSource has succeeded.
+func checkLatestRead(state *apply.View, call *consensusv1.Call, k keyRead, sourceAwaited bool) error {
+	fenced, copying := state.Alarms.Fenced(), migration.Active(state.Import)
+	switch {
+	case !fenced && !copying, call.GetCredentials().GetInternal(), !k.promisesLatest():
+		return nil
+	case fenced:
 		return api.ErrFenced
-	}
-	if migration.Active(state.Import) && searchesForHolders(k.one, state.KV.Revision()) {
-		return errBehindLock
+	case !sourceAwaited:
+		return errAwaitSource
+	case !migration.Complete(state.Import, state.KV.Revision()): // a catch-up in several steps has begun since
+		return api.ErrBehind
 	}
 	return nil
-}
-
-// errBehindLock is Unavailable, so the proxy retries until the standby has caught up, and the client then tries its
-// next endpoint.
-var errBehindLock = status.Error(codes.Unavailable, "holdfast: the standby has not reached the revision of the lock")
-
-// searchesForHolders recognizes the read with which a lock or an election looks for the last key that was created
-// before its own, if that revision is above head. The key was then written to another cluster, and an answer could
-// omit the holder. A limit that no cluster reaches only means that there is none.
-func searchesForHolders(r *pb.RangeRequest, head int64) bool {
-	const unlimited = math.MaxInt64 / 2
-	lastCreated := r.GetLimit() == 1 && r.GetSortTarget() == pb.RangeRequest_CREATE &&
-		r.GetSortOrder() == pb.RangeRequest_DESCEND
-	latest := !r.GetSerializable() && r.GetRevision() <= 0
-	return lastCreated && latest && r.GetMaxCreateRevision() > head && r.GetMaxCreateRevision() < unlimited
 }
 
 // promisesLatest reports whether the read is linearizable, and looks at keys without naming a revision.
@@ -54,7 +48,7 @@ func (k keyRead) promisesLatest() bool {
 }
 
 // asksForRevision recognizes the request with which backups, migrations and standbys of all releases read a cluster's
-// revision. They need that of a fenced cluster too.
+// revision. They need that of a fenced cluster and of a lagging standby too.
 func asksForRevision(r *pb.RangeRequest) bool {
 	return r.GetCountOnly() && string(r.GetKey()) == "\x00" && len(r.GetRangeEnd()) == 0
 }
@@ -68,4 +62,30 @@ func checkRenewals(state *apply.View) error {
 		return api.ErrFenced
 	}
 	return nil
+}
+
+var errFencedMeanwhile = status.Error(codes.FailedPrecondition,
+	"holdfast: the cluster was fenced during this change, so the new primary may lack it: check it there")
+
+// unlessFenced runs a change of users or roles, which the alarm of a fence does not bar. Apply must go on accepting
+// such a change, as earlier releases do, so one that a fence overtakes is applied here but never acknowledged.
+func (p *parser) unlessFenced(
+	ctx context.Context, call *consensusv1.Call, change func() *consensusv1.Answer,
+) *consensusv1.Answer {
+	b := p.backend
+	if !b.Leads() {
+		return b.Redirect(ctx, call, b.Raft.Status().Leader)
+	}
+	state, err := b.LinearState(ctx) // a new leader may not have applied the last change of the fence
+	switch {
+	case err != nil:
+		return b.Redirect(ctx, call, 0)
+	case state.Alarms.Fenced():
+		return b.Failed(ctx, call, api.ErrFenced)
+	}
+	answer := change()
+	if answer.GetCode() == 0 && !answer.GetNotProposed() && b.Node.Alarms().Fenced() {
+		return b.Failed(ctx, call, errFencedMeanwhile)
+	}
+	return answer
 }

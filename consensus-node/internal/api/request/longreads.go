@@ -2,6 +2,7 @@ package request
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -137,9 +138,17 @@ func (d *Dispatcher) catchUp(ctx context.Context, call *consensusv1.Call, w work
 	if p, ok := ctx.(*progress); ok {
 		p.running.Pass(stage.Now())
 	}
-	defer view.Release()
+	state := view.View
+	view.Release()
 	if d.lag.withholdsKeys(call) {
 		return errLeftOut
 	}
-	return checkFencedRead(view.View, call, w.keys)
+	if err := checkLatestRead(state, call, w.keys, false); !errors.Is(err, errAwaitSource) {
+		return err
+	}
+	if view, err = d.awaitSource(ctx); err != nil {
+		return err
+	}
+	defer view.Release()
+	return checkLatestRead(view.View, call, w.keys, true)
 }

@@ -32,7 +32,7 @@ func authChange[T any, M backend.Message[T]](p *parser) parseFunc {
 			return work{}, rpctypes.ErrGRPCRequestTooLarge
 		}
 		return work{serve: func(ctx context.Context, id authorize.Identity) *consensusv1.Answer {
-			return p.auth.Change(ctx, call, id, change)
+			return p.unlessFenced(ctx, call, func() *consensusv1.Answer { return p.auth.Change(ctx, call, id, change) })
 		}}, nil
 	}
 }

@@ -63,5 +63,8 @@ func (p *parser) alarm(call *consensusv1.Call, request *pb.AlarmRequest) (work, 
 	if _, known := pb.AlarmRequest_AlarmAction_name[int32(request.GetAction())]; !known { // apply could only guess its meaning
 		return work{}, status.Errorf(codes.InvalidArgument, "unknown alarm action %d", request.GetAction())
 	}
+	if err := api.CheckDisarm(request); err != nil { // not in apply, whose outcome must be that of earlier releases
+		return work{}, err
+	}
 	return work{write: &journalv1.Command{Command: &journalv1.Command_Alarm{Alarm: call.GetRequest()}}}, nil
 }

@@ -25,12 +25,14 @@ type read struct {
 	long    bool       // it runs on its own goroutine, and can be cancelled
 	turn    *pacedRead // set once a long read of keys has been admitted
 	allowed bool       // the permission has been checked; never set for a read of keys
+	// sourceAwaited is set once the read has waited for the source of an import; see awaitSource.
+	sourceAwaited bool
 }
 
 // from runs the read and returns the encoded response and its revision.
 func (r read) from(view *node.View) ([]byte, int64, error) {
 	if r.run == nil {
-		if err := checkFencedRead(view.View, r.call, r.keys); err != nil {
+		if err := checkLatestRead(view.View, r.call, r.keys, r.sourceAwaited); err != nil {
 			return nil, 0, err
 		}
 		data, err := r.dispatcher.encodeKeys(r.ctx, view, r.keys, r.turn, int(r.call.GetResponseBytesMax()), nil)
@@ -232,6 +234,10 @@ func (d *Dispatcher) answerFrom(r read, view *node.View) {
 		return
 	}
 	response, revision, err := r.from(view)
+	if errors.Is(err, errAwaitSource) {
+		d.runAfterSource(r)
+		return
+	}
 	if errors.Is(err, errLong) {
 		r.long = true
 		go d.runLong(r.arrival.long.begin(r.call.GetId(), r))

@@ -168,6 +168,7 @@ func (s *step) importPart(part *migrationv1.Part, next *migrationv1.State) error
 		return err
 	}
 	next.BaseRevision = c.Base
+	s.m.imports.SetCurrentAt(c.CurrentAt)
 	if migration.IsStandby(next) && c.Progress != nil {
 		next.Progress = c.Progress
 	}

@@ -79,6 +79,8 @@ type View struct {
 	Auth    *auth.View
 	// Import is the state of the import from another cluster, or nil if there has been none.
 	Import *migrationv1.State
+	// ImportCurrentAt is migration.Import.CurrentAt.
+	ImportCurrentAt migration.Step
 	// Level is the highest feature level of any entry.
 	Level feature.Level
 	// Index and Term identify the last applied entry.
@@ -91,6 +93,7 @@ func (m *Machine) View() *View {
 		m.view = &View{
 			KV: m.kv.View(), Leases: m.leases.View(), Members: m.members, Alarms: m.alarms,
 			Auth: m.auth.View(), Import: m.imports.State(), Level: m.level, Index: m.index, Term: m.term,
+			ImportCurrentAt: m.imports.CurrentAt(),
 		}
 	}
 	return m.view

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
 )
@@ -45,4 +46,22 @@ func TestTheFieldsOfAStandbyHaveNoEffectAtALowerLevel(t *testing.T) {
 	require.Nil(t, view.Import.GetProgress())
 	require.Nil(t, view.Import.GetFinished())
 	require.EqualValues(t, 1, view.KV.Revision())
+}
+
+// Members of earlier releases ignore the field, and must store the same rows.
+func TestTheStepAtWhichACopyIsCurrentIsNotStored(t *testing.T) {
+	im, earlier := newImporter(t), newImporter(t)
+	send := func(currentAt uint64) migration.Step {
+		require.NoError(t, im.send(&migrationv1.Changes{CurrentAtSequence: currentAt}))
+		require.NoError(t, earlier.send(&migrationv1.Changes{}))
+		require.Equal(t, earlier.db, im.db)
+		return im.m.View().ImportCurrentAt
+	}
+	require.Zero(t, send(0))
+	first := migration.LastStep(im.m.View().Import)
+	require.Zero(t, send(9), "that step has not been applied")
+	require.Equal(t, first, send(1))
+	require.True(t, send(2).After(first))
+	require.NoError(t, im.take(false))
+	require.False(t, im.m.View().ImportCurrentAt.After(migration.LastStep(im.m.View().Import)))
 }

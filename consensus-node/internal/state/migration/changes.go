@@ -35,6 +35,8 @@ type Changes struct {
 
 	// Progress is nil if it stays as it is.
 	Progress *migrationv1.Progress
+	// CurrentAt is the argument for Import.SetCurrentAt.
+	CurrentAt uint64
 }
 
 // Parse decodes and validates the changes to a cluster that is at revision head. base is the import's base
@@ -48,6 +50,7 @@ func Parse(message []byte, head, base int64) (*Changes, error) {
 	c := &Changes{
 		Base: max(base, m.GetBaseRevision()), Compact: m.GetCompactRevision(), Progress: m.GetProgress(),
 		ReplaceLeases: m.GetReplaceLeases(), Revoked: m.GetRevokedLeases(), Granted: m.GetGrantedLeases(),
+		CurrentAt: m.GetCurrentAtSequence(),
 	}
 	if a := m.GetAuth(); a != nil {
 		var err error

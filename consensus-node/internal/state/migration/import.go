@@ -57,8 +57,9 @@ func Active(state *migrationv1.State) bool { return state != nil && state.Finish
 
 // Import is the state of a cluster's import. The zero value means that there has been none.
 type Import struct {
-	state *migrationv1.State
-	parts [][]byte
+	state     *migrationv1.State
+	parts     [][]byte
+	currentAt Step
 }
 
 // State returns the immutable state, or nil if there has been no import.

@@ -22,9 +22,9 @@ var (
 // records its progress and can be promoted without its source.
 func IsStandby(state *migrationv1.State) bool { return state.GetStepUnixMs() != 0 }
 
-// complete reports whether a cluster at revision head has all keys of the source as of that revision, and has
+// Complete reports whether a cluster at revision head has all keys of the source as of that revision, and has
 // reached the first snapshot.
-func complete(state *migrationv1.State, head int64) bool {
+func Complete(state *migrationv1.State, head int64) bool {
 	return head >= max(state.GetBaseRevision(), state.GetClaim().GetSnapshotRevision())
 }
 
@@ -43,7 +43,7 @@ func (im *Import) CheckPromotion(head, bump int64) error {
 		return ErrClaim
 	case bump < 0 || bump > revisionMax-head:
 		return Invalid("revision %d cannot be raised by %d", head, bump)
-	case !complete(im.state, head):
+	case !Complete(im.state, head):
 		return errIncomplete
 	}
 	return nil
@@ -58,7 +58,7 @@ func DescribeStandby(state *migrationv1.State, head, nowUnixMs int64) *statusv1.
 	// A time in the future counts too, or a clock that was set back would hide the lag.
 	age := func(unixMs int64) uint64 { return uint64(max(nowUnixMs-unixMs, unixMs-nowUnixMs)) }
 	standby := &statusv1.Standby{SilentMs: age(state.GetStepUnixMs()), PrimaryRefused: state.GetClaim().GetSourceRefused()}
-	if current := state.GetProgress().GetCurrentUnixMs(); current != 0 && complete(state, head) {
+	if current := state.GetProgress().GetCurrentUnixMs(); current != 0 && Complete(state, head) {
 		standby.LagMs = new(age(current))
 	}
 	return standby

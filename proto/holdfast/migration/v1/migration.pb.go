@@ -499,9 +499,12 @@ type Changes struct {
 	RevokedLeases []int64  `protobuf:"varint,7,rep,packed,name=revoked_leases,json=revokedLeases,proto3" json:"revoked_leases,omitempty"`
 	GrantedLeases []*Lease `protobuf:"bytes,8,rep,name=granted_leases,json=grantedLeases,proto3" json:"granted_leases,omitempty"`
 	// If set, replaces State.progress of a standby.
-	Progress      *Progress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Progress *Progress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
+	// If not 0, the sequence of an earlier step of this claim. With these changes, the target has every revision that
+	// the source had committed when the migrator got the response to that step. Linearizable reads wait for it.
+	CurrentAtSequence uint64 `protobuf:"varint,10,opt,name=current_at_sequence,json=currentAtSequence,proto3" json:"current_at_sequence,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Changes) Reset() {
@@ -595,6 +598,13 @@ func (x *Changes) GetProgress() *Progress {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *Changes) GetCurrentAtSequence() uint64 {
+	if x != nil {
+		return x.CurrentAtSequence
+	}
+	return 0
 }
 
 // Progress says how recent a standby's data is. A time is 0 if it is unknown.
@@ -1278,7 +1288,7 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\bR\x05first\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04last\"$\n" +
 	"\x06Finish\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x03R\brevision\"\xbe\x03\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\"\xee\x03\n" +
 	"\aChanges\x12/\n" +
 	"\x04auth\x18\x01 \x01(\v2\x1b.holdfast.migration.v1.AuthR\x04auth\x12#\n" +
 	"\rbase_revision\x18\x02 \x01(\x03R\fbaseRevision\x12=\n" +
@@ -1288,7 +1298,9 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x0ereplace_leases\x18\x06 \x01(\bR\rreplaceLeases\x12%\n" +
 	"\x0erevoked_leases\x18\a \x03(\x03R\rrevokedLeases\x12C\n" +
 	"\x0egranted_leases\x18\b \x03(\v2\x1c.holdfast.migration.v1.LeaseR\rgrantedLeases\x12;\n" +
-	"\bprogress\x18\t \x01(\v2\x1f.holdfast.migration.v1.ProgressR\bprogress\"t\n" +
+	"\bprogress\x18\t \x01(\v2\x1f.holdfast.migration.v1.ProgressR\bprogress\x12.\n" +
+	"\x13current_at_sequence\x18\n" +
+	" \x01(\x04R\x11currentAtSequence\"t\n" +
 	"\bProgress\x12&\n" +
 	"\x0fcurrent_unix_ms\x18\x01 \x01(\x03R\rcurrentUnixMs\x12&\n" +
 	"\x0fchanged_unix_ms\x18\x02 \x01(\x03R\rchangedUnixMs\x12\x18\n" +

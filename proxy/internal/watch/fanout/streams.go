@@ -61,6 +61,9 @@ func (s Stream) EachWatch(visit func(key string, lag uint64)) {
 	s.cs.core.EachWatch(func(spec *watch.Spec, sent int64) { visit(spec.Key, uint64(max(0, known-sent))) })
 }
 
+// End ends the stream with a status.
+func (s Stream) End(err error) { s.cs.finish(err) }
+
 // Move ends the stream with the status that leave returns, if watch.Core.ResumesAfter holds for the revision
 // recent. It reports whether it did.
 func (s Stream) Move(recent int64, leave func() error) bool {
