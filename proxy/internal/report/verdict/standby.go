@@ -18,7 +18,8 @@ func (c cluster) importing() *statusv1.Finding {
 		return nil
 	case standby == nil:
 		return finding(warning, "Finish it with `holdfast migrate cutover`.",
-			"Reads and watches work. Writes are refused while a live migration into this cluster is in progress")
+			"Writes are refused while a live migration into this cluster is in progress, "+
+				"and linearizable reads work only while the copy keeps up")
 	}
 	lag, silent := milliseconds(standby.GetLagMs()), milliseconds(standby.GetSilentMs())
 	state := fmt.Sprintf("This standby is %.1f s behind its primary", lag.Seconds())
