@@ -41,25 +41,16 @@ func (n *Network) newRoles(settings config.TLS, dataDir string) (client, peer *r
 	return newRole("client", "--", settings.Client), newRole("peer", "--peer-", settings.Peer)
 }
 
-// resolveConflicts removes the settings that etcd ignores, and warns about those that are unlikely to
-// do what the operator expects.
+// resolveConflicts removes the settings that etcd ignores. config.Set.CheckRestrictions has refused
+// those that restrict callers.
 func (r *role) resolveConflicts() {
 	s := &r.settings
 	if s.AutoTLS && s.CertFile != "" {
 		r.logger.Warn(fmt.Sprintf("%[1]sauto-tls is ignored because %[1]scert-file is set", r.prefix))
 		s.AutoTLS = false
 	}
-	restricted := s.CRLFile != "" || r.restrictsNames()
-	switch {
-	case s.AutoTLS:
-		if restricted || r.verifiesCallers() {
-			r.logger.Warn(fmt.Sprintf("%sauto-tls verifies no certificates; the other %s TLS settings are ignored", r.prefix, r.name))
-		}
+	if s.AutoTLS {
 		*s = config.TLSRole{AutoTLS: true}
-	case s.ClientCertAuth && s.TrustedCAFile == "":
-		r.logger.Warn(fmt.Sprintf("%[1]sclient-cert-auth without %[1]strusted-ca-file accepts certificates from every CA that the system trusts", r.prefix))
-	case restricted && !r.verifiesCallers():
-		r.logger.Warn(fmt.Sprintf("the %s revocation list and allowed names do not restrict callers, because %strusted-ca-file is not set", r.name, r.prefix))
 	}
 }
 
