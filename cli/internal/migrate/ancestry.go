@@ -143,7 +143,9 @@ func (l loader) checkSnapshot(ctx context.Context, target *migrationv1.ImportRes
 	err = l.snapshot.Scan(0, max(l.head, l.base), func(event *mvccpb.Event, _ int64) error {
 		key := string(event.GetKv().GetKey())
 		row := history.VersionOf(event.GetKv())
-		if key == "" && row.Modified > max(l.head, target.GetState().GetBaseRevision()) {
+		// A raised revision ends a copy. After a promotion, the writes before it are still worth listing.
+		raised := key == "" && row.Modified > max(l.head, target.GetState().GetBaseRevision())
+		if raised && target.GetState().GetFinished() == nil {
 			return fmt.Errorf("%w: a restore raised its revision to %d", follow.ErrDiverged, row.Modified)
 		}
 		copied, exists := keys[key]

@@ -66,7 +66,8 @@ func (m *migrator) checkShared(ctx context.Context, snapshot *follow.Snapshot, s
 	copied int64,
 ) error {
 	// --force-new-cluster begins a generation without changing the history, so the keys decide.
-	doubtful := state.GetClaim().GetSourceRefused() || sameGeneration(state, snapshot.Generation) != nil
+	doubtful := state.GetClaim().GetSourceRefused() || sameGeneration(state, snapshot.Generation) != nil ||
+		snapshot.Bumped && snapshot.CompactRevision > copied
 	state = proto.CloneOf(state)
 	state.Claim.SourceGeneration = nil
 	l := loader{copier: &copier{migrator: m}, snapshot: snapshot, head: copied, base: snapshot.CompactRevision}
@@ -89,6 +90,9 @@ func (m *migrator) checkShared(ctx context.Context, snapshot *follow.Snapshot, s
 func (m *migrator) listWrites(snapshot *follow.Snapshot, after int64) error {
 	out, count := bufio.NewWriter(m.stdout), 0
 	err := snapshot.Scan(after, snapshot.Revision, func(event *mvccpb.Event, _ int64) error {
+		if len(event.GetKv().GetKey()) == 0 { // the row that has raised the revision
+			return nil
+		}
 		count++
 		return m.printWrite(out, event)
 	})

@@ -200,6 +200,24 @@ func TestTheListOfLostWritesFailsUnlessItIsComplete(t *testing.T) {
 	})
 }
 
+// A restore raises the revision, and so does --force-new-cluster if it removes members.
+func TestTheLostWritesOfAPrimaryThatRaisedItsRevision(t *testing.T) {
+	t.Parallel()
+	m := between(member(t), member(t))
+	m.source.put(t, "key", "", 0)
+	m.runStandby(t).stop(t)
+	m.source.put(t, "lost", "value", 0)
+	file, peer := m.source.save(t), m.source.PeerURL("s1")
+	startProgram(t, "holdfast", "standby", "promote", "--force", "--yes", m.flags[1]).succeeds(t)
+	m.source.replaceData(t, func(dir string) {
+		startProgram(t, "holdfast", "snapshot", "restore", file, "--data-dir", dir, "--name=s1",
+			"--initial-cluster-token=holdfast-tests", "--initial-cluster=s1="+peer,
+			"--initial-advertise-peer-urls="+peer, "--bump-revision=1000", "--mark-compacted").succeeds(t)
+	})
+	m.standby(t, "promote", "--yes").succeeds(t)
+	m.standby(t, "lost").fails(t, `3 PUT "lost" "value"`, "after revision 2: 1.", "may be incomplete")
+}
+
 func TestAFencedPrimaryPromisesNothing(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		m := between(newSide(t, framework.Split(t, framework.Options{})), member(t))
