@@ -22,5 +22,5 @@ func (e *DamageError) Error() string {
 // hint lists the recovery options. Truncating the log manually is not one, because it could undo a
 // vote or an acknowledged write.
 const hint = "to recover, put the file back if it was moved; or remove this member from the cluster, empty its data directory and " +
-	"add it again, so that it copies the data from the other members; or, if a majority is lost, restore a snapshot on all members, " +
-	"which loses the writes made after it"
+	"add it again, so that it copies the data from the other members; or, if no other member has the data, start with " +
+	"--force-new-cluster, which keeps the database and the intact entries after it"

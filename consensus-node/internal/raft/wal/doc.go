@@ -8,7 +8,8 @@
 //     only from the end: Open always returns the result of a prefix of the calls.
 //   - Open distinguishes a torn tail from corruption. A power failure during an append leaves a torn
 //     tail, which Open truncates silently. For anything else, Open modifies nothing and returns a
-//     [DamageError] with the file, the offset and the last intact index.
+//     [DamageError] with the file, the offset and the last intact index. [Salvage] and [Rebuild] recover
+//     what is left of such a log for a new cluster.
 //   - After a failed write or sync, every call returns that error. The Log never retries on pages
 //     that the kernel may have dropped. Open rewrites the unconfirmed tail before treating it as
 //     durable, because the page cache may hold bytes that the previous process failed to sync.
