@@ -125,7 +125,7 @@ func (n *Node) openDisk() error {
 	storage := n.cfg.storage
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
-		Member: member, Force: n.cfg.ForceNewCluster,
+		Member: member, Force: n.cfg.ForceNewCluster, BumpRevision: n.cfg.bumpRevision,
 		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.views.Confidential},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
@@ -159,7 +159,8 @@ func (n *Node) openDisk() error {
 	}
 	n.volume = space.NewMonitor(volumes)
 	if n.cfg.ForceNewCluster {
-		n.log.Warn("--force-new-cluster has removed all other members: drop the flag before the next start")
+		n.log.Warn("--force-new-cluster has removed all other members: drop the flag before the next start",
+			"compact_revision", max(0, n.disk.Meta.CompactRevision()))
 	}
 	if storage.noSync {
 		n.log.Warn("--unsafe-no-fsync is set: a power failure or kernel crash loses acknowledged writes and can corrupt this member")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/initialcluster"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
@@ -66,6 +67,8 @@ type Config struct {
 	etcdDataDir string
 	// avoidDegraded enables the detection of members that are much slower than the others.
 	avoidDegraded bool
+	// bumpRevision is what ForceNewCluster adds to the revision if it may lose writes.
+	bumpRevision int64
 	// earlyCommit lets the followers of this member apply a write as soon as they and the leader have synced it.
 	earlyCommit    bool
 	leaderPriority leaderPriority
@@ -166,6 +169,9 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.Uint32Var(&c.learnersMax, "max-learners", 1, "Maximum number of learners. The leader's value applies when a learner is added.")
 		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "Reject membership changes that would risk the quorum.")
 		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
+		f.Int64Var(&c.bumpRevision, "bump-revision", restore.DefaultBump,
+			"Amount that --force-new-cluster adds to the revision if it may lose writes. The result is compacted, "+
+				"so that watchers list their keys again (0: keep the history).")
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "Client URLs to advertise to clients.")
 	})
 	set.Group("Discovery", c.discovery.Declare)
@@ -214,7 +220,16 @@ func (c *Config) finish(ctx context.Context) error {
 	err := flags.Finish(ctx)
 	c.DataDir, c.etcdDataDir, c.InitialCluster = flags.Dir.Path, flags.Dir.EtcdDefault, flags.Cluster
 	return config.Join(c.checkRate(), c.checkRequestSize(), config.CheckElection(c.HeartbeatMs, c.ElectionMs), c.Consistency.check(),
-		c.Space.finish(), c.autoDefrag.check(), err)
+		c.Space.finish(), c.autoDefrag.check(), c.checkBump(), err)
+}
+
+func (c *Config) checkBump() error {
+	const most = 1 << 60 // leaves headroom for future revisions
+	if c.bumpRevision < 0 || c.bumpRevision > most {
+		return failure.New(failure.Config, fmt.Sprintf(
+			"--bump-revision=%d is out of range: give 0 to %d", c.bumpRevision, int64(most)))
+	}
+	return nil
 }
 
 func (c *Config) checkRate() error {

@@ -2,23 +2,47 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
+	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-// With the majority gone, one member makes a cluster of its own: it keeps keys, leases and ids, forgets the others for ever, drops what
-// was not committed, and no lease-service of before has a say.
+// putUncommitted cuts a leader off, appends a put to its log and returns the entry's index.
+func putUncommitted(t *testing.T, leader *member3) uint64 {
+	t.Helper()
+	leader.node.transport.Close() // for good: a peer that is removed comes back if the member list is looked at just then
+	request, err := proto.Marshal(&pb.PutRequest{Key: []byte("uncommitted")})
+	require.NoError(t, err)
+	command := &journalv1.Command{Command: &journalv1.Command_Put{Put: request}}
+	data, err := (&journalv1.Entry{Version: apply.EntryVersion, Commands: []*journalv1.Command{command}}).MarshalVT()
+	require.NoError(t, err)
+	before := leader.node.disk.Log.LastIndex()
+	_, err = leader.node.raft.Propose(t.Context(), data)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return leader.node.disk.Log.LastIndex() > before }, time.Second, time.Millisecond)
+	return leader.node.disk.Log.LastIndex()
+}
+
+// With the majority gone, one member makes a cluster of its own: it keeps keys, leases, ids and the
+// writes in its log, forgets the others for ever, raises the revision once, and no lease-service of before has a say.
 func TestForceNewCluster(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
@@ -44,8 +68,7 @@ func TestForceNewCluster(t *testing.T) {
 				ids = append(ids, m.node.memberID)
 			}
 		}
-		leader.node.transport.Close() // for good: a peer that is removed comes back if the member list is looked at just then
-		_, _ = leader.node.raft.Propose(t.Context(), []byte("never committed"))
+		putUncommitted(t, leader)
 		for _, m := range members {
 			require.NoError(t, m.stop())
 		}
@@ -66,8 +89,8 @@ func TestForceNewCluster(t *testing.T) {
 				require.True(t, leader.node.views.Members().IsRemoved(id))
 			}
 			got := read[pb.RangeResponse](t, askLeader(t, forced, call(t, consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})))
-			require.EqualValues(t, 21, got.GetCount())
-			require.Equal(t, last, got.GetHeader().GetRevision())
+			require.EqualValues(t, 22, got.GetCount())
+			require.Equal(t, last+1+restore.DefaultBump, got.GetHeader().GetRevision())
 
 			// The former owner may not expire its lease under the epoch that it knew.
 			expired, err := leader.node.server.ExpireLeases(t.Context(), &consensusv1.ExpireLeasesRequest{
@@ -136,14 +159,17 @@ func TestForceNewClusterLeftInPlace(t *testing.T) {
 			added.join()
 			grown := []*member3{alone, added}
 			equalHashes(t, grown, put(t, grown, "both"))
-			for _, m := range grown {
-				require.NoError(t, m.stop())
-			}
+			require.NoError(t, added.stop())
+			uncommitted := putUncommitted(t, alone)
+			require.NoError(t, alone.stop())
 			for range 2 {
 				_, err := Open(alone.cfg, discarding())
 				require.Equal(t, failure.ExitInput, failure.ExitCode(err), "%v", err)
 				require.ErrorContains(t, err, "would now leave one of 2 members: remove the flag")
 			}
+			meta, err := store.ReadMeta(alone.cfg.dir().DatabasePath())
+			require.NoError(t, err)
+			require.Less(t, meta.Index, uncommitted, "the member may return to its cluster")
 			again(grown)
 		}
 		alone.start(listen(t, alone.address))
@@ -202,4 +228,81 @@ func TestForceNewClusterOfALearnerAndOfNobody(t *testing.T) {
 		fresh := testConfig(t, t.TempDir(), "--force-new-cluster")
 		runNode(t, fresh)
 	})
+}
+
+func TestForceNewClusterKeepsTheHistory(t *testing.T) {
+	t.Run("of the only member", func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
+			cfg := liveCopies(t)[0]
+			cfg.ForceNewCluster = true
+			_, revision := readKey(t, runNode(t, cfg))
+			require.EqualValues(t, 21, revision)
+		})
+	})
+	t.Run("on request", func(t *testing.T) {
+		testutil.Simulate(t, func(t *testing.T) {
+			members := newCluster(t, "--bump-revision=0")
+			last := put(t, members, "a")
+			awaitNames(t, members)
+			forced := leaderOf(t, members)
+			for _, m := range members {
+				require.NoError(t, m.stop())
+			}
+			forced.cfg.ForceNewCluster = true
+			forced.start(listen(t, forced.address))
+			require.Equal(t, last+1, put(t, []*member3{forced}, "b"))
+		})
+	})
+}
+
+// The database has an entry that the cluster has never committed, and the log cannot be written.
+func TestAnInterruptedForceMustBeCompleted(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
+		members := newCluster(t, "--heartbeat-interval=100", "--election-timeout=1000")
+		last := put(t, members, "a")
+		awaitNames(t, members)
+		forced := leaderOf(t, members)
+		putUncommitted(t, forced)
+		for _, m := range members {
+			require.NoError(t, m.stop())
+		}
+		cfg := *forced.cfg
+		cfg.ForceNewCluster = true
+		cfg.logFS = failsOnceExists{marker: filepath.Join(cfg.DataDir, "member", "forcing")}
+		_, err := Open(&cfg, discarding())
+		require.ErrorIs(t, err, errInjected)
+
+		_, err = Open(forced.cfg, discarding())
+		require.ErrorContains(t, err, "--force-new-cluster was interrupted")
+		for _, forced.cfg.ForceNewCluster = range []bool{true, false} {
+			forced.start(listen(t, forced.address))
+			require.Greater(t, put(t, []*member3{forced}, "b"), last+restore.DefaultBump)
+			require.NoError(t, forced.stop())
+		}
+	})
+}
+
+var errInjected = errors.New("injected")
+
+// failsOnceExists is a file system whose writes fail while a file exists.
+type failsOnceExists struct {
+	vfs.OS
+	marker string
+}
+
+func (f failsOnceExists) Open(name string) (vfs.File, error) {
+	file, err := f.OS.Open(name)
+	return markedFile{file, f.marker}, err
+}
+
+type markedFile struct {
+	vfs.File
+	marker string
+}
+
+func (f markedFile) WriteAt(data []byte, offset int64) (int, error) {
+	if vfs.Exists(f.marker) {
+		return 0, errInjected
+	}
+	return f.File.WriteAt(data, offset)
 }

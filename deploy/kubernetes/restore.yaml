@@ -43,8 +43,6 @@ spec:
         - /file/saved.db
         - --data-dir=/data/restored
         - --initial-cluster-token=restored
-        - --bump-revision=1000000000
-        - --mark-compacted
         - --name=MEMBER
         - --initial-advertise-peer-urls=https://MEMBER.consensus:2380
         - --initial-cluster=consensus-0=https://consensus-0.consensus:2380,consensus-1=https://consensus-1.consensus:2380,consensus-2=https://consensus-2.consensus:2380

@@ -17,25 +17,25 @@ import (
 func declareExport(f *pflag.FlagSet) command.Run {
 	output := f.String("output", "", "Snapshot file to create. It needs room for the uncompressed values.")
 	command.Mark(f, command.LocalPath, "output")
-	var skipHash bool
-	declareSkipHash(f, &skipHash)
+	var source sourceFlags
+	source.declare(f)
 	return func(ctx context.Context, in command.Input) error {
-		return exportSnapshot(ctx, in.Args[0], *output, skipHash, in.Stdout, in.Stderr)
+		return exportSnapshot(ctx, in.Args[0], *output, source, in.Stdout, in.Stderr)
 	}
 }
 
-func exportSnapshot(ctx context.Context, file, output string, skipHash bool, stdout, stderr io.Writer) error {
+func exportSnapshot(ctx context.Context, file, output string, source sourceFlags, stdout, stderr io.Writer) error {
 	switch output {
 	case "":
 		return failure.New(failure.Config, "snapshot export requires --output, the file to create (see --help)")
 	case "-":
 		return failure.New(failure.Config, "snapshot export cannot write to standard output: give --output a file name")
 	}
-	lost, err := restore.Export(ctx, file, output, skipHash)
+	losses, err := restore.Export(ctx, file, source.walDir, output, source.skipHash)
 	if err != nil {
 		return err
 	}
-	logLost(logging.New(stderr, slog.LevelInfo, ""), lost)
+	logLosses(logging.New(stderr, slog.LevelInfo, ""), losses)
 	_, err = fmt.Fprintf(stdout, "Snapshot exported to %s\n", output)
 	return err
 }

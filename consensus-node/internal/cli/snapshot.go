@@ -20,7 +20,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers/bootstrap"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
@@ -48,7 +47,8 @@ func snapshotCommands() []command.Command {
 type restoreFlags struct {
 	name, dataDir, walDir, cluster, token string
 	peers                                 *config.URLs
-	skipHash, markCompacted               bool
+	source                                sourceFlags
+	markCompacted                         bool
 	bump, mapBytes                        uint64
 	quotaBytes                            int64
 }
@@ -61,25 +61,36 @@ func declareRestore(f *pflag.FlagSet) command.Run {
 	f.StringVar(&r.cluster, "initial-cluster", bootstrap.DefaultName+"="+bootstrap.DefaultPeerURL, "Members of the new cluster, name=url,....")
 	f.StringVar(&r.token, "initial-cluster-token", bootstrap.DefaultToken, "Token of the new cluster.")
 	f.Var(r.peers, "initial-advertise-peer-urls", "Peer URLs to advertise to the other members.")
-	declareSkipHash(f, &r.skipHash)
-	f.Uint64Var(&r.bump, "bump-revision", 0, "Amount to add to the latest revision, so that it exceeds any that clients have seen.")
-	f.BoolVar(&r.markCompacted, "mark-compacted", false, "Mark all revisions up to the bumped one as compacted; required with --bump-revision.")
+	r.source.declare(f)
+	f.Uint64Var(&r.bump, "bump-revision", restore.DefaultBump,
+		"Amount to add to the revision, which is then compacted so that watchers list their keys "+
+			"again (0: keep the history).")
+	f.BoolVar(&r.markCompacted, "mark-compacted", true, "Accepted as in etcdutl; a bumped revision is always compacted.")
 	f.Int64Var(&r.quotaBytes, "quota-backend-bytes", 0, "Quota of the new cluster. The restore is refused if the database would exceed it (0: not checked).")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
 	command.Mark(f, command.LocalPath, "data-dir", "wal-dir")
 	return func(ctx context.Context, in command.Input) error { return r.run(ctx, in.Args[0], in.Stderr) }
 }
 
-func declareSkipHash(f *pflag.FlagSet, skip *bool) {
-	f.BoolVar(skip, "skip-hash-check", false,
-		"Accept a file without a hash, such as a copy of a member's database; writes that are only in that member's log are lost.")
+// sourceFlags are the flags for a member's database in place of a snapshot.
+type sourceFlags struct {
+	skipHash bool
+	walDir   string
+}
+
+func (s *sourceFlags) declare(f *pflag.FlagSet) {
+	f.BoolVar(&s.skipHash, "skip-hash-check", false,
+		"Accept a file without a hash, such as member/snap/db of a stopped member. "+
+			"The writes in the log beside it are added.")
+	f.StringVar(&s.walDir, "from-wal-dir", "", "Raft log of that member, if it ran with --wal-dir.")
+	command.Mark(f, command.LocalPath, "from-wal-dir")
 }
 
 // plan validates the flags as etcdutl does, by the rules for a server's first start.
 func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, error) {
 	switch {
-	case (r.bump > 0) != r.markCompacted:
-		return restore.Plan{}, failure.New(failure.Config, "--mark-compacted is required with --bump-revision, and not allowed without")
+	case r.bump > 0 && !r.markCompacted:
+		return restore.Plan{}, failure.New(failure.Config, "--mark-compacted=false needs --bump-revision 0")
 	case r.bump > math.MaxInt64:
 		return restore.Plan{}, failure.New(failure.Config, "--bump-revision is larger than any revision can be")
 	case r.mapBytes > math.MaxInt64:
@@ -103,7 +114,8 @@ func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, err
 		return restore.Plan{}, err
 	}
 	return restore.Plan{
-		Snapshot: file, Dir: flags.Dir.Path, LogDir: r.walDir, SkipHash: r.skipHash, Members: m.Initial, Self: self.ID,
+		Snapshot: file, SnapshotLog: r.source.walDir, SkipHash: r.source.skipHash,
+		Dir: flags.Dir.Path, LogDir: r.walDir, Members: m.Initial, Self: self.ID,
 		BumpRevision: r.bump, QuotaBytes: r.quotaBytes, MapBytes: int(r.mapBytes),
 	}, nil
 }
@@ -119,15 +131,7 @@ func (r *restoreFlags) run(ctx context.Context, file string, stderr io.Writer) e
 	if err != nil {
 		return err
 	}
-	logLost(logger, result.Lost)
-	if plan.SkipHash {
-		logger.Warn("the hash was not checked; a copy of a member's database lacks the writes that were only in that member's log")
-	}
-	if plan.BumpRevision == 0 {
-		logger.Warn("watchers that have seen later revisions than the snapshot's can miss events without an error: " +
-			"restart those clients, or restore every member into a new --data-dir with " +
-			"--bump-revision 1000000000 --mark-compacted before you start any")
-	}
+	logLosses(logger, result.Losses)
 	if plan.QuotaBytes == 0 && result.QuotaNeeded > quota.DefaultBytes {
 		logger.Warn("the database exceeds the default quota: start the members with a higher --quota-backend-bytes", "quota_needed_bytes", result.QuotaNeeded)
 	}
@@ -138,9 +142,15 @@ func (r *restoreFlags) run(ctx context.Context, file string, stderr io.Writer) e
 	return nil
 }
 
-// logLost names each damaged value that was replaced with a deletion.
-func logLost(logger *slog.Logger, lost []store.LostValue) {
-	for _, v := range lost {
+// logLosses warns about a missing log, and names each damaged value that was replaced with a deletion.
+func logLosses(logger *slog.Logger, losses restore.Losses) {
+	if losses.NoLog {
+		logger.Warn("a database without its member's log lacks the writes that were only in that log")
+	}
+	if losses.IncompleteLog {
+		logger.Warn("the member's log is damaged or has a gap: the writes after that point are lost")
+	}
+	for _, v := range losses.Lost {
 		message := "a damaged value was lost, and its key is deleted"
 		if !v.Latest {
 			message = "a damaged earlier value was lost, and its key keeps the later changes"

@@ -76,7 +76,7 @@ func (d Dir) Check(name string) error {
 	if _, err := d.logFS().List(d.LogDir()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return failure.Wrap(failure.Config, "the raft log in "+cmp.Or(d.WALDir, d.Path)+remedy, err)
 	}
-	if err := cmp.Or(d.checkEtcdutlLog(), d.checkWALDir()); err != nil {
+	if err := cmp.Or(d.checkEtcdDefault(), d.checkEtcdutlLog(), d.checkWALDir()); err != nil {
 		return err
 	}
 	if err := restore.CheckNotInterrupted(d.Path); err != nil || d.HasLog() {

@@ -28,6 +28,21 @@ func (d Dir) Default(name string) Dir {
 	return d
 }
 
+// checkEtcdDefault refuses to use the default directory if etcd's default has data that may be newer: etcdutl has
+// restored it, or a member has written to it later.
+func (d Dir) checkEtcdDefault() error {
+	if d.EtcdDefault == "" {
+		return nil
+	}
+	etcd, own := Dir{Path: d.EtcdDefault}, d.data()
+	later := own.database && d.inPlace(etcd.Path).Converted() && etcd.data().modifiedNs > own.modifiedNs
+	if !later && !d.inPlace(etcd.Path).Pending() {
+		return nil
+	}
+	return refuse("--data-dir is not set, and both %s and %s have data: set --data-dir %[2]s to use what was "+
+		"restored or converted there, or --data-dir %[1]s to ignore it", d.Path, etcd.Path)
+}
+
 // HasMember reports whether the directory determines the member's identity: it holds a Raft log,
 // or will after ConvertRestored.
 func (d Dir) HasMember() bool { return d.HasLog() || d.inPlace(d.Path).Pending() }
@@ -39,9 +54,6 @@ func (d Dir) inPlace(path string) etcddir.InPlace {
 // ConvertRestored converts a directory that "etcdutl snapshot restore" created, and does nothing
 // to any other. Call it before Check and Open, which refuse such a directory.
 func (d Dir) ConvertRestored(ctx context.Context, log *slog.Logger) error {
-	if d.EtcdDefault != "" && d.inPlace(d.EtcdDefault).Pending() {
-		log.Warn("ignoring a directory that etcdutl restored: set --data-dir to use it", "path", d.EtcdDefault, "data_dir", d.Path)
-	}
 	if !d.inPlace(d.Path).Pending() {
 		return nil
 	}
@@ -132,6 +144,7 @@ func (d Dir) errMixed(logIsWhole bool) error {
 			"with every write that Holdfast acknowledged and none of etcd's writes", d.Path, d.etcdWALDir(), d.DatabasePath())
 	}
 	return refuse(found+"if other members are healthy, remove this member and add it again with an empty --data-dir; otherwise "+
-		`copy the directory and run "holdfast snapshot restore %s --skip-hash-check", which LOSES the newest writes, those that `+
-		`are only in a log ("holdfast log dump" lists Holdfast's)`, d.Path, d.DatabasePath())
+		`copy %s to another directory and pass that copy to "holdfast snapshot restore --skip-hash-check", `+
+		`which LOSES the newest writes, those that are only in a log ("holdfast log dump" lists Holdfast's)`,
+		d.Path, d.DatabasePath())
 }

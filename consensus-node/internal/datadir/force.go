@@ -3,11 +3,9 @@ package datadir
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -15,8 +13,10 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/offline"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/migration"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
@@ -27,34 +27,53 @@ import (
 // forceNewCluster turns the directory into a cluster of this member alone, for use after the majority
 // is permanently lost. Keys, leases and the cluster and member IDs are kept.
 //
-// Entries not known to be committed are dropped, with the exceptions of applyCommitted. Then committed
-// entries of a new term are appended. They promote this member if it is a learner, remove all others,
-// and install an empty lease-service membership with a higher epoch, which voids earlier lease
-// decisions, and a new cluster generation, which makes services with newer state exit.
+// It keeps the log as offline.Replay does, and then appends committed entries of a new term. They promote this member
+// if it is a learner, remove all others, and install an empty lease-service membership with a higher epoch, which
+// voids earlier lease decisions, and a new cluster generation, which makes services with newer state exit.
 //
-// The log is written before the database, so a crash leaves either the old state or the whole change.
-func (d *Disk) forceNewCluster(options store.Options) error {
+// Clients may have seen writes that this member lacks if it removes others, or if its log had to be rebuilt. Only then
+// does it raise the revision. After a crash in such a change, the member starts only with the flag; see beginForce.
+func (d *Disk) forceNewCluster(opts Options) error {
 	if len(d.Bootstrap) > 0 || !d.bootstrapped() {
 		return nil // nothing to force: the member starts as the flags say
 	}
-	if d.Meta.Index < d.State.Snapshot.Index {
-		return nil // a snapshot was lost: the start will fail, and the log must stay unchanged
+	base, commit := d.State.Snapshot.Index, max(d.State.HardState.GetCommit(), d.Meta.Index)
+	if d.Meta.Index < base || commit > d.Log.LastIndex() {
+		return nil // openLog could not rebuild the log: the start will fail, and the log must stay unchanged
 	}
 	machine, err := offline.Open(d.Store)
 	if err != nil {
 		return d.dir.openError("database", err)
 	}
 	defer machine.Close()
-	commit := max(d.State.HardState.GetCommit(), d.Meta.Index)
-	if last := d.Log.LastIndex(); commit > last {
-		return failure.New(failure.Storage, fmt.Sprintf(
-			"--force-new-cluster: entry %d is committed, and the raft log in %s ends at %d: use the data of another member", commit, d.dir.Path, last))
-	}
-	if commit, err = d.applyCommitted(machine, commit); err != nil {
+	unusable := func(err error) error {
 		return failure.Wrap(failure.Storage, "the log in "+d.dir.Path+" cannot be applied", err)
 	}
-	before := machine.State().Generation()
-	forced, err := d.forcedEntries(machine, commit)
+	// The committed entries decide the members. A member that is refused must not have applied any others.
+	if err := machine.Apply(d.State.Entries[:commit-base]); err != nil {
+		return unusable(err)
+	}
+	if err := d.checkForce(machine.Members()); err != nil {
+		return err
+	}
+	if len(machine.Members().Members()) > 1 {
+		if err := d.dir.beginForce(); err != nil {
+			return err
+		}
+	}
+	if err := offline.Replay(machine, d.State.Entries, commit); err != nil {
+		return unusable(err)
+	}
+	kept := machine.State()
+	d.State.Entries = d.State.Entries[:kept.Index-base]
+	// The revisions of an unfinished import are those of its source, which sends the missing ones again.
+	if d.dir.forceBegun() && opts.BumpRevision > 0 && !migration.Active(kept.Import) {
+		if err := d.skipRevisions(kept, opts.BumpRevision); err != nil {
+			return failure.Wrap(failure.Storage, "the revision in "+d.dir.Path+" could not be raised", err)
+		}
+	}
+	before := kept.Generation()
+	forced, err := d.forcedEntries(kept)
 	if err != nil {
 		return err
 	}
@@ -71,8 +90,55 @@ func (d *Disk) forceNewCluster(options store.Options) error {
 		// The record only helps to recognize a fork, so a failure is ignored.
 		_ = os.WriteFile(d.dir.forcedFromPath(), strconv.AppendUint(nil, before, 10), 0o600)
 	}
-	return d.reopenStore(options, machine)
+	if err := d.reopenStore(opts.Store, machine); err != nil {
+		return err
+	}
+	return d.dir.setMarker(d.dir.forcingPath(), false)
 }
+
+// checkForce returns an error if this member must not become the only one of the list.
+func (d *Disk) checkForce(list *member.List) error {
+	switch _, listed := list.Get(d.MemberID); {
+	case list.IsRemoved(d.MemberID):
+		return d.dir.RemovedError(d.MemberID)
+	case len(list.Members()) > 1 && d.dir.forcedBefore():
+		return refuse("--force-new-cluster was also set at the last start, and would now leave one of %d members: "+
+			"remove the flag, or remove %s first if the majority is permanently lost",
+			len(list.Members()), d.dir.ForcedPath())
+	case !listed:
+		return refuse("--force-new-cluster: member %x has not applied the entry that adds it to the cluster: "+
+			"use the data of another member", d.MemberID)
+	}
+	return nil
+}
+
+// skipRevisions compacts the database at bump revisions after the applied state, which the next load then takes as its
+// revision. No log entry does that, so the log is cut there, and new members get the database instead of replaying it.
+func (d *Disk) skipRevisions(applied *apply.View, bump int64) error {
+	rows := []store.Row{store.ScheduledCompact(applied.KV.Revision() + bump)}
+	if err := d.Store.Apply(store.Batch{Index: applied.Index, Term: applied.Term, Rows: rows}); err != nil {
+		return err
+	}
+	if err := d.Store.Flush(context.Background()); err != nil {
+		return err
+	}
+	meta, err := d.Store.Meta()
+	if err != nil {
+		return err
+	}
+	d.State.Snapshot = wal.SnapshotRecord{Index: applied.Index, Term: applied.Term, ConfState: meta.ConfState}
+	d.State.Entries = nil
+	return d.Log.RecordSnapshot(d.State.Snapshot)
+}
+
+// forcingPath is the file that exists from beginForce until the new cluster is complete.
+func (d Dir) forcingPath() string { return filepath.Join(d.Path, "member", "forcing") }
+
+// beginForce keeps the member from returning to its cluster. Call it before the database gets entries that the cluster
+// may have discarded, or the log loses any.
+func (d Dir) beginForce() error { return d.setMarker(d.forcingPath(), true) }
+
+func (d Dir) forceBegun() bool { return vfs.Exists(d.forcingPath()) }
 
 // forcedFromPath is the file with the generation that --force-new-cluster last replaced, in decimal.
 func (d Dir) forcedFromPath() string { return filepath.Join(d.Path, "member", "forced-from") }
@@ -94,60 +160,21 @@ func (d Dir) forcedBefore() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// recordForce records for the next start whether this one has the flag.
-func (d Dir) recordForce(force bool) error {
-	if force == d.forcedBefore() {
+// setMarker durably creates or deletes an empty file. It writes nothing if that is already done.
+func (d Dir) setMarker(path string, present bool) error {
+	if present == vfs.Exists(path) {
 		return nil
 	}
 	var err error
-	if force {
-		err = os.WriteFile(d.ForcedPath(), nil, 0o600)
+	if present {
+		err = os.WriteFile(path, nil, 0o600)
 	} else {
-		err = os.Remove(d.ForcedPath())
+		err = os.Remove(path)
 	}
-	if err = errors.Join(err, vfs.OS{}.SyncDir(filepath.Dir(d.ForcedPath()))); err != nil {
+	if err = errors.Join(err, vfs.OS{}.SyncDir(filepath.Dir(path))); err != nil {
 		return failure.Wrap(failure.Storage, "the data directory "+d.Path+" could not be written", err)
 	}
 	return nil
-}
-
-// applyCommitted applies the committed entries, drops the others and returns the last applied index.
-// Entries after commit also count as committed while this member is the only voter: its own log is
-// the quorum then, and the commit index is written later than the acknowledged entries. So do those
-// that a follower may have acknowledged before the leader committed them.
-func (d *Disk) applyCommitted(machine *node.Node, commit uint64) (uint64, error) {
-	base := d.State.Snapshot.Index
-	commit += uint64(upToLastWriteID(d.State.Entries[commit-base:]))
-	if err := machine.Apply(d.State.Entries[:commit-base]); err != nil {
-		return 0, err
-	}
-	for ; commit < d.Log.LastIndex(); commit++ {
-		self, _ := machine.Members().Get(d.MemberID)
-		voters, _ := machine.Members().Voters()
-		if voters != 1 || self.ID == 0 || self.Learner {
-			break
-		}
-		if err := machine.Apply(d.State.Entries[commit-base : commit-base+1]); err != nil {
-			return 0, err
-		}
-	}
-	d.State.Entries = d.State.Entries[:commit-base]
-	return commit, nil
-}
-
-// upToLastWriteID counts the entries up to the last one with a write that a follower may have answered. No such
-// write follows a change of the membership that is not committed.
-func upToLastWriteID(entries []*raftpb.Entry) (count int) {
-	for i, e := range entries {
-		var content journalv1.Entry
-		if e.GetType() != raftpb.EntryNormal || content.UnmarshalVTUnsafe(e.GetData()) != nil {
-			break
-		}
-		if slices.ContainsFunc(content.GetCommands(), func(c *journalv1.Command) bool { return c.WriteId != nil }) {
-			count = i + 1
-		}
-	}
-	return count
 }
 
 // reopenStore flushes and reopens the database, so that the start continues like any restart.
@@ -162,19 +189,10 @@ func (d *Disk) reopenStore(options store.Options, machine *node.Node) error {
 }
 
 // forcedEntries returns the entries that make this member the only one.
-func (d *Disk) forcedEntries(machine *node.Node, commit uint64) ([]*raftpb.Entry, error) {
-	id, list, before := d.MemberID, machine.Members(), machine.State().Leases.Cluster()
-	self, ok := list.Get(id)
-	switch {
-	case list.IsRemoved(id):
-		return nil, d.dir.RemovedError(id)
-	case len(list.Members()) > 1 && d.dir.forcedBefore():
-		return nil, refuse("--force-new-cluster was also set at the last start, and would now leave one of %d "+
-			"members: remove the flag, or remove %s first if the majority is permanently lost", len(list.Members()), d.dir.ForcedPath())
-	case !ok:
-		return nil, refuse("--force-new-cluster: member %x has not applied the entry that adds it to the cluster: use the data of another member", id)
-	}
-	f := forcing{index: commit, term: d.State.HardState.GetTerm() + 1}
+func (d *Disk) forcedEntries(applied *apply.View) ([]*raftpb.Entry, error) {
+	id, list, before := d.MemberID, applied.Members, applied.Leases.Cluster()
+	self, _ := list.Get(id)
+	f := forcing{index: applied.Index, term: max(d.State.HardState.GetTerm(), applied.Term) + 1}
 	if self.Learner {
 		f.change(member.Promote, id)
 	}

@@ -25,10 +25,11 @@ type Options struct {
 	Member Member
 	// URLs are the member's advertised peer and client URLs.
 	URLs []string
-	// Force is --force-new-cluster.
-	Force bool
-	Log   wal.Options
-	Store store.Options
+	// Force is --force-new-cluster, and BumpRevision is its --bump-revision.
+	Force        bool
+	BumpRevision int64
+	Log          wal.Options
+	Store        store.Options
 }
 
 // Disk is an open, locked data directory.
@@ -67,9 +68,9 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 	}
 	dir.pin()
 	opts.Log.SegmentBytes, opts.Store.Pins, opts.Store.OnEdited = dir.SegmentBytes, dir.Pins, dir.recordEdited
-	log, state, err := wal.Open(dir.logFS(), dir.LogDir(), opts.Log)
+	log, state, err := dir.openLog(opts)
 	if err != nil {
-		return nil, dir.openError("raft log", err)
+		return nil, err
 	}
 	host.Current().FreeMemory() // release the segments just read before the database's pages are loaded
 	d := &Disk{ClusterID: state.Metadata.ClusterID, MemberID: state.Metadata.NodeID, Log: log, State: state, dir: dir}
@@ -88,10 +89,10 @@ func Open(dir Dir, opts Options) (*Disk, error) {
 		}
 	}
 	if err == nil && opts.Force {
-		err = d.forceNewCluster(opts.Store)
+		err = d.forceNewCluster(opts)
 	}
 	if err == nil {
-		err = errors.Join(dir.recordForce(opts.Force), dir.clearRejected())
+		err = errors.Join(dir.setMarker(dir.ForcedPath(), opts.Force), dir.clearRejected())
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.Close())
@@ -147,13 +148,13 @@ func (d *Disk) adoptSnapshot() error {
 	return raftnode.RemoveIncoming(snapDir)
 }
 
-// bootstrapTerm is the term of a new or restored member until its first election.
-const bootstrapTerm = 1
+// BootstrapTerm is the term of a new or restored member until its first election.
+const BootstrapTerm = 1
 
 // BeforeFirstElection reports whether the member had written the first entries of a new cluster when
 // Open returned, or was about to, and had seen no later term. It can be true after a restore too.
 func (d *Disk) BeforeFirstElection() bool {
-	return len(d.Bootstrap) > 0 || d.State.HardState.GetTerm() == bootstrapTerm
+	return len(d.Bootstrap) > 0 || d.State.HardState.GetTerm() == BootstrapTerm
 }
 
 // Restore loads the replicated state from the database.

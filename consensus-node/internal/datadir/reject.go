@@ -76,8 +76,11 @@ func (d Dir) rejection(cause string) error {
 		errRejected, d.Path))
 }
 
-// checkRejected repeats the error of an earlier Reject or Disown.
+// checkRejected repeats the error of an earlier Reject or Disown, and refuses the data of an unfinished force.
 func (d Dir) checkRejected() error {
+	if d.forceBegun() {
+		return d.rejection("a start with --force-new-cluster was interrupted, so this member cannot return to its cluster")
+	}
 	if cause, err := os.ReadFile(d.disownedPath()); err == nil {
 		return d.disowned(cmp.Or(strings.TrimSpace(string(cause)), "this member of another cluster has started empty"))
 	}

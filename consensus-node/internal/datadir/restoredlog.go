@@ -5,6 +5,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcddir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 )
 
@@ -46,11 +47,22 @@ func (d *Disk) checkRestoredLog() error {
 // database has keys in the first term, which has no leader.
 func (d Dir) readRestored() (_ store.Meta, restored bool) {
 	meta, err := store.ReadMeta(d.DatabasePath())
-	if err != nil || meta.Term != bootstrapTerm { // opening the database reports an error
+	if err != nil || meta.Term != BootstrapTerm { // opening the database reports an error
 		return meta, false
 	}
 	revision, _ := store.ReadRevision(d.DatabasePath())
 	return meta, revision > 1
+}
+
+// JustRestored reports whether the directory was restored, and its member has seen no election since. The member must
+// not be running.
+func (d Dir) JustRestored() bool {
+	meta, restored := d.readRestored()
+	if !restored {
+		return false
+	}
+	log, err := wal.Salvage(d.logFS(), d.LogDir(), wal.SnapshotRecord{Index: meta.Index, Term: meta.Term})
+	return err == nil && log.HardState.GetTerm() == BootstrapTerm // Open reports an error
 }
 
 // errOldLog returns the error for a log from before a restore. restoredLog names the directory with the

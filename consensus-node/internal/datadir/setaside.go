@@ -18,7 +18,8 @@ import (
 const setAsidePrefix = "set-aside-"
 
 // errNoLog marks a directory that has a database and no log.
-var errNoLog = errors.New("put the log back, set --wal-dir to where it is, or remove this member and add it again with an empty --data-dir")
+var errNoLog = errors.New("put the log back, set --wal-dir to where it is, or remove this member and add it again " +
+	"with an empty --data-dir; " + restoreAloneHint)
 
 // Damaged reports whether err says that stored data is invalid, incomplete or rejected, and not that the disk, its
 // permissions or the release are at fault.

@@ -42,7 +42,7 @@ func TestServicesDoNotOutliveAForcedCluster(t *testing.T) {
 		require.Equal(t, "lost", string(collect(t, watch, 1)[0].Kv.Value), "a hub knows it")
 		c.Kill(t, "n2", syscall.SIGKILL)
 		c.Kill(t, "n3", syscall.SIGKILL)
-		c.Restart(t, "n1", "--force-new-cluster=true")
+		c.Restart(t, "n1", "--force-new-cluster=true", "--bump-revision=0")
 
 		services := []string{"hub1", "hub2", "lease1", "lease2", "proxy1", "proxy2"}
 		for _, name := range services {

@@ -448,7 +448,7 @@ func forceNewCluster(t *testing.T, s *system) {
 	require.Len(t, get(t, alone, "k").Kvs, 1)
 	s.Kill(t, "s2", syscall.SIGKILL)
 	s.Kill(t, "s3", syscall.SIGKILL)
-	s.Kill(t, "s1", syscall.SIGTERM) // with time to note what is committed: all else is dropped
+	s.Kill(t, "s1", syscall.SIGTERM) // with time to note what is committed: etcd drops all else
 	s.Wait(t, "s1")
 	s.Restart(t, "s1", "--force-new-cluster=true")
 	got := get(t, alone, "k")
@@ -462,6 +462,9 @@ func forceNewCluster(t *testing.T, s *system) {
 	rest, err := alone.client.TimeToLive(bounded(t), lease.ID)
 	require.NoError(t, err)
 	require.EqualValues(t, ttlS, rest.GrantedTTL)
+	if !s.oracle {
+		last += 1_000_000_000
+	}
 	require.Equal(t, last+1, put(t, alone, "k", "w"))
 
 	added := add(t, s.Cluster, alone.client, "s4", false)

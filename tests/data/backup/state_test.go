@@ -143,11 +143,12 @@ func login(t *testing.T, c *framework.Cluster, user, password string) *clientv3.
 	return client
 }
 
-// restoredBy returns options for a cluster whose data a tool restores from a snapshot file.
+// restoredBy returns options for a cluster whose data a tool restores from a snapshot file. Unless extra says
+// otherwise, it keeps the revisions, which the tests compare or use again.
 func restoredBy(tool, path string, extra ...string) framework.Options {
 	options := quickPasswords()
 	options.Before = func(tb testing.TB, _ string, flags []string) {
-		args := append([]string{"snapshot", "restore", path}, extra...)
+		args := append([]string{"snapshot", "restore", path, "--bump-revision=0"}, extra...)
 		for i, flag := range flags {
 			name, _, joined := strings.Cut(flag, "=")
 			if !slices.Contains([]string{"--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls", "--initial-cluster-token"}, name) {

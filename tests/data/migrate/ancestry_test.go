@@ -49,7 +49,7 @@ func TestAnotherHistoryIsRefused(t *testing.T) {
 		// paused keeps the command alive meanwhile. erased deletes the new keys, so that a compaction leaves no trace.
 		simulated, etcd, migration, paused, compacted, erased bool
 	}{
-		"restored under a migration": {rollback: restoredBy("holdfast"), migration: true},
+		"restored under a migration": {rollback: restoredBy("holdfast", "--bump-revision=0"), migration: true},
 		"wiped":                      {rollback: wiped, simulated: true},
 		"wiped during a pause":       {rollback: wiped, simulated: true, paused: true, compacted: true, erased: true},
 		"old disk":                   {rollback: oldDisk, simulated: true},

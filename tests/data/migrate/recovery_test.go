@@ -174,7 +174,7 @@ func (o *operator) restore() {
 		peer := o.source.PeerURL("s1")
 		restore := startProgram(t, "holdfast", "snapshot", "restore", file, "--data-dir", dir, "--name=s1",
 			"--initial-cluster-token=holdfast-tests", "--initial-cluster=s1="+peer, "--initial-advertise-peer-urls="+peer)
-		require.Contains(t, restore.succeeds(t), "--bump-revision")
+		restore.succeeds(t)
 	})
 	o.source.awaitLogin(t, "root", o.password)
 	require.Equal(t, saved, o.contents(o.source))

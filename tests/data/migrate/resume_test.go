@@ -28,7 +28,7 @@ func (s *side) save(t *testing.T) string {
 func restoring(t *testing.T, program, file string) framework.Options {
 	t.Helper()
 	return framework.Options{Before: func(_ testing.TB, _ string, flags []string) {
-		args := []string{"snapshot", "restore", file}
+		args := []string{"snapshot", "restore", file, "--bump-revision=0"}
 		for _, name := range []string{"--data-dir", "--name", "--initial-cluster", "--initial-cluster-token", "--initial-advertise-peer-urls"} {
 			args = append(args, name, flags[slices.Index(flags, name)+1])
 		}

@@ -70,7 +70,8 @@ func flag(flags []string, name string) string {
 	return ""
 }
 
-// from restores a file into the data directory of each process that has one, before it starts.
+// from restores a file into the data directory of each process that has one, before it starts. Unless more
+// says otherwise, it keeps the history, so that tests can compare it.
 func from(program, file string, more ...string) func(testing.TB, string, []string) {
 	return func(tb testing.TB, name string, flags []string) {
 		tb.Helper()
@@ -80,6 +81,7 @@ func from(program, file string, more ...string) func(testing.TB, string, []strin
 			return
 		}
 		args := []string{"snapshot", "restore", file, "--data-dir", dir, "--name", flag(flags, "--name")}
+		args = append(args, "--bump-revision=0")
 		for _, passed := range []string{"--initial-cluster", "--initial-cluster-token", "--initial-advertise-peer-urls"} {
 			args = append(args, passed, flag(flags, passed))
 		}

@@ -44,12 +44,10 @@ func (s store) snapshot(c *framework.Cluster) (restore func()) {
 			program = "etcdutl"
 		}
 		output, err := launch.CombinedOutput(s.ctx(), framework.Program(t, program), "snapshot", "restore", path,
+			"--bump-revision=0", // the tests are about revisions that are used again
 			"--data-dir", dir, "--name", member, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", member+"="+peer, "--initial-cluster-token", "holdfast-tests")
 		require.NoError(t, err, output)
-		if program == "holdfast" {
-			require.Contains(t, output, "can miss events")
-		}
 		c.Start(t, member)
 		s.revision() // the client reconnects
 	}

@@ -152,11 +152,11 @@ func TestReleasedDataDirectoryOpensAfterKill(t *testing.T) {
 	}
 }
 
-// restoreWith returns an Options.Before that makes the data directory from a snapshot.
+// restoreWith returns an Options.Before that makes the data directory from a snapshot, with its history.
 func restoreWith(program, snapshot string) func(testing.TB, string, []string) {
 	return func(tb testing.TB, _ string, flags []string) {
 		tb.Helper()
-		args := []string{"snapshot", "restore", snapshot}
+		args := []string{"snapshot", "restore", snapshot, "--bump-revision=0"}
 		for _, name := range []string{"--name", "--data-dir", "--initial-cluster", "--initial-cluster-token", "--initial-advertise-peer-urls"} {
 			args = append(args, name, flags[slices.Index(flags, name)+1])
 		}

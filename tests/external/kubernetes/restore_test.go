@@ -14,9 +14,6 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 )
 
-// bumpFlags are the flags that docs/recovery.md gives for Kubernetes.
-var bumpFlags = []string{"--bump-revision", "1000000000", "--mark-compacted"}
-
 // TestRestore restores a snapshot behind a running API server. The informers must drop the lost
 // writes without the help of a new one, and then get every change again.
 func TestRestore(t *testing.T) {
@@ -24,7 +21,7 @@ func TestRestore(t *testing.T) {
 		cluster := startStore(t, start, framework.Options{})
 		s := startSystem(t, cluster, cluster.Endpoints())
 		snapshot, before := s.saveAndWrite(t)
-		cluster.restore(t, snapshot, bumpFlags...)
+		cluster.restore(t, snapshot)
 		s.requireListedAgain(t, before)
 		s.requireUninterrupted(t, func() {})
 	})
@@ -41,11 +38,11 @@ func TestRestoreNeedsTheBump(t *testing.T) {
 	s := startSystem(t, cluster, front.endpoints)
 
 	snapshot, before := s.saveAndWrite(t)
-	front.refuseDuring(func() { cluster.restore(t, snapshot, bumpFlags...) })
+	front.refuseDuring(func() { cluster.restore(t, snapshot) })
 	s.requireListedAgain(t, before)
 
 	snapshot, before = s.saveAndWrite(t)
-	front.refuseDuring(func() { cluster.restore(t, snapshot) })
+	front.refuseDuring(func() { cluster.restore(t, snapshot, "--bump-revision=0") })
 	w := s.startWorkload(t)
 	s.awaitProgressAfter(t, highestVersion(before), "after the restore")
 	w.stop()

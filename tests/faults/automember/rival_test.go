@@ -203,7 +203,7 @@ func TestMemberThatAForceRemovedKeepsItsLaterWrites(t *testing.T) {
 		all[1].keys()
 		all.stopAll()[0].start(all, "--force-new-cluster", "--election-timeout=500").await("ready to serve")
 		b := all[1].start(all, auto+"=false")
-		b.exits(3, "was removed", "is at revision 2; here,", "is at revision 3", "keep")
+		b.exits(3, "was removed", "is at revision 1000000002; here,", "is at revision 3", "keep")
 		require.NotContains(t, b.output(), "remove its data directory")
 	})
 }

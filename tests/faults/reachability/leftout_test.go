@@ -91,7 +91,7 @@ func TestAMemberThatIsLeftOutServesNoData(t *testing.T) {
 			require.Len(t, got.Kvs, 1)
 
 			r.stop(r.follower)
-			advice := regexp.MustCompile(`copy (\S+) .* (--[a-z-]+)`).FindStringSubmatch(refusal.Error())
+			advice := regexp.MustCompile(`pass (\S+) .* (--[a-z-]+)`).FindStringSubmatch(refusal.Error())
 			require.NotNil(t, advice, refusal)
 			output, code := harness.Holdfast(t, "snapshot", "restore", filepath.Join(r.Data, r.follower, advice[1]),
 				advice[2], "--data-dir", t.TempDir())

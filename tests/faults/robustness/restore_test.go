@@ -66,11 +66,14 @@ func (s *system) setData(t *testing.T, name, source string) {
 }
 
 // restoreData replaces the data directory of a stopped member with a snapshot, for a cluster of the listed members.
-func (x *trial) restoreData(t *testing.T, tool, snapshot, name string, listed []string) {
+func (x *trial) restoreData(t *testing.T, tool, snapshot, name string, listed []string, flags ...string) {
 	t.Helper()
 	require.NoError(t, os.RemoveAll(x.dataDir(name)))
-	execute(t, tool, "snapshot", "restore", snapshot, "--data-dir", x.dataDir(name), "--name", name,
-		"--initial-advertise-peer-urls", x.PeerURL(name), "--initial-cluster", x.initialCluster(listed), "--initial-cluster-token", x.clusterToken)
+	execute(t, tool, append([]string{
+		"snapshot", "restore", snapshot, "--data-dir", x.dataDir(name), "--name", name,
+		"--initial-advertise-peer-urls", x.PeerURL(name), "--initial-cluster", x.initialCluster(listed),
+		"--initial-cluster-token", x.clusterToken,
+	}, flags...)...)
 }
 
 // restore restores all voters from the first snapshot, and leaves the services of one role running. Like
@@ -92,7 +95,8 @@ func restore(t *testing.T, x *trial, args []string) {
 	}
 	t.Logf("  %s restores; %v keep running", filepath.Base(tool), left)
 	for _, name := range x.first {
-		x.restoreData(t, tool, x.backup.snapshot, name, x.first)
+		// The history check needs every revision, and revisions that are used again are the harder case.
+		x.restoreData(t, tool, x.backup.snapshot, name, x.first, "--bump-revision=0")
 	}
 	for _, name := range x.nonvoters {
 		require.NoError(t, os.RemoveAll(x.dataDir(name)))

@@ -87,6 +87,29 @@ func TestDefaultDirectoryRestoredByEtcdutl(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, "m1.holdfast"))
 }
 
+// The old data is in NAME.holdfast, and etcdutl restores into NAME.etcd.
+func TestARestoreOfEtcdutlBesideTheDefaultDirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	flags, client := member(t, "m1")
+	p := start(t, dir, nil, "holdfast", flags...)
+	put(t, client, "k1")
+	etcdctl(t, client, "snapshot", "save", filepath.Join(dir, "saved.db"))
+	put(t, client, "k2")
+	stop(t, p)
+	restore := append([]string{"snapshot", "restore", "saved.db", "--name", "m1"}, flags[len(flags)-4:]...)
+	p = start(t, dir, nil, "etcdutl", restore...)
+	require.Zero(t, p.ExitCode(t), p.Output())
+	for range 2 { // before and after the conversion
+		p = start(t, dir, nil, "holdfast", flags...)
+		require.Equal(t, 1, p.ExitCode(t))
+		require.Contains(t, p.Output(), "set --data-dir m1.etcd")
+		p = start(t, dir, nil, "holdfast", append(flags, "--data-dir", "m1.etcd")...)
+		require.Equal(t, 1, countKeys(t, client))
+		stop(t, p)
+	}
+}
+
 func TestServerStartsOnAFreshVolume(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

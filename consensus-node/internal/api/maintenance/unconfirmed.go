@@ -20,8 +20,8 @@ var (
 	errNoData = status.Error(codes.FailedPrecondition,
 		"holdfast: this member has never had the cluster's data: save the snapshot from another member")
 	errLeftOut = status.Error(codes.FailedPrecondition, backend.LeftOutProblem+": save the snapshot from another member. "+
-		"To save this member's data anyway, stop it and copy member/snap/db from its data directory; "+
-		`"holdfast snapshot restore" accepts that file with --skip-hash-check`)
+		"To save this member's data anyway, stop it and pass member/snap/db in its data directory "+
+		`to "holdfast snapshot restore" with --skip-hash-check`)
 )
 
 // allowUnconfirmed decides whether to send a state that no leader has confirmed. A backup job must not replace

@@ -44,7 +44,7 @@ func checkHash(path string, skip bool) error {
 		return nil
 	case !hasHash(info.Size()):
 		return refuse("snapshot %s has no hash at its end: it is truncated, save it again; "+
-			"if it is a copy of a member's database, --skip-hash-check restores it but LOSES the writes that are only in that member's log", path)
+			"if it is a member's database, leave it beside that member's log and add --skip-hash-check", path)
 	}
 	sum := sha256.New()
 	if _, err := io.CopyN(sum, file, info.Size()-sha256.Size); err != nil {

@@ -50,7 +50,7 @@ func TestADamagedBaseLosesOnlyItsDependents(t *testing.T) {
 
 	_, statusErr := restore.ReadStatus(p.Snapshot)
 	_, restoreErr := restore.Run(t.Context(), p)
-	_, exportErr := restore.Export(t.Context(), p.Snapshot, exported, false)
+	_, exportErr := restore.Export(t.Context(), p.Snapshot, "", exported, false)
 	for _, err := range []error{statusErr, restoreErr, exportErr} {
 		for _, want := range []string{`"k00" at revision 200`, `"sibling" at revision 202`, p.Snapshot + ".accept"} {
 			require.ErrorContains(t, err, want)
@@ -70,9 +70,9 @@ func TestADamagedBaseLosesOnlyItsDependents(t *testing.T) {
 	}
 	require.Equal(t, []string{"k00 200 false", "k00 201 true", "sibling 202 true"}, lost)
 
-	exportLost, err := restore.Export(t.Context(), p.Snapshot, exported, false)
+	exportLost, err := restore.Export(t.Context(), p.Snapshot, "", exported, false)
 	require.NoError(t, err)
-	require.Equal(t, result.Lost, exportLost)
+	require.Equal(t, result.Lost, exportLost.Lost)
 	again, err := restore.Run(t.Context(), plan(t, exported))
 	require.NoError(t, err)
 	require.Equal(t, result.Keys, again.Keys)

@@ -2,7 +2,6 @@ package restore
 
 import (
 	"context"
-	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -21,8 +20,8 @@ const firstTerm = 1
 // conversion converts the rows of the old cluster into rows for the new one.
 type conversion struct {
 	plan      Plan
-	start     Origin        // see Plan.start
-	latest    mvcc.Revision // latest stored revision
+	start     Origin // see Plan.start
+	revision  int64  // of the snapshot, if the plan raises it
 	auth      auth.Import
 	inherited []store.Row // what the new cluster remembers about the old one
 	lost      []store.LostValue
@@ -83,13 +82,8 @@ func (c *conversion) confState() *raftpb.ConfState {
 func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep bool, err error) {
 	switch bucket {
 	case schema.Key:
-		rev, _, err := mvcc.ParseBucketKey(key)
-		if err != nil {
+		if _, _, err := mvcc.ParseBucketKey(key); err != nil {
 			return nil, false, err
-		}
-		c.latest = rev
-		if c.latest.Main > math.MaxInt64/2-c.plan.bump() { // leave headroom for future revisions
-			return nil, false, refuse("--bump-revision %d is too large: the latest revision is %d", c.plan.BumpRevision, rev.Main)
 		}
 	case schema.Lease:
 		l, err := lease.ParseRow(key, value)
@@ -115,7 +109,7 @@ func (c *conversion) raised() []store.Row {
 	if c.plan.BumpRevision == 0 {
 		return nil
 	}
-	rev := mvcc.Revision{Main: c.latest.Main + c.plan.bump()}
+	rev := mvcc.Revision{Main: c.revision + c.plan.bump()}
 	return []store.Row{
 		{Bucket: schema.Key, Key: mvcc.AppendBucketKey(nil, rev, false), Value: []byte{}},
 		store.ScheduledCompact(rev.Main),

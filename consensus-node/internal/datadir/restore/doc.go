@@ -8,8 +8,10 @@
 //     A non-empty directory is left untouched. The content appears atomically, so a node
 //     cannot start from an interrupted restore.
 //   - All key-values, revisions, tombstones, users, roles, the auth setting, alarms and the compact
-//     revision are preserved; simple tokens are not. A revision bump follows etcd: the new revision is the latest stored revision plus
-//     the bump, and everything up to it is compacted.
+//     revision are preserved; simple tokens are not. After a revision bump, the new revision is the
+//     snapshot's plus the bump, and everything up to it is compacted.
+//   - If the snapshot is the database in a member's directory, the writes in that member's log are added
+//     to it, by the rule of offline.Replay. The member's files are not changed.
 //   - A compressed value that cannot be expanded fails the restore, unless the operator has accepted the
 //     snapshot as it is. It then becomes a deletion of its key, which [Result] lists.
 //   - The result is a new cluster. Its members, cluster ID, consistent index and log are identical

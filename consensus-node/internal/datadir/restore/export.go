@@ -21,25 +21,33 @@ import (
 const exportedVersion = "3.5.0"
 
 // Export writes the content of a snapshot to a new snapshot file with plain values, at the lowest feature level that
-// the content allows, so that etcd 3.5 to 3.7 and earlier releases can restore it. It returns the values that are
-// lost, as in Result. Errors are as for Run.
-func Export(ctx context.Context, snapshot, output string, skipHash bool) (lost []store.LostValue, err error) {
+// the content allows, so that etcd 3.5 to 3.7 and earlier releases can restore it. snapshotLog is as in Plan, and
+// errors are as for Run.
+func Export(ctx context.Context, snapshot, snapshotLog, output string, skipHash bool) (losses Losses, err error) {
 	if _, err := os.Lstat(output); err == nil {
-		return nil, refuse("%s exists: choose another --output", output)
+		return Losses{}, refuse("%s exists: choose another --output", output)
 	}
 	source, err := open(snapshot, skipHash)
 	if err != nil {
-		return nil, err
+		return Losses{}, err
 	}
 	defer func() { _ = source.Close() }() // read-only
+	log, err := readLog(snapshot, snapshotLog, source)
+	if err != nil {
+		return Losses{}, err
+	}
 	dir, err := os.MkdirTemp(filepath.Dir(output), "."+filepath.Base(output)+".*.part")
 	if err != nil {
-		return nil, failure.Wrap(failure.Config, output+" cannot be created: choose another --output", err)
+		return Losses{}, failure.Wrap(failure.Config, output+" cannot be created: choose another --output", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // the output is complete or missing
 	temp := filepath.Join(dir, "db")
-	if lost, err = expand(ctx, source, temp); errors.Is(err, store.ErrUnreadable) {
-		return nil, damaged(Plan{Snapshot: snapshot}, err)
+	err = withLog(ctx, snapshot, source, log, dir, func(source *store.Foreign) (err error) {
+		losses.Lost, err = expand(ctx, source, temp)
+		return err
+	})
+	if errors.Is(err, store.ErrUnreadable) {
+		return Losses{}, damaged(Plan{Snapshot: snapshot}, err)
 	}
 	if err == nil {
 		err = appendHash(temp)
@@ -51,9 +59,10 @@ func Export(ctx context.Context, snapshot, output string, skipHash bool) (lost [
 		err = (vfs.OS{}).SyncDir(filepath.Dir(output))
 	}
 	if err != nil {
-		return nil, failure.Wrap(failure.Storage, output+" could not be written", err)
+		return Losses{}, failure.Wrap(failure.Storage, output+" could not be written", err)
 	}
-	return lost, nil
+	losses.noteLog(snapshot, log)
+	return losses, nil
 }
 
 // expand copies etcd's buckets to a new database, and of Holdfast's own rows those that a restore reads.

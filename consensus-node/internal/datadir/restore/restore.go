@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,10 +22,17 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/host"
 )
 
+// DefaultBump is the default of --bump-revision. It exceeds the writes that a cluster can lose: at 10,000 a second,
+// those of more than a day.
+const DefaultBump = 1_000_000_000
+
 // Plan describes a restore.
 type Plan struct {
 	// Snapshot is the snapshot file. Dir is the data directory, which must be missing or empty.
 	Snapshot, Dir string
+	// SnapshotLog is the directory of the Raft log that belongs to Snapshot, if that is the database of a member with
+	// a --wal-dir.
+	SnapshotLog string
 	// LogDir, if set, receives the Raft log instead of Dir. It must be missing or empty too.
 	LogDir string
 	// SkipHash skips the hash check and accepts a file without a hash.
@@ -43,8 +51,9 @@ type Plan struct {
 	// Log holds the options of the new Raft log.
 	Log wal.Options
 
-	origin   *Origin // set by Continue
-	verbatim bool    // see store.Import
+	origin   *Origin       // set by Continue
+	log      *wal.Salvaged // set by Run; see readLog
+	verbatim bool          // see store.Import
 }
 
 func (p Plan) bump() int64 { return int64(p.BumpRevision) }
@@ -57,8 +66,17 @@ type Result struct {
 	Leases                    int
 	// QuotaNeeded is the quota, in bytes, with which the restored member can start and accept writes.
 	QuotaNeeded int64
+	Losses
+}
+
+// Losses describes what a snapshot has not supplied.
+type Losses struct {
 	// Lost lists the damaged values that were restored as deletions, because the operator has accepted the snapshot.
 	Lost []store.LostValue
+	// NoLog is set if the snapshot has no hash, and so is a copy of a database, and no Raft log was found for it.
+	NoLog bool
+	// IncompleteLog is set if the last entries of its log could not be used.
+	IncompleteLog bool
 }
 
 // halfName is the name of the member directory until it is complete.
@@ -84,7 +102,12 @@ func Run(ctx context.Context, p Plan) (Result, error) {
 		return Result{}, err
 	}
 	defer func() { _ = source.Close() }() // read-only
-	return build(ctx, p, source)
+	if p.log, err = readLog(p.Snapshot, p.SnapshotLog, source); err != nil {
+		return Result{}, err
+	}
+	result, err := build(ctx, p, source)
+	result.noteLog(p.Snapshot, p.log)
+	return result, err
 }
 
 // open opens a snapshot that a node could serve. The caller must close it.
@@ -147,7 +170,11 @@ func build(ctx context.Context, p Plan, source *store.Foreign) (result Result, e
 			_ = os.Remove(p.Dir) // created above; kept if it is no longer empty
 		}
 	}()
-	if result, err = fill(ctx, p, source, half); err != nil {
+	err = withLog(ctx, p.Snapshot, source, p.log, half, func(source *store.Foreign) (err error) {
+		result, err = fill(ctx, p, source, half)
+		return err
+	})
+	if err != nil {
 		return Result{}, err
 	}
 	if err := errors.Join((vfs.OS{}).SyncDir(half), os.Rename(half, filepath.Join(p.Dir, "member"))); err != nil {
@@ -198,7 +225,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	return Result{
 		ClusterID: c.start.ClusterID, MemberID: p.Self,
 		Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
-		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Lost: c.lost,
+		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Losses: Losses{Lost: c.lost},
 	}, written(p, (vfs.OS{}).SyncDir(snap))
 }
 
@@ -217,6 +244,14 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 		return nil, damaged(p, err)
 	}
 	c := &conversion{plan: p, start: p.start(), inherited: slices.Concat(predecessor, ancestors, learners)}
+	if p.BumpRevision > 0 {
+		if c.revision, err = source.Revision(); err != nil {
+			return nil, damaged(p, err)
+		}
+		if c.revision > math.MaxInt64/2-p.bump() { // leave headroom for future revisions
+			return nil, refuse("--bump-revision %d is too large: the latest revision is %d", p.BumpRevision, c.revision)
+		}
+	}
 	if err := source.Import(database, c.importOf(ctx)); ctx.Err() != nil {
 		return nil, ctx.Err()
 	} else if err != nil {

@@ -308,3 +308,16 @@ func TestDamage(t *testing.T) {
 
 // alice is an encoded authpb.User.
 const alice = "\x0a\x05alice"
+
+// A forced promotion and --force-new-cluster skip revisions without storing a row for the last.
+func TestBumpStartsFromTheCompactRevision(t *testing.T) {
+	skipped := store.ScheduledCompact(5000)
+	content := sample("")
+	content.put(skipped.Bucket, skipped.Key, skipped.Value)
+	p := plan(t, write(t, content))
+	p.BumpRevision = 1000
+	result, err := restore.Run(t.Context(), p)
+	require.NoError(t, err)
+	require.EqualValues(t, 6000, result.Revision)
+	require.EqualValues(t, 6000, result.CompactRevision)
+}

@@ -142,8 +142,8 @@ func (f *Flags) Copied(id uint64, peerURLs []string) error {
 }
 
 func (f *Flags) independentHint() string {
-	return fmt.Sprintf(`to make an independent cluster from a copy, run "holdfast snapshot restore %s --skip-hash-check" with this one file `+
-		"for each new member, with a new --data-dir and its own --name, --initial-advertise-peer-urls, --initial-cluster and --initial-cluster-token; "+
-		"if the member was running when it was copied, that file can lack the last 5 s of writes",
+	return fmt.Sprintf("to make an independent cluster from a copy, "+
+		`run "holdfast snapshot restore %s --skip-hash-check" on this one copy for each new member, with a new `+
+		"--data-dir and its own --name, --initial-advertise-peer-urls, --initial-cluster and --initial-cluster-token",
 		f.Dir.DatabasePath())
 }

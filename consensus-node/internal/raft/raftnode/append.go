@@ -189,7 +189,7 @@ func (a *appender) add(m *raftpb.Message) {
 // write writes the group, syncs it if it has responses, and then delivers them. A commit index
 // alone needs no sync, nor do entries or a vote without a response; the next sync covers them. The
 // commit index is still written so that it survives a process crash, because --force-new-cluster
-// relies on it.
+// stops at the first change of the members beyond it.
 func (a *appender) write() error {
 	if err := a.put(len(a.responses) > 0); err != nil {
 		return err

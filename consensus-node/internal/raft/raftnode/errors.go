@@ -84,6 +84,7 @@ type StartError struct {
 
 func (e *StartError) Error() string {
 	return fmt.Sprintf("%s (database at index %d, log holds %d to %d): the log and the database do not match; "+
-		"remove this member and add it again with an empty data directory, or restore the cluster from a snapshot",
+		"remove this member and add it again with an empty data directory or, if no other member has the data, "+
+		"start with --force-new-cluster, which continues from the database",
 		e.Reason, e.Applied, e.LogFirst, e.LogLast)
 }

@@ -58,3 +58,11 @@ func removeMarkers(path string) error {
 
 // Accepts reports whether the next Open of the database at path takes its content as it is.
 func Accepts(path string) bool { return exists(path + acceptSuffix) }
+
+// AcceptLike makes Accepts true for the copy of a database at path if it is true for the original.
+func AcceptLike(path, original string) error {
+	if !Accepts(original) {
+		return nil
+	}
+	return os.WriteFile(path+acceptSuffix, nil, 0o600)
+}

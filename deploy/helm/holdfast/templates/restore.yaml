@@ -96,8 +96,8 @@ metadata:
             - --name={{ $pod }}
             - --initial-advertise-peer-urls={{ $url }}
             - --initial-cluster={{ $pod }}={{ $url }}
-            {{- with int64 $restore.bumpRevision }}
-            - --bump-revision={{ . }}
+            - --bump-revision={{ int64 $restore.bumpRevision }}
+            {{- if int64 $restore.bumpRevision }}
             - --mark-compacted
             {{- end }}
       {{- include "holdfast.volumes" $w }}
