@@ -357,6 +357,10 @@ func (n *Node) buildLoops() {
 		Election: n.cfg.election(), Log: n.log,
 	}
 	n.founder = peers.NewFounderCheck(n.client, n.founderCheck())
+	n.restored = &peers.RestoreCheck{
+		Client: n.client, MemberID: n.memberID, Views: n.views, Committed: n.disk.State.HardState.GetCommit(),
+		Term: func() uint64 { return n.raft.Status().Term },
+	}
 	n.storage = &background.StorageChecker{
 		Disk: n.volume, Dir: n.dir, Store: n.disk.Store, Raft: n.raft, Log: n.log, DamageFound: n.damaged, Changed: n.registry.Changed,
 		Dispute: n.untrusted, Outgrown: func() bool { return n.isLearner() && n.space.Usage().Full(quota.None) },

@@ -51,6 +51,9 @@ func (n *Node) admit(ctx context.Context, id uint64, peerURLs []string) error {
 		m, _ := n.views.Members().Get(id)
 		peerURLs = m.PeerURLs
 	}
+	if !n.startedEmpty() {
+		return n.restored.Admit(ctx, id, peerURLs)
+	}
 	return n.founder.Admit(ctx, id, peerURLs)
 }
 

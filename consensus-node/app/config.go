@@ -69,6 +69,8 @@ type Config struct {
 	avoidDegraded bool
 	// bumpRevision is what ForceNewCluster adds to the revision if it may lose writes.
 	bumpRevision int64
+	// listenFirst is --listen-before-bootstrap.
+	listenFirst bool
 	// earlyCommit lets the followers of this member apply a write as soon as they and the leader have synced it.
 	earlyCommit    bool
 	leaderPriority leaderPriority
@@ -172,6 +174,9 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.Int64Var(&c.bumpRevision, "bump-revision", restore.DefaultBump,
 			"Amount that --force-new-cluster adds to the revision if it may lose writes. The result is compacted, "+
 				"so that watchers list their keys again (0: keep the history).")
+		f.BoolVar(&c.listenFirst, "listen-before-bootstrap", true,
+			"Before starting a new cluster at an explicit peer URL, listen for 1.5 election timeouts, at least 1.5 s, "+
+				"for a cluster that already has a member there. Turn it off only for throwaway clusters.")
 		f.Var(c.AdvertiseClientURLs, "advertise-client-urls", "Client URLs to advertise to clients.")
 	})
 	set.Group("Discovery", c.discovery.Declare)
@@ -253,6 +258,7 @@ func (c *Config) flags() *bootstrap.Flags {
 		Name: c.Name, Dir: c.dir(), PeerURLs: c.AdvertisePeerURLs, Cluster: c.InitialCluster, Token: c.InitialToken,
 		Existing: c.InitialState.String() == "existing" || c.auto.Replica,
 		Force:    c.ForceNewCluster, Listed: c.listedCluster != "", Election: c.election(), Discovery: c.discovery, Auto: c.auto,
+		Listen: c.listenFirst && !c.routed,
 	}
 }
 

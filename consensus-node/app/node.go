@@ -97,6 +97,7 @@ type Node struct {
 	events      *peers.Events
 	tracker     *peers.Tracker
 	founder     *peers.FounderCheck
+	restored    *peers.RestoreCheck
 	loneFounder bool // this run has begun a cluster of one member
 	reconciler  *peers.MembershipReconciler
 	admission   *membership.Auto

@@ -53,7 +53,7 @@ func Commands() []command.Command { return cli.Commands() }
 
 // Join determines this member's identity and peer URLs from its data directory and the other
 // members, and records them in cfg. It uses the Logger and Network of deps. It takes up to 10 s for a
-// member that joins a running cluster, and up to 2 s on the first start of a new cluster. With a
+// member that joins a running cluster, and up to 4 s on the first start of a new cluster. With a
 // discovery service it waits until all initial members have registered. With --auto-membership it waits until
 // the member may bootstrap or join, serves the peer and metrics URLs meanwhile, and uses Metrics and Audit too.
 //

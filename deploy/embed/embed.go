@@ -159,6 +159,7 @@ func (cfg Config) flags(ctx context.Context) ([]string, error) {
 		"--data-dir=" + cfg.DataDir,
 		"--listen-client-urls=" + cfg.ClientURL, "--advertise-client-urls=" + cfg.ClientURL,
 		"--listen-peer-urls=" + cfg.PeerURL, "--initial-advertise-peer-urls=" + cfg.PeerURL,
+		"--listen-before-bootstrap=false",
 	}, cfg.Flags...), nil
 }
 

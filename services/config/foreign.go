@@ -20,7 +20,8 @@ from-cacert from-cert from-insecure-skip-tls-verify from-insecure-transport from
 from-user from-wal-dir hex in-place include-leased initial-memory-map-size initial-root-password-file
 insecure-discovery insecure-skip-tls-verify
 insecure-transport keepalive-time keepalive-timeout key leader-priority lease-clock-drift-percent limit
-listen-admin-urls listen-all listen-console-proxy-protocol-urls listen-console-urls listen-proxy-protocol-urls
+listen-admin-urls listen-all listen-before-bootstrap listen-console-proxy-protocol-urls listen-console-urls
+listen-proxy-protocol-urls
 load-prefix-depth mark-compacted max-connection-age max-connection-age-grace max-recv-bytes member-flag members memory
 metrics-skip-client-san-verification nats-ca-file nats-cert-file nats-creds-file nats-key-file nats-nkey-file nats-url
 once otlp-endpoint otlp-sample-limit otlp-sample-ratio output password password-file peer-server-name port prefix

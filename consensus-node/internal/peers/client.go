@@ -16,6 +16,7 @@
 //     answers as this member, or if this member has lost its data and begun a cluster of its own.
 //   - [FounderCheck] stops an initial member that has started empty if a peer knows that it has run
 //     before.
+//   - [RestoreCheck] keeps a restored member away from peers that knew it before the restore.
 //   - [Receiver] verifies the snapshots that the leader sends.
 //
 // A generation is the life of a cluster from one bootstrap, restore or --force-new-cluster to the

@@ -39,16 +39,25 @@ func (f *FounderCheck) Admit(ctx context.Context, id uint64, peerURLs []string) 
 	if f.err() != nil || f.ended.Load() {
 		return f.err()
 	}
-	for _, topology := range f.client.Topologies(ctx, peerURLs) {
-		if topology.GetMemberId() != id || topology.GetClusterId() != f.client.Hello.GetClusterId() {
-			continue
-		}
-		if err := f.check(ctx, topology); err != nil && !f.ended.Load() {
-			f.refuse(err)
-		}
-		return f.err()
+	topology := f.client.topologyOf(ctx, id, peerURLs)
+	if topology == nil {
+		return fmt.Errorf("the member that has started empty cannot ask member %x at %v whether it has run before",
+			id, peerURLs)
 	}
-	return fmt.Errorf("the member that has started empty cannot ask member %x at %v whether it has run before", id, peerURLs)
+	if err := f.check(ctx, topology); err != nil && !f.ended.Load() {
+		f.refuse(err)
+	}
+	return f.err()
+}
+
+// topologyOf returns the topology of a member of this cluster, or nil if it answers at none of the URLs.
+func (c Client) topologyOf(ctx context.Context, id uint64, peerURLs []string) *consensusv1.Topology {
+	for _, topology := range c.Topologies(ctx, peerURLs) {
+		if topology.GetMemberId() == id && topology.GetClusterId() == c.Hello.GetClusterId() {
+			return topology
+		}
+	}
+	return nil
 }
 
 // Run returns an error once a peer has shown that this member must not run, or nil when ctx ends.

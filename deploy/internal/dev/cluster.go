@@ -153,7 +153,7 @@ func (c *cluster) nodeFlags(m member) []string {
 		"--initial-advertise-peer-urls=" + httpURL(loopback, m.Peer),
 		"--initial-cluster=" + c.members.list(func(m member) string { return m.Name + "=" + httpURL(loopback, m.Peer) }),
 		"--initial-cluster-token=" + filepath.Base(c.Dir),
-		"--unsafe-no-fsync",
+		"--unsafe-no-fsync", "--listen-before-bootstrap=false",
 	}
 }
 

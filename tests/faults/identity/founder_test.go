@@ -24,6 +24,7 @@ func stopAll(processes ...*process) {
 func (c *cluster) startAlone(m *process) {
 	c.t.Helper()
 	c.launch(m)
+	m.await(`"msg":"member unreachable"`) // it has passed the checks before a bootstrap
 	m.answers("/health", http.StatusServiceUnavailable, "")
 }
 

@@ -15,7 +15,12 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-const formedAnother = "formed another cluster"
+const (
+	formedAnother = "formed another cluster"
+	dialled       = "has dialled its peer URL"
+	// unheard stands for a cluster whose calls do not arrive before the bootstrap.
+	unheard = "--listen-before-bootstrap=false"
+)
 
 // grownFromFirst returns a running cluster that grew as under kubeadm, so that its first member lists only itself.
 func grownFromFirst(t *testing.T, split bool) (c *cluster, first *process) {
@@ -42,6 +47,13 @@ func (p *process) yields() {
 	require.Contains(p.t, p.run.Output(), formedAnother)
 }
 
+// staysEmpty waits until the process exits before it has begun a cluster, because a member has dialled it.
+func (p *process) staysEmpty() {
+	p.t.Helper()
+	p.refuses(dialled)
+	require.NoFileExists(p.t, p.database())
+}
+
 // restoreInto restores a database file as the member's data, in a cluster of all the members.
 func (p *process) restoreInto(c *cluster, database string) {
 	p.t.Helper()
@@ -65,25 +77,23 @@ func TestAWipedFirstMemberStopsUntilItHasItsVolume(t *testing.T) {
 		time.Sleep(10 * time.Second) // the others dial it at their longest interval
 		began := time.Now()
 		c.launch(first)
-		first.yields()
+		first.staysEmpty()
 		require.Less(t, time.Since(began), 3*time.Second)
 
 		// No peer needs to show it again.
 		stopAll(c.members[1:]...)
 		lone := first.flags
-		for _, flag := range []string{"--initial-cluster-state=new", "--auto-membership"} {
-			first.flags = append(slices.Clone(lone), flag)
-			c.launch(first)
-			first.refuses(formedAnother)
-		}
+		c.launch(first)
+		first.staysEmpty()
+		first.flags = append(slices.Clone(lone), "--auto-membership")
+		c.launch(first)
+		first.await("has contacted this process")
+		first.stop()
 
 		require.NoError(t, os.RemoveAll(first.data))
 		require.NoError(t, os.Rename(volume, first.data))
 		first.flags = lone
-		for _, s := range c.services { // one that has seen the later generation has exited, for its supervisor to restart
-			s.run.Kill()
-		}
-		c.start(slices.Concat(c.members, c.services)...)
+		c.start(c.members...)
 		c.works()
 	})
 }
@@ -94,7 +104,7 @@ func TestAWipedFirstMemberIsReplaced(t *testing.T) {
 		id, client := first.id(), c.members[1].client()
 		first.wipe()
 		c.launch(first)
-		first.yields()
+		first.staysEmpty()
 		harness.Await(t, func(ctx context.Context) error {
 			_, err := client.MemberRemove(ctx, id)
 			return err
@@ -107,9 +117,8 @@ func TestAWipedFirstMemberIsReplaced(t *testing.T) {
 		// A supervisor may start it with the old flags once more.
 		require.NoError(t, os.RemoveAll(filepath.Join(first.data, "member")))
 		c.launch(first)
-		first.yields()
+		first.staysEmpty()
 
-		require.NoError(t, os.RemoveAll(filepath.Join(first.data, "member")))
 		first.flags = []string{"--initial-cluster-state=existing"}
 		c.start(first)
 		c.works()
@@ -158,6 +167,11 @@ func TestAWipedFirstMemberStopsWithoutReachingTheOthers(t *testing.T) {
 			misdirect(m.machine, "nowhere")
 		}
 		c.launch(first)
+		first.staysEmpty()
+
+		require.NoError(t, os.RemoveAll(first.data))
+		first.flags = append(first.flags, unheard)
+		c.launch(first)
 		first.yields()
 	})
 }
@@ -173,6 +187,11 @@ func TestAWipedFirstMemberOfARestoredClusterStops(t *testing.T) {
 		}
 		c.start(c.members...)
 		first.wipe()
+		c.launch(first)
+		first.staysEmpty()
+
+		require.NoError(t, os.RemoveAll(first.data))
+		first.flags = append(first.flags, unheard)
 		c.launch(first)
 		first.yields()
 	})
@@ -267,6 +286,15 @@ func TestAWipedFirstMemberStopsAfterARestart(t *testing.T) {
 		c.start(first.stop())
 		c.launch(c.members[1:]...)
 		first.yields()
+
+		// No peer needs to show it again.
+		stopAll(c.members[1:]...)
+		lone := first.flags
+		for _, flag := range []string{"--initial-cluster-state=new", "--auto-membership"} {
+			first.flags = append(slices.Clone(lone), flag)
+			c.launch(first)
+			first.refuses(formedAnother)
+		}
 	})
 }
 
@@ -276,6 +304,7 @@ func TestTheAdviceForAWipedFirstMemberWorks(t *testing.T) {
 		c, first := grownFromFirst(t, false)
 		id, client := first.id(), c.members[1].client()
 		first.wipe()
+		first.flags = append(first.flags, unheard)
 		c.launch(first)
 		first.yields()
 		require.Regexp(t, `only copy of.*stop any supervisor.*member remove.*member add.*`+
@@ -295,5 +324,36 @@ func TestTheAdviceForAWipedFirstMemberWorks(t *testing.T) {
 		require.NoError(t, os.RemoveAll(filepath.Join(first.data, "member")))
 		c.start(first)
 		c.works()
+	})
+}
+
+// The listed members are all empty, and only one that was added later has the data.
+func TestWipedInitialMembersHearOfALaterOne(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c := newCluster(t, false, "prod", "a", "b").startAll()
+		initial := slices.Clone(c.members)
+		c.join(c.newMember("c"))
+		for _, m := range initial {
+			m.wipe()
+		}
+		c.members = initial
+		c.launch(initial...)
+		for _, m := range initial {
+			m.refuses("has run before")
+		}
+	})
+}
+
+func TestAnEmptyClusterStartsOnceTheCallersAreGivenUp(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		c, first := grownFromFirst(t, false)
+		first.wipe()
+		c.launch(first)
+		first.staysEmpty()
+		stopAll(c.members[1:]...)
+		record := filepath.Join(first.data, "member", "ticket")
+		require.Contains(t, first.run.Output(), "delete "+record)
+		require.NoError(t, os.Remove(record))
+		c.start(first)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
 	"github.com/holdfastdb/holdfast/tests/internal/launch"
+	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
 // The timeouts are generous because a two-core machine runs several packages at once under the race
@@ -62,11 +64,23 @@ func (o Options) prepare(tb testing.TB, layout runner.Layout) {
 	}
 	for _, tier := range layout.Tiers {
 		for i := range tier {
+			if o.Build == nil {
+				tier[i].Env = append(tier[i].Env, QuickStart(tier[i].Path)...)
+			}
 			if o.Before != nil {
 				o.Before(tb, tier[i].Name, tier[i].Args)
 			}
 		}
 	}
+}
+
+// QuickStart returns the variables that spare a real member the wait before a bootstrap. It returns none for other
+// programs, and in simulated time, where the wait costs nothing.
+func QuickStart(program string) []string {
+	if name := filepath.Base(program); world.Current() != nil || name != standaloneProgram && name != "consensus-node" {
+		return nil
+	}
+	return []string{"HOLDFAST_LISTEN_BEFORE_BOOTSTRAP=false"}
 }
 
 // Runtime is one way to run a system that serves etcd's API.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,5 +55,8 @@ func start(t *testing.T, dir string, output io.Writer, program string, args ...s
 	t.Helper()
 	cmd := exec.Command(framework.Program(t, program), args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, output, output
+	if len(args) > 0 && strings.HasPrefix(args[0], "--") { // a server
+		cmd.Env = append(os.Environ(), framework.QuickStart(program)...)
+	}
 	return launch.Start(t, cmd, timeout)
 }

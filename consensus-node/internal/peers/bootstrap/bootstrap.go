@@ -8,7 +8,9 @@
 //     peers.FounderCheck asks each of them before it exchanges Raft messages with that member.
 //     If one of them belongs to another cluster, the operator may be replacing that cluster one
 //     member at a time, so the process waits for it to stop. That cannot be the case if either
-//     cluster has only one member, and the start then fails.
+//     cluster has only one member, and the start then fails. --initial-cluster may not list the
+//     members that know this one, so a process with an explicit peer URL first listens there for
+//     1.5 s, and asks those that dial it too. It does not begin a cluster of one if any does.
 //   - Join, which is --initial-cluster-state existing while no log entry has been applied. The
 //     process asks the cluster for its member list, for at most 10 s. The list must match the
 //     flags.
@@ -17,7 +19,7 @@
 //     new peer URL may be a copy too, so it waits until it knows that the original no longer runs
 //     at the URLs in the member list. ../DESIGN.md has the rules.
 //
-// The two time limits are the defaults; they grow with the election timeout (see package timing).
+// The time limits are the defaults; they grow with the election timeout (see package timing).
 //
 // With --auto-membership, the first two cases do not apply. A process whose directory is empty, or
 // whose member is removed or damaged, has no usable data. It waits, without a time limit, until
@@ -68,6 +70,7 @@ type Flags struct {
 	Existing bool         // --initial-cluster-state existing
 	Force    bool         // --force-new-cluster
 	Listed   bool         // the operator has set --initial-cluster
+	Listen   bool         // --listen-before-bootstrap, unless the peer URL is that of the default route
 	Election time.Duration
 	// RoutedURL, if set, may replace the default of PeerURLs; see config.RoutedURL.
 	RoutedURL string
@@ -162,8 +165,9 @@ type discovery struct {
 	log    *slog.Logger
 }
 
-// Discover reads the data directory and queries the other members. It writes only for --auto-membership and to convert a
-// directory that etcdutl restored. With discovery it sets flags.Cluster. Call it before binding the peer
+// Discover reads the data directory and queries the other members. It writes only for --auto-membership, to record
+// the members that have dialled an empty process, and to convert a directory that etcdutl restored.
+// With discovery it sets flags.Cluster. Call it before binding the peer
 // address, so that members that start together get "connection refused" from each other instead of waiting
 // for each other's replies.
 func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.Logger) (Result, error) {
@@ -192,7 +196,7 @@ func Discover(ctx context.Context, flags *Flags, client peers.Client, log *slog.
 	case flags.Existing && (fresh || d.databaseEmpty()):
 		return d.join(ctx, fresh)
 	case fresh:
-		return Result{}, d.checkFirstStart(ctx)
+		return d.firstStart(ctx)
 	}
 	return d.restart(ctx)
 }

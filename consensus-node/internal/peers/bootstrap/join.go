@@ -25,26 +25,6 @@ const (
 	retryInterval = 200 * time.Millisecond
 )
 
-// checkFirstStart applies CheckFounder and checkNoOtherCluster to the initial members that reply.
-// If none does, the member starts, and peers.FounderCheck asks them when they appear.
-func (d discovery) checkFirstStart(ctx context.Context) error {
-	flagged, err := d.Member()
-	if err != nil {
-		return err
-	}
-	self, err := flagged.Self()
-	if err != nil {
-		return err
-	}
-	replies := d.client.Topologies(ctx, d.cluster().PeerURLs(d.Name))
-	for _, topology := range replies {
-		if err := d.CheckFounder(ctx, self.ID, flagged.Initial, topology); err != nil {
-			return err
-		}
-	}
-	return d.checkNoOtherCluster(ctx, flagged.Initial, self.PeerURLs, replies)
-}
-
 // CheckFounder returns an error if a peer's topology shows that the initial member id must not run
 // without data. Like etcd, it refuses a member that has run before: that has forgotten its votes and
 // acknowledgements, so it must not vote under the same ID. A member has run once its client URLs are

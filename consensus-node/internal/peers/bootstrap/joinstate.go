@@ -99,12 +99,17 @@ func (f *joinStateFile) publish() {
 	f.waiter.self.Store(self)
 }
 
+// callerURLs returns those of the URLs with which a caller names itself that are valid and not this process's own.
+func callerURLs(urls, own []string) []string {
+	return slices.DeleteFunc(slices.Clone(urls), func(url string) bool {
+		parsed := config.NewURLs(config.Advertise)
+		return slices.Contains(own, url) || parsed.Set(url) != nil || len(parsed.List()) != 1
+	})
+}
+
 // remember records the peer URLs of a member that has contacted this process.
 func (f *joinStateFile) remember(urls []string) {
-	urls = slices.DeleteFunc(slices.Clone(urls), func(url string) bool {
-		parsed := config.NewURLs(config.Advertise)
-		return slices.Contains(f.own, url) || parsed.Set(url) != nil || len(parsed.List()) != 1
-	})
+	urls = callerURLs(urls, f.own)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	callers, added := f.callers.With(urls)

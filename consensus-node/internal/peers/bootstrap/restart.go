@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -76,9 +75,8 @@ func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.To
 	for _, url := range slices.Sorted(maps.Keys(replies)) {
 		t := replies[url]
 		outside := len(s.members) == 1 && s.members[0].ID != t.GetMemberId()
-		ranThere := !d.Dir.HasRun() && peers.FindByID(peers.MembersOf(t), s.self.ID).HasRun() &&
-			// a database that lags behind its log has not run either
-			d.restoredFrom(t.GetLeaseMembership().GetLineage())
+		// The log decides, because a database that lags behind it has not run either.
+		ranThere := !d.Dir.HasRun() && peers.FindByID(peers.MembersOf(t), s.self.ID).HasRun() && d.Dir.JustRestored()
 		if t.GetLeader() != 0 && (outside || ranThere) {
 			return refuse("the data in %s was restored, and the member at %s runs in cluster %x, so this member would start a second one: "+
 				"to replace that cluster, stop all its members first; to join it, move the data directory away and replace this member",
@@ -86,12 +84,6 @@ func (d discovery) checkNotReplaced(s stored, replies map[string]*consensusv1.To
 		}
 	}
 	return nil
-}
-
-// restoredFrom reports whether the database was restored from a generation.
-func (d discovery) restoredFrom(generation uint64) bool {
-	predecessor, _ := restore.Predecessor(d.storedRows) // opening the database reports an error
-	return predecessor != nil && *predecessor == generation
 }
 
 func lists(t *consensusv1.Topology, id uint64) bool {

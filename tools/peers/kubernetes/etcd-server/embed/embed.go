@@ -65,6 +65,8 @@ func StartEtcd(c *Config) (*Etcd, error) {
 		"--listen-client-urls", only(c.ListenClientUrls), "--advertise-client-urls", only(c.AdvertiseClientUrls),
 		"--initial-cluster", c.InitialCluster, "--unsafe-no-fsync="+strconv.FormatBool(c.UnsafeNoFsync),
 		"--watch-progress-notify-interval", c.WatchProgressNotifyInterval.String(), "--log-level", "error")
+	// Each test starts its own member. etcd ignores the variable.
+	command.Env = append(os.Environ(), "HOLDFAST_LISTEN_BEFORE_BOOTSTRAP=false")
 	command.Stderr = os.Stderr
 	if err := command.Start(); err != nil {
 		return nil, fmt.Errorf("start $ETCD_PROGRAM: %w", err)
