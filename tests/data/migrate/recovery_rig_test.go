@@ -1,14 +1,19 @@
 package migrate
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
 // operator runs two sites with auth, "standby run" between them, and a backup of each.
@@ -20,6 +25,8 @@ type operator struct {
 	silence func() (heal func())
 	run     *process
 	backups map[*side]siteBackup
+	// stepDelay is the time.Duration for which each copied step waits on its way to the standby.
+	stepDelay atomic.Int64
 
 	password string
 	file     passwordFile
@@ -58,7 +65,14 @@ func (o *operator) backUp(site *side) {
 // connect makes an empty site the standby.
 func (o *operator) connect(primary, standby *side) {
 	o.migration, o.silence = between(primary, standby, o.file.flags("--from-")...).overLink(o.t)
-	o.run = o.standby(o.t, "run")
+	to := relay(o.t, standby, func(ctx context.Context, p passage) error {
+		if p.response != nil || importStep(p).GetPart() == nil {
+			return nil
+		}
+		return clock.Pause(ctx, time.Duration(o.stepDelay.Load()))
+	})
+	from := strings.TrimPrefix(o.flags[0], "--from=")
+	o.run = o.through(from, to).standby(o.t, "run")
 	o.run.Await(o.t, "following the source")
 	o.backUp(standby)
 }

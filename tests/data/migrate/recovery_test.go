@@ -64,20 +64,20 @@ func (o *operator) failOverByForce(restart func()) {
 	lost := o.source.put(t, "/app/lost", "value", 0)
 	if restart != nil {
 		o.source.Kill(t, "s1", syscall.SIGKILL)
+		heal() // "standby run" is then already trying to reconnect
 	}
 	o.standby(t, "promote", "--yes").fails(t, "lose the writes that it has not copied, add --force")
-	time.Sleep(time.Duration(o.random.IntN(1000)) * time.Millisecond)
+	// "standby run" learns of the promotion from its next step, so the primary may return before or after that.
+	o.stepDelay.Store(int64(time.Duration(o.random.IntN(9000)) * time.Millisecond))
 	o.standby(t, "promote", "--yes", "--force").succeeds(t)
-	// The primary may return before "standby run" has noticed the promotion, which takes up to a second.
-	if o.random.IntN(3) == 0 {
-		o.pause()
-	}
-	heal()
-	if restart != nil {
+	if restart == nil {
+		heal()
+	} else {
 		restart()
 		o.source.awaitLogin(t, "root", o.password)
 	}
 	o.run.Await(t, "the old primary is fenced")
+	o.stepDelay.Store(0)
 	o.requireFenced(o.source.watch(t, 0))
 	o.requireOneHolder(holders)
 	require.Contains(t, o.standby(t, "lost").succeeds(t), fmt.Sprint(lost, ` PUT "/app/lost" "value"`))
