@@ -170,10 +170,11 @@ func TestAStrangerGetsIntoAnOpenSystem(t *testing.T) {
 	c := framework.Split(t, options)
 	found := strings.Join(intrude(t, c, c.ClientAt(t, c.ClientURL("proxy1"))), "\n")
 	for _, way := range []string{
-		"Consensus.Single", "Consensus.History", "Hub.Watch", "KV.Range", "Watch.Watch", "/v3/kv/range", "/api/keys", "NATS",
+		"Consensus.Single", "Consensus.History", "KV.Range", "Watch.Watch", "/v3/kv/range", "/api/keys", "NATS",
 	} {
 		require.Contains(t, found, way+" reveals")
 	}
+	require.Contains(t, found, "Hub.Watch answers")
 	require.Contains(t, found, "Keeper.Remaining answers")
 	require.Contains(t, found, "the keys have changed")
 }
