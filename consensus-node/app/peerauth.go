@@ -22,14 +22,21 @@ func (n *Node) exchangeTokens() *peers.Tokens {
 	return tokens
 }
 
-// knownMembers returns the applied member list. Until that lists this member, it is empty or out of date, so the
-// members that this one has started with count too.
+// knownMembers returns the applied member list. Until that lists this member, it is empty or out of date. The members
+// that this one has started with then count too, and those that announce one of its configured peer URLs.
 func (n *Node) knownMembers() []member.Member {
 	list := n.views.Members()
 	if _, listed := list.Get(n.memberID); listed {
 		return list.Members()
 	}
-	return slices.Concat(list.Members(), n.disk.Initial)
+	members, configured := slices.Concat(list.Members(), n.disk.Initial), n.cfg.initialPeerURLs()
+	for _, id := range n.addresses.Members(list) {
+		announced := member.Member{ID: id}
+		if slices.ContainsFunc(n.addresses.Of(announced), func(url string) bool { return slices.Contains(configured, url) }) {
+			members = append(members, announced)
+		}
+	}
+	return members
 }
 
 // checkPorts returns FailedPrecondition if a process of the cluster has a port that would bypass auth. One that
