@@ -10,7 +10,7 @@ import (
 // the process or carries no changes.
 func Link(b Bus) *consensusv1.BusLink {
 	nats, ok := b.(*natsBus)
-	if !ok || nats.inProcess || Withheld(b) {
+	if !ok || nats.inProcess || nats.Connected() && Exposed(b) {
 		return nil
 	}
 	return &consensusv1.BusLink{

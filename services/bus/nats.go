@@ -39,8 +39,8 @@ type NATSConfig struct {
 	Logger *slog.Logger
 	// InProcess is an optional embedded nats-server. If it is set, URL is not dialed.
 	InProcess InProcess
-	// Restricted, if not nil, reports whether the cluster shuts out some clients. While it does, the bus carries the
-	// change feed only through a server that demands credentials. An embedded server never counts as one.
+	// Restricted, if not nil, reports whether the cluster shuts out some clients. While it does, the bus is Exposed
+	// unless its server demands credentials. An embedded server never counts as one.
 	Restricted func() bool
 	// Metrics, if not nil, registers the connection state and the count of dropped messages. Only
 	// one connection per process may set it.
@@ -387,9 +387,6 @@ func (b *natsBus) enqueue(m Message) error {
 	}
 	if !b.up.Load() {
 		return ErrDisconnected
-	}
-	if b.withholds(m.Subject) {
-		return nil
 	}
 	return b.queue.put(m)
 }

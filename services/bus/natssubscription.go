@@ -61,7 +61,7 @@ func (s *natsSubscription) attach(c *nats.Conn) {
 }
 
 func (s *natsSubscription) receive(m *nats.Msg) {
-	if s.bus.withholds(m.Subject) { // anyone may have published it
+	if s.bus.ignores(m.Subject) {
 		return
 	}
 	s.bus.received.Add(1)

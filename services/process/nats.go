@@ -45,7 +45,7 @@ func (p *Process) Bus() (bus.Bus, error) {
 	}
 	p.Defer(nats.Close)
 	p.Network.AddWarning(func() string {
-		if !bus.Withheld(nats) {
+		if !nats.Connected() || !bus.Exposed(nats) {
 			return ""
 		}
 		return "NATS demands no credentials while clients are restricted, so changes use direct streams: " +

@@ -26,6 +26,9 @@ func serveNATS(ctx context.Context, call world.Call) error {
 		if err != nil {
 			return nil, err
 		}
+		if i := slices.Index(call.Args, "--auth"); i >= 0 {
+			options.Authorization = call.Args[i+1]
+		}
 		addresses = [2]string{net.JoinHostPort(options.Host, strconv.Itoa(options.Port)), net.JoinHostPort(options.HTTPHost, strconv.Itoa(options.HTTPPort))}
 		options.DontListen, options.HTTPPort, options.NoSigs, options.NoLog = true, 0, true, true
 		return options, nil

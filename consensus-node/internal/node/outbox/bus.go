@@ -15,7 +15,7 @@ import (
 )
 
 // BusPublisher publishes a Ring's changes on the bus. A full or disconnected bus loses messages;
-// subscribers detect the gap and fetch them.
+// subscribers detect the gap and fetch them. A bus that is bus.Exposed gets only heartbeats.
 type BusPublisher struct {
 	// Bus may be nil, which disables publishing.
 	Bus      bus.Bus
@@ -37,6 +37,7 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	subject, leaseSubject := bus.ChangesSubject(p.Origin.ClusterID), bus.LeasesSubject(p.Origin.ClusterID)
 	var leases Leases
 	var keys Keys
+	var noticed time.Time
 	// Hubs announce on this subject that they have watches. Treat a lost message as such an announcement.
 	hubs, err := p.Bus.Subscribe(
 		bus.WatchedSubject(p.Origin.ClusterID), func(bus.Message) { p.Interest.Heard() }, func(bus.Cause) { p.Interest.Heard() })
@@ -47,6 +48,13 @@ func (p BusPublisher) Run(ctx context.Context) error {
 	cursor := p.Ring.BusCursor(p.Origin, p.Bus.PayloadBytesMax)
 	Publish(ctx, cursor, p.Interest, p.publishes, func(message *feedv1.Message) {
 		message.Lineage = new(p.Generation())
+		if bus.Exposed(p.Bus) {
+			if now := time.Now(); now.Sub(noticed) >= HeartbeatInterval/2 {
+				noticed = now
+				_ = p.Bus.PublishValue(subject, nil, withoutChanges(message)) // the next one replaces a lost one
+			}
+			return
+		}
 		span := publishSpan(ctx, p.Tracer, subject, message)
 		var header bus.Header
 		if span != nil {
@@ -69,6 +77,17 @@ func (p BusPublisher) Run(ctx context.Context) error {
 		}
 	})
 	return nil
+}
+
+// withoutChanges returns a heartbeat for the state after m. From it, a hub that reaches no node learns that auth is
+// enabled.
+func withoutChanges(m *feedv1.Message) *feedv1.Message {
+	return &feedv1.Message{
+		Version: m.GetVersion(), ClusterId: m.GetClusterId(), Lineage: m.Lineage, Term: m.GetTerm(),
+		Publisher: m.GetPublisher(), PublisherRun: m.GetPublisherRun(), HasLeader: m.GetHasLeader(), Leader: m.GetLeader(),
+		HeadRevision: m.GetHeadRevision(), CompactRevision: m.GetCompactRevision(), AuthVersion: m.GetAuthVersion(),
+		PreviousRevision: m.GetLastRevision(), LastRevision: m.GetLastRevision(),
+	}
 }
 
 // publishes reports whether this node publishes now, and returns a channel that is closed when that may change.

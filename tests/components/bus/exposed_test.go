@@ -36,22 +36,19 @@ func TestARestrictedClusterUsesOnlyAServerThatDemandsCredentials(t *testing.T) {
 			var restricted atomic.Bool
 			config.Restricted = restricted.Load
 			own := dial(t, config).awaitConnected(t)
-			require.False(t, bus.Withheld(own.Bus))
+			require.False(t, bus.Exposed(own.Bus))
 			restricted.Store(true)
-			require.Equal(t, !c.used, bus.Withheld(own.Bus))
+			require.Equal(t, !c.used, bus.Exposed(own.Bus))
 
 			// Lease events always pass. The one that follows a change shows that the change has arrived, if it ever does.
 			changes, events := bus.ChangesSubject(1), bus.LeaseEventsSubject(1)
-			for _, pair := range [][2]client{{own, other}, {other, own}} {
-				from, to := pair[0], pair[1]
-				gotChanges, gotEvents := to.subscribe(t, changes), to.subscribe(t, events)
-				require.Eventually(t, func() bool {
-					_ = from.Publish(changes, nil, nil)
-					_ = from.Publish(events, nil, nil)
-					return len(gotEvents) > 2 && (len(gotChanges) > 0 || !c.used)
-				}, waitTimeout, tick)
-				require.Equal(t, c.used, len(gotChanges) > 0)
-			}
+			gotChanges, gotEvents := own.subscribe(t, changes), own.subscribe(t, events)
+			require.Eventually(t, func() bool {
+				_ = other.Publish(changes, nil, nil)
+				_ = other.Publish(events, nil, nil)
+				return len(gotEvents) > 2 && (len(gotChanges) > 0 || !c.used)
+			}, waitTimeout, tick)
+			require.Equal(t, c.used, len(gotChanges) > 0)
 		})
 	}
 }
