@@ -95,6 +95,7 @@ func serverOptions(s busSettings, n *network.Network, password string, logger *s
 		if auth.subscribers, err = certs.Watch(logger, parseBusUsers, s.usersFile); err != nil {
 			return nil, err
 		}
+		auth.subscribers.Consequence = "new subscribers are refused until the file is valid"
 	}
 	options := &server.Options{
 		ServerName: program, Host: host, Port: port, NoSigs: true, NoLog: true,

@@ -34,6 +34,9 @@ func (a *busAuth) Check(client server.ClientAuthentication) bool {
 		client.RegisterUser(busUser{name: "anonymous"}.subscriber())
 		return true
 	}
+	if a.subscribers.Err() != nil { // the previous users may include one that was to be removed
+		return false
+	}
 	for _, user := range a.subscribers.Get() {
 		if user.matches(client) {
 			client.RegisterUser(user.subscriber())

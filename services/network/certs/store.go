@@ -68,7 +68,7 @@ func Load(config Config, logger *slog.Logger) (*Store, error) {
 		if s.revoked, err = Watch(logger, parseCRL, config.CRLFile); err != nil {
 			return nil, err
 		}
-		s.revoked.consequence = "new connections are refused until the revocation list is valid"
+		s.revoked.Consequence = "new connections are refused until the revocation list is valid"
 	}
 	return s, nil
 }
@@ -146,7 +146,7 @@ func (s *Store) pool() *x509.CertPool {
 // previous list may lack a revocation. Closing the open connections too would turn a bad file into an outage.
 func (s *Store) verifyHandshake(state tls.ConnectionState) error {
 	if s.revoked != nil {
-		if err := s.revoked.err(); err != nil {
+		if err := s.revoked.Err(); err != nil {
 			return err
 		}
 	}

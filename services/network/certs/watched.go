@@ -30,8 +30,8 @@ type Watched[T any] struct {
 	logger *slog.Logger
 	parse  func(contents [][]byte) (T, error)
 	paths  []string
-	// consequence tells the reader of the log what a failed reload means.
-	consequence string
+	// Consequence tells the reader of the log what a failed reload means. Change it only before the first use.
+	Consequence string
 
 	value   atomic.Pointer[T]
 	problem atomic.Pointer[string] // the error of the last check, which has been logged, or nil
@@ -48,7 +48,7 @@ type Watched[T any] struct {
 // files and is of kind failure.Config.
 func Watch[T any](logger *slog.Logger, parse func(contents [][]byte) (T, error), paths ...string) (*Watched[T], error) {
 	w := &Watched[T]{logger: logger, parse: parse, paths: paths, created: time.Now()}
-	w.consequence = "the previous ones stay in use"
+	w.Consequence = "the previous ones stay in use"
 	w.due.Store(int64(checkInterval))
 	if _, err := w.load(); err != nil {
 		return nil, failure.New(failure.Config, err.Error())
@@ -66,8 +66,8 @@ func (w *Watched[T]) Get() T {
 	return *w.value.Load()
 }
 
-// err returns an error if the files are missing or invalid at present. It rereads them like Get.
-func (w *Watched[T]) err() error {
+// Err returns an error if the files are missing or invalid at present. It rereads them like Get.
+func (w *Watched[T]) Err() error {
 	w.Get()
 	if problem := w.problem.Load(); problem != nil {
 		return errors.New(*problem)
@@ -86,7 +86,7 @@ func (w *Watched[T]) check() time.Duration {
 			w.logger.Info("reloaded credentials", "files", w.paths)
 		}
 	} else if old := w.problem.Swap(new(err.Error())); old == nil || *old != err.Error() {
-		w.logger.Warn("cannot reload credentials; "+w.consequence, "files", w.paths, "error", err)
+		w.logger.Warn("cannot reload credentials; "+w.Consequence, "files", w.paths, "error", err)
 	}
 	return checkInterval
 }

@@ -1,6 +1,8 @@
 package bus
 
 import (
+	"time"
+	"strings"
 	"context"
 	"fmt"
 	"net"
@@ -97,5 +99,12 @@ func TestEmbeddedUsers(t *testing.T) {
 	later.awaitRefused(t, refusedLogin)
 	writeFile(t, usersFile, users+unknown.public+" >\n")
 	later.awaitConnected(t)
+
+	writeFile(t, usersFile, "a line without a login\n")
+	require.Eventually(t, func() bool { // the file is read at a login
+		withPassword("mirror:s3cret@")
+		return strings.Contains(c.Output(t), "new subscribers are refused")
+	}, waitTimeout, 500*time.Millisecond)
+	withPassword("mirror:s3cret@").awaitRefused(t, refusedLogin)
 	require.NotContains(t, c.Output(t), "s3cret")
 }
