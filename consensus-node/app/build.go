@@ -346,7 +346,7 @@ func (n *Node) buildAPI() {
 	}
 	n.server = api.New(api.Config{
 		Backend: member, Guard: n.space, Registry: n.registry, Ring: n.ring, Origin: n.origin, ClaimCopy: n.volume.ClaimCopy,
-		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward, StartedLevel: n.levels.OfStarted,
+		ActiveSince: n.transport.ActiveSince, Silence: n.transport.Silence, Forward: n.forward,
 		Tokens: n.tokens, Passwords: authorize.NewHasher(n.cfg.Auth.BcryptCost), CheckPorts: n.checkPorts,
 	})
 }

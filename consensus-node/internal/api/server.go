@@ -43,7 +43,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/usage"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -65,8 +64,6 @@ type Config struct {
 	Silence     func(ctx context.Context, member, term uint64) (time.Duration, error)
 	Forward     func(ctx context.Context, leader uint64, call *consensusv1.Call) (*consensusv1.Answer, error)
 	CheckPorts  func(context.Context) error
-	// StartedLevel returns the feature level that all started members support.
-	StartedLevel func() feature.Level
 }
 
 // Server implements the Consensus service. It serves Calls itself, and its embedded parts serve the
@@ -90,7 +87,7 @@ type Server struct {
 // New returns a Server. The caller must run RunLeases.
 func New(cfg Config) *Server {
 	b := cfg.Backend
-	members := membership.New(b, cfg.ActiveSince, cfg.StartedLevel)
+	members := membership.New(b, cfg.ActiveSince)
 	forwarder := &leaseowner.Forwarder{Timing: b.Limits.Timing}
 	coordinator := leaseowner.New(b, cfg.Silence)
 	return &Server{

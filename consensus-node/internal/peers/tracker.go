@@ -151,23 +151,15 @@ func (l Levels) InUse() feature.Level {
 }
 
 // Usable returns the highest level that may be proposed.
-func (l Levels) Usable() feature.Level { return l.usable(true) }
-
-// OfStarted is like Usable, but ignores members that have never started and so cannot have reported their
-// feature level.
-func (l Levels) OfStarted() feature.Level { return l.usable(false) }
-
-func (l Levels) usable(countUnstarted bool) feature.Level {
+func (l Levels) Usable() feature.Level {
 	state := l.Views.State()
 	if state == nil {
 		return 0
 	}
 	var supported []feature.Level
 	for _, m := range state.Members.Members() {
-		if countUnstarted || m.Started() {
-			// Every release that may join has auth, so enabling it need not wait for a member that is down.
-			supported = append(supported, max(l.Transport.FeatureLevel(m.ID), feature.Auth))
-		}
+		// Every release that may join has auth, so enabling it need not wait for a member that is down.
+		supported = append(supported, max(l.Transport.FeatureLevel(m.ID), feature.Auth))
 	}
 	return feature.Usable(state.Level, supported)
 }

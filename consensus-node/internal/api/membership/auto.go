@@ -110,10 +110,6 @@ func (a *Auto) step(
 
 var errOutdated = errors.New("the member list or the leader has changed")
 
-// errSecondLearner replaces apply's "too many learner members", which suggests that --max-learners is too low.
-var errSecondLearner = errors.New("this join adds a second learner, and not every member has confirmed that it " +
-	"supports one: start each member that is down, or remove it and add it again later")
-
 // execute carries out a decision, unless the observation is outdated. Unlike a client's change, it is not
 // proposed again when Raft refuses it, because the change in its way may invalidate it.
 func (a *Auto) execute(ctx context.Context, o *observation, d automember.Decision) error {
@@ -137,9 +133,6 @@ func (a *Auto) execute(ctx context.Context, o *observation, d automember.Decisio
 		exempt := func(other member.Member) bool { return automember.Replica(other) || o.Stalled(other) }
 		if err := m.limitLearners(o.List, &Change{d.Kind, d.Member}, exempt); err != nil {
 			return err
-		}
-		if o.List.Learners() >= member.LearnersMax && m.level() < member.LearnersVersion {
-			return errSecondLearner
 		}
 	}
 	// The outcome is recorded even if the caller has gone.

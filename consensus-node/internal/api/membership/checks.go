@@ -63,9 +63,6 @@ func (m *Manager) limitLearners(list *member.List, change *Change, exempt func(m
 		return rpctypes.ErrGRPCTooManyLearners
 	case learners < member.LearnersMax, learners >= limit:
 		return nil
-	case m.level() < member.LearnersVersion:
-		m.backend.Logger.Warn("--max-learners has no effect until every member runs a release that supports it and has connected")
-		return nil
 	}
 	change.context.LearnersMax = limit
 	return nil

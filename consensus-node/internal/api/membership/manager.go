@@ -24,7 +24,6 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -40,15 +39,13 @@ type Manager struct {
 
 	backend     *backend.Backend
 	activeSince func(id uint64) time.Time
-	level       func() feature.Level
 	changing    *semaphore.Weighted // held while a change is in progress
 }
 
 // New returns a Manager. activeSince returns the time since which a member has been connected to this
-// one without interruption, or zero if it is not connected. level returns the feature level that all
-// started members support.
-func New(b *backend.Backend, activeSince func(id uint64) time.Time, level func() feature.Level) *Manager {
-	return &Manager{backend: b, activeSince: activeSince, level: level, changing: semaphore.NewWeighted(1)}
+// one without interruption, or zero if it is not connected.
+func New(b *backend.Backend, activeSince func(id uint64) time.Time) *Manager {
+	return &Manager{backend: b, activeSince: activeSince, changing: semaphore.NewWeighted(1)}
 }
 
 // ChangeMembers makes a change and returns the answer to the call. A follower redirects the call: only
