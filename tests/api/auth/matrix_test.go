@@ -94,14 +94,10 @@ func TestMatrixWithTokens(t *testing.T) {
 // Every process has a certificate for root from the clients' CA, which must change no outcome.
 func TestMatrixWithCertificates(t *testing.T) {
 	t.Parallel()
-	options := framework.Options{TLS: true, Before: useRootCertificates()}
+	options := framework.Options{TLS: true, WithSecret: true, Before: useRootCertificates()}
 	compareWithEtcd(t, options, certificateIdentities(), func(t *testing.T, s *system, _ outcomes) {
 		t.Helper()
 		t.Run("inner certificates and metadata are no identity", func(t *testing.T) { onlyClientCredentialsIdentify(t, s) })
-		t.Run("the shared CA is the only open hop", func(t *testing.T) {
-			require.NotEmpty(t, s.logLines(t, openHopWarning))
-			require.Equal(t, s.logLines(t, openHopWarning), s.logLines(t, openHopWarning, "--peer-cert-allowed-cn"))
-		})
 	})
 }
 

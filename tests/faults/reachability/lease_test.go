@@ -85,7 +85,7 @@ func TestLeaderPortDropped(t *testing.T) {
 
 func TestLearnerWithClosedPort(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
-		r := startRig(t, framework.Standalone)
+		r := startRig(t, withSecret(framework.Standalone))
 		kept := r.keep(short, "s1")
 		url := r.Reserve(t, "s2")
 		r.block(relay.Refused, "s2")

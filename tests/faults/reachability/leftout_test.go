@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -103,7 +104,7 @@ func TestAMemberThatIsLeftOutServesNoData(t *testing.T) {
 // The member hears no leader, but its proxy can still dial the others.
 func TestAMemberThatCannotBeDialledReadsAtTheOthers(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
-		r := startRig(t, framework.StandaloneCluster)
+		r := startRig(t, withSecret(framework.StandaloneCluster))
 		r.stop(r.follower)
 		_, err := r.ClientAt(t, r.ClientURL(r.leader)).Put(bounded(t), "k", "v")
 		require.NoError(t, err)
@@ -115,6 +116,18 @@ func TestAMemberThatCannotBeDialledReadsAtTheOthers(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, got.Kvs, 1)
 	})
+}
+
+// withSecret gives standalone members a cluster secret. One that no other member has dialled since its start has
+// no other proof that it belongs to the cluster.
+func withSecret(
+	start func(testing.TB, framework.Options) *framework.Cluster,
+) func(testing.TB, framework.Options) *framework.Cluster {
+	return func(tb testing.TB, options framework.Options) *framework.Cluster {
+		options.Args = append(slices.Clip(options.Args),
+			"--create-cluster-secret=true", "--cluster-secret-file="+filepath.Join(tb.TempDir(), "secret"))
+		return start(tb, options)
+	}
 }
 
 func (r *rig) stop(names ...string) {

@@ -52,8 +52,9 @@ type Options struct {
 	TLS bool
 	// Credentials, if set, turns on TLS with the certificates of another cluster instead of new ones.
 	Credentials *runner.Credentials
-	// WithoutSecret starts the split system without --cluster-secret-file. So do TLS and Build.
-	WithoutSecret bool
+	// WithoutSecret starts the split system without --cluster-secret-file. So do TLS and Build, unless
+	// WithSecret is set.
+	WithoutSecret, WithSecret bool
 }
 
 // prepare applies Build, and calls Before for each process.

@@ -56,7 +56,7 @@ func newSplit(tb testing.TB, options Options) *Cluster {
 		}
 	}
 	secret := Secret
-	if options.WithoutSecret || credentials != nil || options.Build != nil {
+	if options.WithoutSecret || !options.WithSecret && (credentials != nil || options.Build != nil) {
 		secret = ""
 	}
 	layout := runner.Split(runner.Config{
