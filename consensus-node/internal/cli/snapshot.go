@@ -99,7 +99,8 @@ func (r *restoreFlags) plan(ctx context.Context, file string) (restore.Plan, err
 	// The data of an etcd that has run does not count, because a restore beside it is one way to migrate.
 	if other := (datadir.Dir{Path: r.name + ".etcd"}); r.dataDir == "" && (other.HasMember() || other.HasRun()) {
 		return restore.Plan{}, failure.New(failure.Config, fmt.Sprintf("--data-dir is not set, and %s holds a member: "+
-			"choose another --data-dir, or stop the member, move its data elsewhere and set --data-dir %[1]s", other.Path))
+			"choose another --data-dir, or stop the member, move its data elsewhere and set --data-dir %[1]s",
+			logging.ShellWord(other.Path)))
 	}
 	flags := bootstrap.Flags{Name: r.name, Dir: datadir.Dir{Path: cmp.Or(r.dataDir, r.name+".holdfast")}, Cluster: r.cluster, Token: r.token, PeerURLs: r.peers}
 	if err := flags.Finish(ctx); err != nil {

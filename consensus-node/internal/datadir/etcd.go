@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 const migrateHint = `stop etcd, run "holdfast migrate data-dir --from %s --data-dir %s" ` +
@@ -40,7 +41,8 @@ func (d Dir) checkEtcdDefault() error {
 		return nil
 	}
 	return refuse("--data-dir is not set, and both %s and %s have data: set --data-dir %[2]s to use what was "+
-		"restored or converted there, or --data-dir %[1]s to ignore it", d.Path, etcd.Path)
+		"restored or converted there, or --data-dir %[1]s to ignore it",
+		logging.ShellWord(d.Path), logging.ShellWord(etcd.Path))
 }
 
 // HasMember reports whether the directory determines the member's identity: it holds a Raft log,
@@ -64,19 +66,21 @@ func (d Dir) ConvertRestored(ctx context.Context, log *slog.Logger) error {
 // checkUnused refuses to create a new member in the directory if that would hide existing data. The
 // directory must hold no Raft log of ours.
 func (d Dir) checkUnused(name string) error {
-	dir, etcdDefault, etcd := d.Path, d.EtcdDefault, Dir{Path: d.EtcdDefault}
+	dir, etcdDefault, etcd := logging.ShellWord(d.Path), logging.ShellWord(d.EtcdDefault), Dir{Path: d.EtcdDefault}
 	_, err := store.ReadMeta(d.DatabasePath())
 	byEtcd := vfs.Exists(d.etcdWALDir()) || errors.Is(err, store.ErrForeign)
 	switch {
 	case byEtcd && d.WALDir != "": // which cannot be converted in place
-		return refuse("data directory %s was written by etcd: "+migrateHint, dir, dir, d.migrationTarget(name))
+		return refuse("data directory %s was written by etcd: "+migrateHint,
+			dir, dir, logging.ShellWord(d.migrationTarget(name)))
 	case byEtcd: // in place comes first, because in a container a copy beside the directory may be outside the volume
 		return refuse("data directory %s was written by etcd: stop etcd, and run "+
 			`"holdfast migrate data-dir --from %[1]s --in-place"; to convert a copy instead, `+migrateHint,
-			dir, dir, d.migrationTarget(name))
-	case vfs.Exists(filepath.Join(dir, "snap", "db")):
-		return refuse("%s is the member folder of a data directory: set --data-dir to %s", dir, filepath.Join(dir, ".."))
-	case etcdDefault == "":
+			dir, dir, logging.ShellWord(d.migrationTarget(name)))
+	case vfs.Exists(filepath.Join(d.Path, "snap", "db")):
+		return refuse("%s is the member folder of a data directory: set --data-dir to %s",
+			dir, logging.ShellWord(filepath.Join(d.Path, "..")))
+	case d.EtcdDefault == "":
 		return nil
 	case etcd.HasLog():
 		return refuse("--data-dir is not set and %s holds a Holdfast member: set --data-dir %s to use it, or --data-dir %s to start empty",

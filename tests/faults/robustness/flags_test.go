@@ -53,7 +53,7 @@ func unvaried() map[string]string {
 		"it decides only who may connect, which the suite tls covers": "*auto-tls self-signed-cert-validity " +
 			"cipher-suites tls-m??-version " +
 			"*-cert-allowed-* *-crl-file *client-cert-file *client-key-file *skip-client-san-verification peer-server-name " +
-			"nats-creds-file nats-nkey-file",
+			"initial-root-password-file nats-creds-file nats-nkey-file",
 		"it concerns a port that the clients here do not use": "bus-* console-* listen-console-urls listen-client-http-urls " +
 			"enable-grpc-gateway cors host-whitelist *proxy-protocol-*",
 		"it limits requests far above the workload's": "max-request-bytes max-txn-ops max-concurrent-streams",

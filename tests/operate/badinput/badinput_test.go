@@ -196,6 +196,10 @@ func TestDataDirectory(t *testing.T) {
 		require.Contains(t, r.stderr, "etcd")
 		require.Contains(t, r.stderr, "holdfast migrate data-dir --from data")
 		require.Equal(t, before, files(t, dir))
+
+		require.NoError(t, os.Rename(filepath.Join(dir, "data"), filepath.Join(dir, "my data")))
+		r = refuse(t, dir, "holdfast", nil, local("--data-dir", "my data")...)
+		require.Contains(t, r.stderr, "holdfast migrate data-dir --from 'my data' --in-place")
 	})
 	t.Run("is a file", func(t *testing.T) {
 		dir := t.TempDir()

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 const (
@@ -216,7 +217,8 @@ func (f *Flags) addCommand(peerURLs []string) string {
 	if f.Auto.Replica {
 		name += " --learner"
 	}
-	return fmt.Sprintf(`"etcdctl member add %s --peer-urls=%s"`, name, strings.Join(peerURLs, ","))
+	return fmt.Sprintf(`"etcdctl member add %s --peer-urls=%s"`,
+		logging.ShellWord(name), logging.ShellWord(strings.Join(peerURLs, ",")))
 }
 
 func errRanBefore(id uint64, name string) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/automember"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 
 // vacantElections is for how many election timeouts a member's address must be vacant before a process at another
@@ -145,5 +146,5 @@ func (f *Flags) independentHint() string {
 	return fmt.Sprintf("to make an independent cluster from a copy, "+
 		`run "holdfast snapshot restore %s --skip-hash-check" on this one copy for each new member, with a new `+
 		"--data-dir and its own --name, --initial-advertise-peer-urls, --initial-cluster and --initial-cluster-token",
-		f.Dir.DatabasePath())
+		logging.ShellWord(f.Dir.DatabasePath()))
 }
