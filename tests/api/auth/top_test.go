@@ -33,9 +33,9 @@ func TestTopMergesAllProxiesForRootOnly(t *testing.T) {
 		}
 		root := "--user=root:" + passwordOf("root")
 
-		out, err := top(root, "--storage-prefix=/jbos/")
-		require.Error(t, err)
-		require.Contains(t, out, "no key matches")
+		mistyped, refusal := top(root, "--storage-prefix=/jbos/")
+		require.Error(t, refusal)
+		require.Contains(t, mistyped, "no key matches")
 
 		type row struct {
 			User, Address, Prefix  string
