@@ -12,12 +12,14 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/bus"
 	"github.com/holdfastdb/holdfast/services/memory"
+	"github.com/holdfastdb/holdfast/services/network"
 )
 
 func TestSubscribersThatStopReadingStayWithinTheBudget(t *testing.T) {
 	const stalled, messageBytes, timeout = 12, 128 << 10, 30 * time.Second
 	budget := memory.NewBudget(128 << 20)
-	b, err := newProcessBus(busSettings{listen: "127.0.0.1:0"}, nil, budget, slog.New(slog.DiscardHandler))
+	logger := slog.New(slog.DiscardHandler)
+	b, err := newProcessBus(busSettings{listen: "127.0.0.1:0"}, network.New(logger), budget, logger)
 	require.NoError(t, err)
 	defer b.close()
 	publisher, err := b.connect("publisher")

@@ -54,6 +54,7 @@ func unvaried() map[string]string {
 			"cipher-suites tls-m??-version " +
 			"*-cert-allowed-* *-crl-file *client-cert-file *client-key-file *skip-client-san-verification peer-server-name " +
 			"initial-root-password-file nats-creds-file nats-nkey-file",
+		"every split system without TLS has a secret; see tests/api/sidedoors": "*cluster-secret*",
 		"it concerns a port that the clients here do not use": "bus-* console-* listen-console-urls listen-client-http-urls " +
 			"enable-grpc-gateway cors host-whitelist *proxy-protocol-*",
 		"it limits requests far above the workload's": "max-request-bytes max-txn-ops max-concurrent-streams",
