@@ -62,13 +62,19 @@ func summarize(kvs ...*mvccpb.KeyValue) string {
 func read(t *testing.T, c *framework.Cluster, compacted int64) (all contents) {
 	t.Helper()
 	ctx, client := bounded(t), c.Client(t)
-	now, err := client.Get(ctx, "key")
+	// A standby whose primary does not run serves only serializable reads.
+	get := func(key string, options ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+		return client.Get(ctx, key, append(options, clientv3.WithSerializable())...)
+	}
+	_, err := client.MemberList(ctx) // linearizable, so the member has applied its log
+	require.NoError(t, err)
+	now, err := get("key")
 	require.NoError(t, err)
 	head := now.Header.Revision
-	_, err = client.Get(ctx, "key", clientv3.WithRev(compacted-1))
+	_, err = get("key", clientv3.WithRev(compacted-1))
 	require.ErrorIs(t, err, rpctypes.ErrCompacted)
 	for revision := compacted; revision <= head; revision++ {
-		got, err := client.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(revision))
+		got, err := get("", clientv3.WithPrefix(), clientv3.WithRev(revision))
 		require.NoError(t, err)
 		all.Revisions = append(all.Revisions, summarize(got.Kvs...))
 	}
