@@ -113,6 +113,9 @@ func (c Config) process(dns string, ports portMap) (runner.Process, error) {
 func configureProxy(p *runner.Process, variables map[string]string, scheme string, address netip.Addr, ports portMap) {
 	for name, value := range variables {
 		_, flag, _ := strings.Cut(strings.ToLower(strings.ReplaceAll(name, "_", "-")), "-")
+		if strings.Contains(flag, "cluster-secret") { // the layout has its own, or none
+			continue
+		}
 		value = strings.ReplaceAll(value, "0.0.0.0:", address.String()+":")
 		listens := strings.HasPrefix(flag, "listen-")
 		if listens {
