@@ -2,6 +2,7 @@ package app_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,7 +23,10 @@ func TestAuthIsOff(t *testing.T) {
 
 		// That it is off needs nobody's word.
 		r.world.update(func(t *consensusv1.Topology) { t.Leader, t.Term = 0, 3 })
-		_, err = auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "somebody", Password: "secret"})
+		require.Eventually(t, func() bool { // until the proxy has the new topology, it asks the node
+			_, err = auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "somebody", Password: "secret"})
+			return status.Code(err) != codes.Unimplemented
+		}, 10*time.Second, time.Millisecond)
 		require.Equal(t, rpctypes.ErrGRPCAuthNotEnabled.Error(), err.Error())
 		noText := &pb.PutRequest{Key: []byte{0xff}} // a name that is not UTF-8
 		err = r.client.Invoke(t.Context(), "/etcdserverpb.Auth/Authenticate", noText, &pb.AuthenticateResponse{})
