@@ -17,7 +17,7 @@ type report struct {
 	Phase  string        `json:"phase"`
 	Source *sourceReport `json:"source,omitempty"`
 	Target *targetReport `json:"target,omitempty"`
-	// Lag is the number of revisions that the target lacks. It is nil after the cutover.
+	// Lag is the number of revisions that the target lacks. It is nil before the start and after the cutover.
 	Lag *int64 `json:"lag,omitempty"`
 }
 
@@ -64,7 +64,7 @@ func reportStatus(s *state) plan {
 	if r.Phase = s.phase(r.Source); errors.Is(err, follow.ErrDiverged) {
 		r.Phase = "refused"
 	} else if r.Source != nil && r.Target != nil {
-		if !s.opened() {
+		if s.started() && !s.opened() {
 			r.Lag = new(max(r.Source.Revision-r.Target.Revision, 0))
 		}
 		switch {
@@ -75,6 +75,9 @@ func reportStatus(s *state) plan {
 			err = errors.New("neither side accepts writes: unless a cutover is running, " + s.neitherWritable())
 		case !s.fenced && r.Target.Writable && s.started():
 			err = s.bothWritable()
+		case !s.started() && r.Target.Revision > 1:
+			err = errors.New("the target has data of its own and no record of a migration: " +
+				"check --from and --to, or migrate to an empty cluster")
 		}
 	}
 	return plan{output: r.text(s.format), result: s.explain(err)}
