@@ -126,7 +126,8 @@ func (n *Node) openDisk() error {
 	options := datadir.Options{
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
 		Member: member, Force: n.cfg.ForceNewCluster, BumpRevision: n.cfg.bumpRevision,
-		Log: wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.views.Confidential},
+		BumpGiven: n.cfg.bumpFlag != nil && n.cfg.bumpFlag.Changed,
+		Log:       wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.views.Confidential},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,

@@ -69,6 +69,8 @@ type Config struct {
 	avoidDegraded bool
 	// bumpRevision is what ForceNewCluster adds to the revision if it may lose writes.
 	bumpRevision int64
+	// bumpFlag tells whether the operator has set bumpRevision. It is nil if the flags were not declared.
+	bumpFlag *pflag.Flag
 	// listenFirst is --listen-before-bootstrap.
 	listenFirst bool
 	// earlyCommit lets the followers of this member apply a write as soon as they and the leader have synced it.
@@ -172,8 +174,9 @@ func (c *Config) DeclareMember(set *config.Set) {
 		f.BoolVar(&c.StrictReconfig, "strict-reconfig-check", true, "Reject membership changes that would risk the quorum.")
 		f.BoolVar(&c.ForceNewCluster, "force-new-cluster", false, "Start a one-member cluster from this member's data, permanently removing all other members.")
 		f.Int64Var(&c.bumpRevision, "bump-revision", restore.DefaultBump,
-			"Amount that --force-new-cluster adds to the revision if it may lose writes. The result is compacted, "+
-				"so that watchers list their keys again (0: keep the history).")
+			"Amount that --force-new-cluster adds to the revision if it may lose writes, or if this flag is given. "+
+				"The result is compacted, so that watchers list their keys again (0: keep the history).")
+		c.bumpFlag = f.Lookup("bump-revision")
 		f.BoolVar(&c.listenFirst, "listen-before-bootstrap", true,
 			"Before starting a new cluster at an explicit peer URL, listen for 1.5 election timeouts, at least 1.5 s, "+
 				"for a cluster that already has a member there. Turn it off only for throwaway clusters.")

@@ -255,6 +255,20 @@ func TestForceNewClusterKeepsTheHistory(t *testing.T) {
 	})
 }
 
+// A copy of the only member cannot know that it lacks writes, so the operator says so.
+func TestForceNewClusterAppliesAGivenBumpOnce(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
+		cfg := testConfig(t, liveCopies(t)[0].DataDir, fmt.Sprint("--bump-revision=", restore.DefaultBump))
+		for _, cfg.ForceNewCluster = range []bool{true, true, false} {
+			node := runNode(t, cfg)
+			writes, revision := readKey(t, node)
+			require.EqualValues(t, 20, writes)
+			require.EqualValues(t, 21+restore.DefaultBump, revision)
+			node.stop()
+		}
+	})
+}
+
 // The database has an entry that the cluster has never committed, and the log cannot be written.
 func TestAnInterruptedForceMustBeCompleted(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {

@@ -36,6 +36,8 @@ func exportSnapshot(ctx context.Context, file, output string, source sourceFlags
 		return err
 	}
 	logLosses(logging.New(stderr, slog.LevelInfo, ""), losses)
-	_, err = fmt.Fprintf(stdout, "Snapshot exported to %s\n", output)
-	return err
+	if _, err := fmt.Fprintf(stdout, "Snapshot exported to %s\n", output); err != nil {
+		return err
+	}
+	return partial(output, losses)
 }

@@ -140,16 +140,26 @@ func (r *restoreFlags) run(ctx context.Context, file string, stderr io.Writer) e
 		"cluster_id", fmt.Sprintf("%x", result.ClusterID), "member_id", fmt.Sprintf("%x", result.MemberID),
 		"revision", result.Revision, "compact_revision", result.CompactRevision, "keys", result.Keys, "leases", result.Leases,
 		"quota_needed_bytes", result.QuotaNeeded)
-	return nil
+	return partial(plan.Dir, result.Losses)
+}
+
+// exitPartial is the exit code of all commands for a partial result.
+const exitPartial = 4
+
+// partial returns the error for an output that is usable, but lacks writes that the member's log had.
+func partial(output string, losses restore.Losses) error {
+	if !losses.IncompleteLog {
+		return nil
+	}
+	return command.ExitError{Code: exitPartial, Text: fmt.Sprintf(
+		"%s lacks the writes after revision %d, because the member's log is damaged or has a gap there: "+
+			"use it only if no other member, snapshot or backup has them", output, losses.LastRevision)}
 }
 
 // logLosses warns about a missing log, and names each damaged value that was replaced with a deletion.
 func logLosses(logger *slog.Logger, losses restore.Losses) {
 	if losses.NoLog {
 		logger.Warn("a database without its member's log lacks the writes that were only in that log")
-	}
-	if losses.IncompleteLog {
-		logger.Warn("the member's log is damaged or has a gap: the writes after that point are lost")
 	}
 	for _, v := range losses.Lost {
 		message := "a damaged value was lost, and its key is deleted"

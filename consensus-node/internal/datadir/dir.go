@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/base/host"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // Dir is the location of a data directory, which need not exist.
@@ -115,10 +116,30 @@ func (d Dir) Create(m Member) error {
 
 // rebuildHint is the remedy for a damaged database.
 const rebuildHint = "choices: remove this member from the cluster, empty its data directory and add it again, so that it copies the data " +
-	"from the others; or, if a majority is lost, restore a snapshot on all members, which loses the writes made after it"
+	"from the others; or, if a majority is lost, restore a snapshot on all members, " +
+	"which loses the writes made after it; " + restore.CopyAgainHint
+
+// databaseDamage reads the whole database, and returns an error if it is intact neither as Holdfast's nor as etcd's.
+func (d Dir) databaseDamage() error {
+	database, err := store.OpenForeign(d.DatabasePath())
+	if errors.Is(err, store.ErrUnreadable) {
+		return err
+	} else if err != nil {
+		return nil //nolint:nilerr // it is no sign of damage
+	}
+	defer func() { _ = database.Close() }() // read-only
+	has, err := database.Has(schema.Key)
+	if err == nil && !has {
+		err = fmt.Errorf("%s: %w (bucket %q is missing)", d.DatabasePath(), store.ErrUnreadable, schema.Key)
+	}
+	return err
+}
 
 // openError describes why part ("raft log" or "database") cannot be opened, with the remedy.
 func (d Dir) openError(part string, err error) error {
+	if errors.Is(err, store.ErrForeign) { // damage can hide Holdfast's bucket too
+		err = cmp.Or(d.databaseDamage(), err)
+	}
 	var damage *wal.DamageError
 	separate := part == "raft log" && d.WALDir != ""
 	switch {
@@ -135,7 +156,7 @@ func (d Dir) openError(part string, err error) error {
 			"the database, that log is from before the restore, so move its files elsewhere and put those of %s in "+
 			`their place; otherwise save a snapshot from the running etcd and use "holdfast snapshot restore"`,
 			d.Path, d.LogDir(), logElsewhere)
-	case errors.Is(err, store.ErrCorrupt):
+	case errors.Is(err, store.ErrCorrupt), errors.Is(err, store.ErrUnreadable):
 		return failure.Wrap(failure.Storage, "refusing to start", fmt.Errorf("%w; %s", err, rebuildHint))
 	case errors.As(err, &damage):
 		return failure.Wrap(failure.Storage, "the "+part+" is damaged", err)

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/offline"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/restore"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
@@ -31,8 +30,9 @@ import (
 // if it is a learner, remove all others, and install an empty lease-service membership with a higher epoch, which
 // voids earlier lease decisions, and a new cluster generation, which makes services with newer state exit.
 //
-// Clients may have seen writes that this member lacks if it removes others, or if its log had to be rebuilt. Only then
-// does it raise the revision. After a crash in such a change, the member starts only with the flag; see beginForce.
+// Clients may have seen writes that this member lacks if it removes others, or if its log had to be rebuilt. Only then,
+// or if the operator asks for it, does it raise the revision. After a crash in such a change, the member starts only
+// with the flag; see beginForce.
 func (d *Disk) forceNewCluster(opts Options) error {
 	if len(d.Bootstrap) > 0 || !d.bootstrapped() {
 		return nil // nothing to force: the member starts as the flags say
@@ -56,7 +56,8 @@ func (d *Disk) forceNewCluster(opts Options) error {
 	if err := d.checkForce(machine.Members()); err != nil {
 		return err
 	}
-	if len(machine.Members().Members()) > 1 {
+	asked := opts.BumpGiven && opts.BumpRevision > 0 && !d.dir.forcedBefore()
+	if asked || len(machine.Members().Members()) > 1 {
 		if err := d.dir.beginForce(); err != nil {
 			return err
 		}
@@ -65,6 +66,10 @@ func (d *Disk) forceNewCluster(opts Options) error {
 		return unusable(err)
 	}
 	kept := machine.State()
+	if dropped := d.Log.LastIndex() - kept.Index; dropped > 0 {
+		opts.Store.Logger.Warn("--force-new-cluster drops the log from its first uncommitted change of members on",
+			"first_dropped_index", kept.Index+1, "dropped_entries", dropped)
+	}
 	d.State.Entries = d.State.Entries[:kept.Index-base]
 	// The revisions of an unfinished import are those of its source, which sends the missing ones again.
 	if d.dir.forceBegun() && opts.BumpRevision > 0 && !migration.Active(kept.Import) {
@@ -149,7 +154,7 @@ func (d *Disk) predecessor() (*uint64, error) {
 	if generation, err := strconv.ParseUint(string(text), 10, 64); err == nil {
 		return &generation, nil
 	}
-	return restore.Predecessor(d.Store.ForEach)
+	return offline.Predecessor(d.Store.ForEach)
 }
 
 // forcedBefore reports whether the last start had --force-new-cluster. It lets a start refuse a flag that was

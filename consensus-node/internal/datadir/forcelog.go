@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/offline"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
@@ -16,18 +17,48 @@ import (
 // database, which is usual in a copy of a running member's directory.
 func (d Dir) openLog(opts Options) (*wal.Log, *wal.State, error) {
 	log, state, err := wal.Open(d.logFS(), d.LogDir(), opts.Log)
-	if _, damaged := errors.AsType[*wal.DamageError](err); opts.Force && (damaged || err == nil) {
-		if database, ok := d.rebuildBase(); ok && (damaged || !d.matches(state, database)) {
+	_, damaged := errors.AsType[*wal.DamageError](err)
+	if err != nil && (!damaged || !opts.Force) {
+		return nil, nil, d.openError("raft log", err)
+	}
+	if database, ok := d.rebuildBase(); ok {
+		if err := d.checkOwnLog(database, state, opts.Force); err != nil {
+			if !damaged {
+				err = errors.Join(err, log.Close())
+			}
+			return nil, nil, err
+		}
+		if opts.Force && (damaged || !d.matches(state, database)) {
 			if err := d.rebuildLog(log, database, opts); err != nil {
 				return nil, nil, err
 			}
 			log, state, err = wal.Open(d.logFS(), d.LogDir(), opts.Log)
+		}
+	} else if damaged { // the log's error would advise the force that is running
+		if damage := d.databaseDamage(); damage != nil {
+			return nil, nil, d.openError("database", damage)
 		}
 	}
 	if err != nil {
 		return nil, nil, d.openError("raft log", err)
 	}
 	return log, state, nil
+}
+
+// checkOwnLog refuses a log that is not the database's. A force reads the log again, because it may be damaged.
+func (d Dir) checkOwnLog(database wal.SnapshotRecord, log *wal.State, force bool) error {
+	if force {
+		log = offline.IntactLog(d.logFS(), d.LogDir())
+	}
+	rows := func(bucket string, fn func(key, value []byte) error) error {
+		return store.ReadRows(d.DatabasePath(), bucket, fn)
+	}
+	err := offline.CheckLog(store.Meta{Index: database.Index, Term: database.Term}, rows, log)
+	if !errors.Is(err, offline.ErrOtherLog) || d.databaseDamage() != nil {
+		return nil // opening the database reports its errors
+	}
+	return refuse("%s cannot be used with the raft log in %s: %v; set --wal-dir to the log that this database last "+
+		"ran with; if that is lost, replace this member or, %s", d.DatabasePath(), d.LogDir(), err, restoreAloneHint)
 }
 
 // rebuildBase returns the position of the database. ok is false if it is empty or unreadable, or if a restore or etcd

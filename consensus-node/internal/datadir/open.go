@@ -28,8 +28,10 @@ type Options struct {
 	// Force is --force-new-cluster, and BumpRevision is its --bump-revision.
 	Force        bool
 	BumpRevision int64
-	Log          wal.Options
-	Store        store.Options
+	// BumpGiven means that the operator has set BumpRevision, which then applies even if no write seems to be lost.
+	BumpGiven bool
+	Log       wal.Options
+	Store     store.Options
 }
 
 // Disk is an open, locked data directory.

@@ -60,10 +60,15 @@ func checkHash(path string, skip bool) error {
 	return nil
 }
 
+// CopyAgainHint is the remedy for a damaged database that may have been copied while it changed.
+const CopyAgainHint = "if the file was copied from a running member, copy it again from a stopped member or a " +
+	"volume snapshot, or use a saved snapshot or a backup"
+
 func unreadable(path string, err error) error {
 	switch {
 	case errors.Is(err, store.ErrUnreadable):
-		return failure.Wrap(failure.Config, "snapshot "+path+" cannot be restored", err)
+		return failure.Wrap(failure.Config, "snapshot "+path+" cannot be restored",
+			fmt.Errorf("%w; %s", err, CopyAgainHint))
 	case errors.Is(err, store.ErrInUse):
 		return refuse("snapshot %s is in use by a running member: save a snapshot with \"etcdctl snapshot save FILE\" and restore that", path)
 	case errors.Is(err, fs.ErrNotExist):
@@ -85,7 +90,8 @@ func checkContent(path string, source *store.Foreign) error {
 	case err != nil:
 		return unreadable(path, err)
 	case !known:
-		return refuse("snapshot %s is not an etcd or Holdfast database: it has no bucket %q", path, schema.Key)
+		return refuse("snapshot %s is not an etcd or Holdfast database: it has no bucket %q; %s",
+			path, schema.Key, CopyAgainHint)
 	}
 	level, err := source.Get(schema.OwnMeta, schema.OwnMetaFormat) // etcd's snapshots have none
 	if err != nil {

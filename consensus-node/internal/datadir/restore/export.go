@@ -43,6 +43,9 @@ func Export(ctx context.Context, snapshot, snapshotLog, output string, skipHash 
 	defer func() { _ = os.RemoveAll(dir) }() // the output is complete or missing
 	temp := filepath.Join(dir, "db")
 	err = withLog(ctx, snapshot, source, log, dir, func(source *store.Foreign) (err error) {
+		if losses.LastRevision, err = source.Revision(); err != nil {
+			return err
+		}
 		losses.Lost, err = expand(ctx, source, temp)
 		return err
 	})

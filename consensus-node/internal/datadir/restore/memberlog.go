@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -56,7 +57,22 @@ func readLog(snapshot, logDir string, source *store.Foreign) (*wal.Salvaged, err
 		return nil, refuse("the raft log in %s belongs to member %x, which %s does not list: "+
 			"set --from-wal-dir to the right log; %s", logDir, id, snapshot, withoutLogHint)
 	}
+	if err := checkOwnLog(snapshot, logDir, meta, source, log.Metadata); errors.Is(err, offline.ErrOtherLog) {
+		return nil, refuse("%s cannot be used with the raft log in %s: %v; set --from-wal-dir to the log that this "+
+			"database last ran with; %s", snapshot, logDir, err, withoutLogHint)
+	} else if err != nil {
+		return nil, unreadable(snapshot, err)
+	}
 	return log, nil
+}
+
+// checkOwnLog is offline.CheckLog. A database that was restored and has applied nothing since is known to its data
+// directory only.
+func checkOwnLog(snapshot, logDir string, meta store.Meta, source *store.Foreign, owner wal.Metadata) error {
+	if meta.Term == firstTerm && WroteOtherLog(filepath.Join(snapshot, "..", "..", ".."), owner) {
+		return fmt.Errorf("%w: the restore of the database wrote another log", offline.ErrOtherLog)
+	}
+	return offline.CheckLog(meta, source.Rows, offline.IntactLog(vfs.OS{}, logDir))
 }
 
 // logDirBeside returns the default directory of the log if path is the database of a data directory, or else "".

@@ -51,14 +51,3 @@ func ancestorRows(source *store.Foreign) ([]store.Row, error) {
 	}
 	return rows, nil
 }
-
-// Predecessor returns the generation from which a database was restored, or nil.
-func Predecessor(rows schema.Rows) (generation *uint64, _ error) {
-	err := rows(schema.OwnMeta, func(key, value []byte) error {
-		if string(key) == predecessorKey && len(value) == 8 {
-			generation = new(binary.BigEndian.Uint64(value))
-		}
-		return nil
-	})
-	return generation, err
-}

@@ -77,6 +77,8 @@ type Losses struct {
 	NoLog bool
 	// IncompleteLog is set if the last entries of its log could not be used.
 	IncompleteLog bool
+	// LastRevision is the revision of the last write that was supplied.
+	LastRevision int64
 }
 
 // halfName is the name of the member directory until it is complete.
@@ -106,6 +108,7 @@ func Run(ctx context.Context, p Plan) (Result, error) {
 		return Result{}, err
 	}
 	result, err := build(ctx, p, source)
+	result.LastRevision = result.Revision - p.bump()
 	result.noteLog(p.Snapshot, p.log)
 	return result, err
 }
