@@ -139,9 +139,10 @@ func (c *call) warnUnknown(name string, similar *pflag.Flag) {
 	c.warn(unknownVariable+"%s", name, hint)
 }
 
-// isServers reports whether the program's server, or etcd, reads a variable.
+// isServers reports whether the program's server, or etcd, reads a variable that is not meant for commands too.
 func (c *call) isServers(name, flag string) bool {
-	return config.EnvName(flag) == name &&
+	const shared = "bump-revision" // a force, a restore and a promotion mean the same by it
+	return config.EnvName(flag) == name && flag != shared &&
 		(strings.HasPrefix(name, etcd) || c.program.Settings.Flags().Lookup(flag) != nil)
 }
 
