@@ -53,6 +53,10 @@ func (p *parser) readRootPassword(src Source) {
 			return
 		}
 		password, from = strings.TrimRight(string(data), "\r\n"), "the password in "+file
+	case !hasPassword && !hasFile && hasOwnPrefix(src.Env):
+		p.problem("%sROOT_PASSWORD is unknown, so auth would be off: use %s or --%s",
+			oursPrefix, envRootPassword, flagRootPassword)
+		return
 	case !hasPassword && !hasFile, password == "" && allowsOpen(src.Env):
 		return
 	case hasPassword:
@@ -68,6 +72,12 @@ func (p *parser) readRootPassword(src Source) {
 	default:
 		*p.rootPassword = password
 	}
+}
+
+// hasOwnPrefix reports whether one of Bitnami's variables is set with Holdfast's prefix in place of etcd's.
+func hasOwnPrefix(env []string) bool {
+	vars := environment(env)
+	return vars[oursPrefix+"ROOT_PASSWORD"]+vars[oursPrefix+"ROOT_PASSWORD_FILE"] != ""
 }
 
 // allowsOpen reports whether the user of Bitnami's variables has agreed to run without a password.

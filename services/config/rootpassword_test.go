@@ -37,6 +37,7 @@ func TestRootPassword(t *testing.T) {
 		{env: "BITNAMI_ROOT_DIR=/opt/bitnami", args: flag + "pw", password: "from file"},
 		{env: variable, problem: "ETCD_ROOT_PASSWORD is empty"},
 		{env: "ETCD_ROOT_PASSWORD_FILE=", problem: "ETCD_ROOT_PASSWORD_FILE is empty"},
+		{env: "HOLDFAST_ROOT_PASSWORD=secret", problem: "use ETCD_ROOT_PASSWORD"},
 		{args: flag + "missing", problem: "cannot read the file in --initial-root-password-file"},
 		{args: flag + "blank", problem: "the password in blank is empty"},
 		{args: flag + "long", problem: "has 73 bytes"},
