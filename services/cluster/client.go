@@ -117,13 +117,21 @@ func (c *Client) Drain() {
 // leave a way around a restriction of clients. They announce a clean shutdown when they stop.
 func (c *Client) Parts() []lifecycle.Part {
 	return []lifecycle.Part{
-		{Name: "open ports", Run: func(ctx context.Context) error { return c.config.Network.Guard().StopIfExposed(ctx, nil) }},
+		{Name: "open ports", Run: func(ctx context.Context) error {
+			return c.config.Network.Guard().StopIfExposed(ctx, nil)
+		}},
+		{Name: "other processes", Run: func(ctx context.Context) error {
+			select {
+			case err := <-c.refused:
+				return err
+			case <-ctx.Done():
+				return nil
+			}
+		}},
 		{Name: "lineage", Run: func(ctx context.Context) error {
 			select {
 			case <-c.replaced:
 				return generation.ErrClusterRecreated
-			case err := <-c.refused:
-				return err
 			case <-ctx.Done():
 				return nil
 			}

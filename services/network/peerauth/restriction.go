@@ -51,6 +51,10 @@ func announcedBy(services []*consensusv1.Announcement) (r Restriction) {
 	return r
 }
 
+// addSecret has the order in which no caller is refused, also during an upgrade.
+const addSecret = "give every process the same --cluster-secret-file: first the proxies, " +
+	"then the watch-hubs and lease-services, and the nodes last"
+
 // Check returns an error that names the remedy if one of the ports of the named process bypasses r.
 func (r Restriction) Check(process string, ports []*consensusv1.OpenPort) error {
 	for _, port := range ports {
@@ -60,11 +64,11 @@ func (r Restriction) Check(process string, ports []*consensusv1.OpenPort) error 
 				"use https in its --listen-admin-urls, with --cert-file, --key-file and --trusted-ca-file", url, process)
 		case port.GetAdmin(), !r.Any():
 		case len(trusted) == 0:
-			return fmt.Errorf("the peer URL %s of %s serves all keys to any caller: give every process the same "+
-				"--cluster-secret-file, or peer certificates from a CA that signs no client's", url, process)
+			return fmt.Errorf("the peer URL %s of %s serves all keys to any caller: use peer certificates from a CA "+
+				"that signs no client's, or %s", url, process, addSecret)
 		case !slices.ContainsFunc(trusted, func(ca *consensusv1.Authority) bool { return !r.admitsClientsOf(ca) }):
-			return fmt.Errorf("the peer URL %s of %s serves all keys to any client with a certificate: give every "+
-				"process the same --cluster-secret-file, a peer CA of its own, or --peer-cert-allowed-cn", url, process)
+			return fmt.Errorf("the peer URL %s of %s serves all keys to any client with a certificate: use a peer "+
+				"CA of its own or --peer-cert-allowed-cn, or %s", url, process, addSecret)
 		}
 	}
 	return nil

@@ -77,24 +77,25 @@ func TestReplacement(t *testing.T) {
 		change func(*Cluster, *request)
 		wait   string // empty if c is removed
 	}{
-		"wiped":                {func(*Cluster, *request) {}, ""},
-		"old URL refuses":      {elsewhere(Report{Refused: true}, refusedTimeouts), ""},
-		"restarting":           {elsewhere(Report{Refused: true}, 1), "may still be running"},
-		"old URL is silent":    {elsewhere(Report{}, 1000), "may still be running"},
-		"duplicate":            {elsewhere(running(3), 1000), "may still be running"},
-		"still connected":      {func(c *Cluster, _ *request) { c.Links[3] = Link{Connected: true} }, "may still be running"},
-		"other token":          {func(_ *Cluster, r *request) { r.Token = "x" }, "--initial-cluster-token"},
-		"other name":           {func(_ *Cluster, r *request) { r.Name = "x" }, "has this member's peer URL"},
-		"restored data":        {func(_ *Cluster, r *request) { r.Goal, r.Generation = Release, 1 }, "later generation"},
-		"firewall":             {func(c *Cluster, _ *request) { c.Reports["c"] = Report{Problem: "timeout"} }, "does not reach"},
-		"b is damaged":         {func(c *Cluster, _ *request) { c.Reports["b"].Faulty = true }, "no quorum"},
-		"b lags":               {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},
-		"another join":         {learner(DirID(8)), "one at a time"},
-		"a stalled join":       {stalled, ""},
-		"a permanent learner":  {learner(8), "--max-learners"},
-		"beside a replica":     {learner(DirIDFor(DirID(8), true)), ""},
-		"by a replica":         {func(c *Cluster, r *request) { r.Ticket = DirIDFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "another --name"},
-		"unproven, at its URL": {func(c *Cluster, _ *request) { c.Unproven = true }, ""},
+		"wiped":               {func(*Cluster, *request) {}, ""},
+		"old URL refuses":     {elsewhere(Report{Refused: true}, refusedTimeouts), ""},
+		"restarting":          {elsewhere(Report{Refused: true}, 1), "may still be running"},
+		"old URL is silent":   {elsewhere(Report{}, 1000), "may still be running"},
+		"duplicate":           {elsewhere(running(3), 1000), "may still be running"},
+		"still connected":     {func(c *Cluster, _ *request) { c.Links[3] = Link{Connected: true} }, "may still be running"},
+		"other token":         {func(_ *Cluster, r *request) { r.Token = "x" }, "--initial-cluster-token"},
+		"other name":          {func(_ *Cluster, r *request) { r.Name = "x" }, "has this member's peer URL"},
+		"restored data":       {func(_ *Cluster, r *request) { r.Goal, r.Generation = Release, 1 }, "later generation"},
+		"firewall":            {func(c *Cluster, _ *request) { c.Reports["c"] = Report{Problem: "timeout"} }, "does not reach"},
+		"b is damaged":        {func(c *Cluster, _ *request) { c.Reports["b"].Faulty = true }, "no quorum"},
+		"b lags":              {func(c *Cluster, _ *request) { c.Links[2] = Link{Connected: true} }, "no quorum"},
+		"another join":        {learner(DirID(8)), "one at a time"},
+		"a stalled join":      {stalled, ""},
+		"a permanent learner": {learner(8), "--max-learners"},
+		"beside a replica":    {learner(DirIDFor(DirID(8), true)), ""},
+		"by a replica":        {func(c *Cluster, r *request) { r.Ticket = DirIDFor(r.Ticket, true); c.Reports["c"] = empty(r.Ticket) }, "another --name"},
+		"misspelled resize":   {func(_ *Cluster, r *request) { r.Goal, r.Names = Resize, []string{"a", "B"} }, "B is not a healthy voter"},
+
 		"unproven, elsewhere": {func(c *Cluster, r *request) {
 			elsewhere(Report{Refused: true}, refusedTimeouts)(c, r)
 			c.Unproven = true
@@ -109,7 +110,7 @@ func TestReplacement(t *testing.T) {
 		"unproven leave": {func(c *Cluster, r *request) {
 			c.Unproven, r.Goal, r.MemberId = true, Leave, 3
 		}, "--cluster-secret-file"},
-		"misspelled resize": {func(_ *Cluster, r *request) { r.Goal, r.Names = Resize, []string{"a", "B"} }, "B is not a healthy voter"},
+		"unproven, at its URL": {func(c *Cluster, _ *request) { c.Unproven = true }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			up := Link{Connected: true, CaughtUp: true}

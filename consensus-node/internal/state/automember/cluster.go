@@ -82,7 +82,8 @@ func (c *Cluster) Refusal(r *peerv1.ReconcileRequest) string {
 		return "the running cluster started empty, and this member has the data of an earlier generation: keep it until holdfast status has shown which is wanted"
 	case c.Unproven && !c.expects(r):
 		return "the cluster restricts its clients, so this change needs the members' --cluster-secret-file or a peer " +
-			"certificate that no client can have; without them, use member add, member update or member remove"
+			"certificate that no client can have; without them, restart the members with this process in " +
+			"--initial-cluster, or use member add, member update or member remove"
 	}
 	return ""
 }
