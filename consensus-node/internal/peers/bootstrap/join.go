@@ -213,12 +213,12 @@ func clusterFlag(members []member.Member, self uint64, selfName string) string {
 }
 
 func (f *Flags) addCommand(peerURLs []string) string {
-	name := f.Name
+	name := logging.ShellWord(f.Name)
 	if f.Auto.Replica {
 		name += " --learner"
 	}
 	return fmt.Sprintf(`"etcdctl member add %s --peer-urls=%s"`,
-		logging.ShellWord(name), logging.ShellWord(strings.Join(peerURLs, ",")))
+		name, logging.ShellWord(strings.Join(peerURLs, ",")))
 }
 
 func errRanBefore(id uint64, name string) error {
