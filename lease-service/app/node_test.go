@@ -119,7 +119,8 @@ func (n *node) set(change func(f *faults)) {
 // message is what the feed says beyond a sequence.
 func (n *node) message(after uint64) *feedv1.Message {
 	return &feedv1.Message{
-		Version: 1, ClusterId: clusterID, Publisher: 1, HeadRevision: int64(len(n.changes)), HasLeader: true, Leader: 1, Term: 1,
+		Version: 1, ClusterId: clusterID, HeadRevision: int64(len(n.changes)),
+		Publisher: 1, HasLeader: true, Leader: 1, Term: 1,
 		PreviousLeaseSequence: after, LeaseSequence: uint64(len(n.changes)), LeaseChanges: n.changes[after:],
 		Revisions: []*feedv1.Revision{{Revision: 1, Events: []*feedv1.Event{{Key: []byte("k")}}}},
 	}

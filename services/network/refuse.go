@@ -24,7 +24,8 @@ func (n *Network) refuseClient(state tls.ConnectionState) error {
 		return nil
 	}
 	if user := chains[0].Subject.CommonName; n.ClientCertAuth() && n.limitedUser != nil && n.limitedUser(user) {
-		return fmt.Errorf("the certificate identifies the user %q, who lacks the root role, and a peer port accepts Raft messages: "+
+		return fmt.Errorf("the certificate identifies the user %q, who lacks the root role, "+
+			"and a peer port accepts Raft messages: "+
 			"if it is a peer's, list the names of all peer certificates in --peer-cert-allowed-cn", user)
 	}
 	return clients.CheckRevocation(state)

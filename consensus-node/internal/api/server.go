@@ -95,7 +95,9 @@ func New(cfg Config) *Server {
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward, AskOwner: forwarder.Ask,
 			SubmitRevoke: coordinator.SubmitRevoke,
 			Maintenance:  maintenance.New(b, cfg.Guard.QuotaBytes, cfg.ClaimCopy),
-			Auth:         &authorize.Service{Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, CheckPorts: cfg.CheckPorts},
+			Auth: &authorize.Service{
+				Backend: b, Tokens: cfg.Tokens, Passwords: cfg.Passwords, CheckPorts: cfg.CheckPorts,
+			},
 		}),
 		Manager:     members,
 		Source:      changefeed.New(b, cfg.Ring, cfg.Origin),

@@ -3,6 +3,7 @@ package peers
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
@@ -52,8 +53,9 @@ func (t *Tokens) For(id uint64) map[uint64]string {
 
 // Take implements transport.Tokens.
 func (t *Tokens) Take(id uint64, tokens map[uint64]string) {
+	invalid := func(c rune) bool { return c < '0' || c > 'Z' }
 	maps.DeleteFunc(tokens, func(_ uint64, token string) bool {
-		return len(token) > tokenBytesMax || slices.ContainsFunc([]byte(token), func(c byte) bool { return c < '0' || c > 'Z' })
+		return len(token) > tokenBytesMax || strings.ContainsFunc(token, invalid)
 	})
 	members := t.Members()
 	t.mu.Lock()

@@ -9,7 +9,9 @@ import (
 )
 
 func TestTokensGoOnlyToListedMembers(t *testing.T) {
-	members := []member.Member{{ID: 1}, {ID: 2, PeerURLs: []string{"http://b:1"}}, {ID: 3, PeerURLs: []string{"http://c:1"}}}
+	members := []member.Member{
+		{ID: 1}, {ID: 2, PeerURLs: []string{"http://b:1"}}, {ID: 3, PeerURLs: []string{"http://c:1"}},
+	}
 	tokens := &Tokens{MemberID: 1, Own: "A", Members: func() []member.Member { return members }, Addresses: &Addresses{}}
 	tokens.Take(2, map[uint64]string{2: "B", 3: "OLDC"})
 	tokens.Take(3, map[uint64]string{3: "C", 2: "not a token\n"})

@@ -51,7 +51,9 @@ func TestWhoIsShutOut(t *testing.T) {
 func TestUnusableSecrets(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secret")
 	require.ErrorContains(t, New().LoadSecret(path, false, slog.Default()), "--cluster-secret-file")
-	for text, want := range map[string]string{"": "empty", "\r\n": "empty", "a secret that is long\nhunter2": "fewer than 16"} {
+	for text, want := range map[string]string{
+		"": "empty", "\r\n": "empty", "a secret that is long\nhunter2": "fewer than 16",
+	} {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		err := New().LoadSecret(path, true, slog.Default())
 		require.ErrorContains(t, err, want)

@@ -108,7 +108,8 @@ func (s setUp) standalone(t *testing.T) (_ *framework.Cluster, endpoint string) 
 func (s setUp) splitOptions() framework.Options {
 	options := framework.Options{
 		Before: s.setSchemes, Args: slices.Concat(consoleFlags, s.clientFlags(), s.peerFlags()),
-		Extra: map[string][]string{"hub1": s.peerFlags(), "lease1": s.peerFlags()}, Without: []string{"hub2", "lease2", "proxy2"},
+		Extra:   map[string][]string{"hub1": s.peerFlags(), "lease1": s.peerFlags()},
+		Without: []string{"hub2", "lease2", "proxy2"},
 	}
 	for _, node := range []string{"n1", "n2", "n3"} {
 		options.Extra[node] = slices.Concat(s.clientFlags(), s.peerFlags(), []string{"--auto-membership"})

@@ -40,7 +40,8 @@ var routes = sync.OnceValue(func() (all []route) {
 	query := fmt.Sprintf("?key=%s&prefix=%s&revision=2&reveal", key, key[:2])
 	edit := fmt.Sprintf(`{"key": %q, "opened": "2", "text": "", "save": true}`, hex.EncodeToString([]byte(victimKey)))
 	for _, module := range []string{"proxy", "consensus-node", "watch-hub", "lease-service", "services", "deploy"} {
-		err := filepath.WalkDir(filepath.Join(must(framework.Root()), module), func(path string, _ fs.DirEntry, err error) error {
+		dir := filepath.Join(must(framework.Root()), module)
+		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			if strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
 				for _, found := range pattern.FindAllStringSubmatch(string(must(os.ReadFile(path))), -1) {
 					all = append(all, route{found[1], found[2] + found[4] + query, edit})

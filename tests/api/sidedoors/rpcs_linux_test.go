@@ -57,8 +57,8 @@ func TestEveryContractIsTried(t *testing.T) {
 	}
 }
 
-// mayAnswer lists the services of Holdfast's own that may answer a stranger: what etcd's peer port gives, and the status,
-// which every user may see. All others must refuse, whatever they would have returned.
+// mayAnswer lists the services of Holdfast's own that may answer a stranger: what etcd's peer port gives, and the
+// status, which every user may see. All others must refuse, whatever they would have returned.
 var mayAnswer = []string{
 	"holdfast.peer.v1.Peer.", "holdfast.peer.v1.Membership.", "holdfast.peer.v1.Locator.", "holdfast.status.v1.Cluster.",
 }
@@ -108,7 +108,8 @@ func requestsFor(method protoreflect.MethodDescriptor) (requests []proto.Message
 		request.Goal, request.Token, request.Names = peerv1.ReconcileGoal_RECONCILE_GOAL_RESIZE, token, []string{"n1"}
 		return []proto.Message{request}
 	case *pb.WatchRequest:
-		request.RequestUnion = &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key, StartRevision: 1}}
+		create := &pb.WatchCreateRequest{Key: key, StartRevision: 1}
+		request.RequestUnion = &pb.WatchRequest_CreateRequest{CreateRequest: create}
 		return []proto.Message{request}
 	case *pb.TxnRequest:
 		request.Success = []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: victim}}}}

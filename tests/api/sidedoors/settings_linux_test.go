@@ -100,7 +100,8 @@ func TestAProxyNeedsTheSecretOfAStandaloneMember(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	own, theirs := filepath.Join(dir, "own"), filepath.Join(dir, "theirs")
-	require.NoError(t, os.WriteFile(own, []byte("\ufeffthe member's first secret\r\n\r\nthe member's second secret\r\n"), 0o600))
+	const asSaved = "\ufeffthe member's first secret\r\n\r\nthe member's second secret\r\n"
+	require.NoError(t, os.WriteFile(own, []byte(asSaved), 0o600))
 	require.NoError(t, os.WriteFile(theirs, []byte("the secret of another cluster"), 0o600))
 	c := framework.Standalone(t, framework.Options{Args: []string{"--cluster-secret-file", own}})
 	must(c.Client(t).Put(t.Context(), secretKey, secretValue))

@@ -52,7 +52,8 @@ func (f *findings) add(address, how, what string) {
 
 func (f *findings) check(address, how string, response []byte) {
 	for _, text := range []string{hiddenKey, secretValue} {
-		if bytes.Contains(response, []byte(text)) || bytes.Contains(response, base64.StdEncoding.AppendEncode(nil, []byte(text))) {
+		inJSON := base64.StdEncoding.AppendEncode(nil, []byte(text))
+		if bytes.Contains(response, []byte(text)) || bytes.Contains(response, inJSON) {
 			f.add(address, how, "reveals")
 		}
 	}

@@ -18,7 +18,7 @@ func TestARestrictedClusterUsesOnlyAServerThatDemandsCredentials(t *testing.T) {
 		tls, used   bool
 	}{
 		"no users":             {url: "nats://user:password@"},
-		"a password":           {server: "authorization {user: user, password: password}", url: "nats://user:password@", used: true},
+		"a password":           {server: "authorization {user: me, password: mine}", url: "nats://me:mine@", used: true},
 		"a client certificate": {server: mutualTLS(nats), url: "tls://", tls: true, used: true},
 		"an unused certificate": {
 			server: "tls {cert_file: \"" + nats.CertFile + "\", key_file: \"" + nats.KeyFile + "\"}", url: "tls://", tls: true,

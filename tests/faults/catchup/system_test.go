@@ -44,7 +44,7 @@ func shortLogs(more ...string) []string {
 
 func standalone(t *testing.T, flags ...string) *system {
 	t.Helper()
-	c := framework.StandaloneCluster(t, framework.Options{Args: flags})
+	c := framework.StandaloneCluster(t, framework.Options{Args: append(slices.Clip(flags), framework.SecretFlag(t))})
 	return &system{Cluster: c, nodes: []string{"s1", "s2", "s3"}}
 }
 
@@ -105,7 +105,7 @@ func (s *system) agree(t *testing.T, revision int64) {
 			}
 			answered[h.GetHeader().GetMemberId()] = true
 			hashes[fmt.Sprintf("%08x at %d, compacted %d", h.GetHash(), h.GetHashRevision(), h.GetCompactRevision())] = true
-			conn := framework.Dial(t, fmt.Sprintf("127.0.0.1:%d", s.Ports[name].Peer))
+			conn := framework.DialPeer(t, fmt.Sprintf("127.0.0.1:%d", s.Ports[name].Peer))
 			table, err := consensusv1.NewConsensusClient(conn).LeaseTable(t.Context(), &consensusv1.LeaseTableRequest{})
 			_ = conn.Close()
 			if !assert.NoError(c, err) {

@@ -76,6 +76,7 @@ func TestThinLinkCarriesEachChangeOnce(t *testing.T) {
 		sim.Run(t, name, func(t *testing.T) {
 			options, network := harness.Relayed(t)
 			options.Args = c.flags
+			options.Args = append(options.Args, framework.SecretFlag(t))
 			s := &system{Cluster: framework.StandaloneCluster(t, options), nodes: []string{"s1", "s2", "s3"}}
 			away, writer := s.follower(t), s.ClientAt(t, s.endpoint(s.leader(t)))
 			if c.replica {

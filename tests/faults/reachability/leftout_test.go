@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"syscall"
@@ -124,8 +123,7 @@ func withSecret(
 	start func(testing.TB, framework.Options) *framework.Cluster,
 ) func(testing.TB, framework.Options) *framework.Cluster {
 	return func(tb testing.TB, options framework.Options) *framework.Cluster {
-		options.Args = append(slices.Clip(options.Args),
-			"--create-cluster-secret=true", "--cluster-secret-file="+filepath.Join(tb.TempDir(), "secret"))
+		options.Args = append(slices.Clip(options.Args), framework.SecretFlag(tb))
 		return start(tb, options)
 	}
 }

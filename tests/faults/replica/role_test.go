@@ -29,7 +29,7 @@ func awaitStatus(t *testing.T, endpoint, pattern string, absent ...string) {
 // awaitLeaseOwners waits until exactly the named members own leases.
 func awaitLeaseOwners(t *testing.T, c *framework.Cluster, names ...string) {
 	t.Helper()
-	node := consensusv1.NewConsensusClient(framework.Dial(t, fmt.Sprint("127.0.0.1:", c.Ports["s1"].Peer)))
+	node := consensusv1.NewConsensusClient(framework.DialPeer(t, fmt.Sprint("127.0.0.1:", c.Ports["s1"].Peer)))
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		table, err := node.LeaseTable(bounded(t), &consensusv1.LeaseTableRequest{})
 		require.NoError(collect, err)
@@ -43,7 +43,7 @@ func awaitLeaseOwners(t *testing.T, c *framework.Cluster, names ...string) {
 
 func TestReplicaOwnsNoLeasesUntilPromoted(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
-		c := framework.Standalone(t, framework.Options{Args: []string{auto}})
+		c := framework.Standalone(t, framework.Options{Args: []string{auto, framework.SecretFlag(t)}})
 		id := addReplica(t, c, "s2")
 		awaitLeaseOwners(t, c, "s1")
 		awaitStatus(t, c.ClientURL("s2"), `s2 +replica .* healthy`) // the row includes the lease-service

@@ -44,7 +44,8 @@ func unvaried() map[string]string {
 	return map[string]string{
 		"every process has its own value": "name data-dir listen-client-urls listen-peer-urls listen-admin-urls listen-metrics-urls " +
 			"advertise-client-urls advertise-peer-urls initial-advertise-peer-urls nats-url",
-		"the operator actions set it":                                  "initial-cluster-state initial-cluster-token force-new-cluster",
+		"the operator actions set it": "initial-cluster-state initial-cluster-token " +
+			"force-new-cluster",
 		"it concerns a first start or a force; see tests/data/migrate": "listen-before-bootstrap bump-revision",
 		"it only changes what is logged, traced or measured": "audit-log* log-* enable-log-rotation *distributed-tracing* otlp-* " +
 			"trace-keys " +

@@ -78,11 +78,14 @@ func Dial(tb testing.TB, hostPort string) *grpc.ClientConn {
 	return connect(tb, hostPort, insecure.NewCredentials())
 }
 
-func connect(tb testing.TB, hostPort string, transport credentials.TransportCredentials) *grpc.ClientConn {
+func connect(
+	tb testing.TB, hostPort string, transport credentials.TransportCredentials, more ...grpc.DialOption,
+) *grpc.ClientConn {
 	tb.Helper()
 	const responseBytesMax = 64 << 20
-	conn, err := grpc.NewClient(dial.Target(hostPort), grpc.WithTransportCredentials(transport), reconnectSoon(), dial.Option(),
+	more = append(more, grpc.WithTransportCredentials(transport), reconnectSoon(), dial.Option(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)), strict.Watches())
+	conn, err := grpc.NewClient(dial.Target(hostPort), more...)
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -15,9 +15,6 @@ const (
 	standaloneProgram = "holdfast"
 )
 
-// Secret is the cluster secret of the split systems.
-const Secret = "the secret of a cluster under test"
-
 func localURL(port int) string { return fmt.Sprintf("http://%s:%d", host, port) }
 
 func freePorts(tb testing.TB) runner.PortPlan {
@@ -55,13 +52,13 @@ func newSplit(tb testing.TB, options Options) *Cluster {
 			via[name] = options.via(tb, name, p.Peer)
 		}
 	}
-	secret := Secret
+	shared := secret
 	if options.WithoutSecret || !options.WithSecret && (credentials != nil || options.Build != nil) {
-		secret = ""
+		shared = ""
 	}
 	layout := runner.Split(runner.Config{
 		Bin: bin, Data: data, Host: host, Ports: ports,
-		OTLPEndpoint: options.OTLPEndpoint, Extra: extra, Via: via, TLS: credentials, Secret: secret,
+		OTLPEndpoint: options.OTLPEndpoint, Extra: extra, Via: via, TLS: credentials, Secret: shared,
 	})
 	layout = without(layout, options.Without)
 	for _, tier := range layout.Tiers {
