@@ -153,7 +153,7 @@ func TestBackupAndMigrationOfCompressedValues(t *testing.T) {
 	current, client, bucket := framework.Program(t, "holdfast"), c.Client(t), t.TempDir()
 	last := putSiblings(t, client)
 	siblings := func(c *framework.Cluster) string {
-		stdout, stderr, err := c.Etcdctl(t, "get", "sibling", "--prefix")
+		stdout, stderr, err := c.Etcdctl(t, "get", "sibling", "--prefix", "--consistency=s") // the migration stops
 		require.NoError(t, err, stderr)
 		return stdout
 	}
