@@ -88,7 +88,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 		client.ReportChanged(c.Stderr)
 	}
 	if skipped := plan.Counts.Skips(); err == nil && skipped > 0 {
-		return connect.Partial("the restore leaves out %d keys", skipped)
+		return command.Partial("the restore leaves out %d keys", skipped)
 	}
 	return err
 }

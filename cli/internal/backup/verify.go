@@ -9,6 +9,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 func declareVerify(f *pflag.FlagSet) connect.Action {
@@ -33,7 +34,7 @@ func declareVerify(f *pflag.FlagSet) connect.Action {
 		}
 		switch problems := errors.Join(report.Problems...); {
 		case problems == nil && errors.Is(compared, replay.ErrOnlyKeys):
-			return connect.Partial("%v", compared)
+			return command.Partial("%v", compared)
 		case problems != nil || compared != nil:
 			return errors.Join(problems, compared)
 		}

@@ -2,7 +2,6 @@ package connect
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 
 	"github.com/spf13/pflag"
@@ -19,14 +18,6 @@ type Console struct {
 	Reporter *progress.Reporter
 	// Colour is set if Stdout is a terminal and the user has not turned colours off.
 	Colour bool
-}
-
-// exitPartial is the exit code for a partial result. Codes 2 and 3 have other meanings in all programs.
-const exitPartial = 4
-
-// Partial returns the error of a command that has done or printed only a part of what was asked for.
-func Partial(format string, args ...any) error {
-	return command.ExitError{Code: exitPartial, Text: fmt.Sprintf(format, args...)}
 }
 
 // Action runs a command once its flags are parsed and its endpoints are known.

@@ -183,7 +183,7 @@ func (o *options) open(ctx context.Context, c connect.Console, needsCluster bool
 	}
 	err := use(s)
 	if err == nil && s.cluster != nil && s.cluster.Behind() {
-		return connect.Partial("the result may lack the latest changes: run the command on the primary")
+		return command.Partial("the result may lack the latest changes: run the command on the primary")
 	}
 	if errors.Is(err, archive.ErrEmpty) {
 		return fmt.Errorf("--from is %q: %w", o.set.Lookup("from").Value, err)

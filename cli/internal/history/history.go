@@ -162,7 +162,7 @@ func (h *historyCommand) list(ctx context.Context, s session, source history.Sou
 	}
 	switch {
 	case end.cut != nil && h.set.Changed("since"):
-		return connect.Partial("the list does not reach back to --since, because %v", end.cut)
+		return command.Partial("the list does not reach back to --since, because %v", end.cut)
 	case end.listed == 0:
 		return h.checkSelection(ctx, s.Console, source, q.Keys)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/dustin/go-humanize"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/data/history"
@@ -73,9 +72,9 @@ func (p *proposal) execute(ctx context.Context, dryRun, yes bool) error {
 	case skipped == 0:
 		return nil
 	case dryRun:
-		return connect.Partial("the undo would skip %s", count(skipped, "key"))
+		return command.Partial("the undo would skip %s", count(skipped, "key"))
 	}
-	return connect.Partial("the undo skipped %s", count(skipped, "key"))
+	return command.Partial("the undo skipped %s", count(skipped, "key"))
 }
 
 // preview lists every key that is skipped, and the first writes or all of them.

@@ -14,9 +14,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // lostWrite is a line of "standby lost --write-out json". As in etcdctl's JSON, keys and values are in base64.
@@ -53,7 +53,7 @@ func (m *migrator) printLost(ctx context.Context, read sites) error {
 			"so up to there the list lacks deletions and overwritten values", snapshot.CompactRevision))
 	}
 	if gaps != nil {
-		return connect.Partial("%s", strings.Join(gaps, "; "))
+		return command.Partial("%s", strings.Join(gaps, "; "))
 	}
 	return nil
 }

@@ -11,9 +11,9 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
+	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
 // report is the command's output. Control characters in its strings are already escaped.
@@ -103,7 +103,7 @@ func (r *report) problem(prefix string) error {
 	case prefix != "" && r.Total.Revisions == 0:
 		return fmt.Errorf("no key matches --storage-prefix %q", prefix)
 	case r.Incomplete != "":
-		return connect.Partial("the statistics are incomplete: %s", r.Incomplete)
+		return command.Partial("the statistics are incomplete: %s", r.Incomplete)
 	}
 	return nil
 }

@@ -143,17 +143,14 @@ func (r *restoreFlags) run(ctx context.Context, file string, stderr io.Writer) e
 	return partial(plan.Dir, result.Losses)
 }
 
-// exitPartial is the exit code of all commands for a partial result.
-const exitPartial = 4
-
 // partial returns the error for an output that is usable, but lacks writes that the member's log had.
 func partial(output string, losses restore.Losses) error {
 	if !losses.IncompleteLog {
 		return nil
 	}
-	return command.ExitError{Code: exitPartial, Text: fmt.Sprintf(
+	return command.Partial(
 		"%s lacks the writes after revision %d, because the member's log is damaged or has a gap there: "+
-			"use it only if no other member, snapshot or backup has them", output, losses.LastRevision)}
+			"use it only if no other member, snapshot or backup has them", output, losses.LastRevision)
 }
 
 // logLosses warns about a missing log, and names each damaged value that was replaced with a deletion.

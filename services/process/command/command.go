@@ -130,6 +130,12 @@ type ExitError struct {
 	Text string
 }
 
+// Partial returns the error of a command that has done or printed only a part of what was asked for.
+func Partial(format string, args ...any) error {
+	const code = 4 // 2 and 3 have other meanings in all programs
+	return ExitError{Code: code, Text: fmt.Sprintf(format, args...)}
+}
+
 func (e ExitError) Error() string { return e.Text }
 
 // ExitStatus returns Code.
