@@ -155,7 +155,7 @@ func TestAServersVariablesNeitherChangeNorStopACommand(t *testing.T) {
 		set := config.NewSet("holdfast")
 		prog.Declare(set)
 		set.Flags().VisitAll(func(flag *pflag.Flag) {
-			if flag.Name != "help" {
+			if flag.Name != "help" && flag.Name != "bump-revision" { // the server shares these with commands
 				env = append(env, config.EnvName(flag.Name)+"=true")
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -33,7 +34,7 @@ func withLimit(t *testing.T, c *framework.Cluster, limit string, names ...string
 	for _, name := range names {
 		c.Kill(t, name, os.Kill)
 		c.Wait(t, name)
-		c.Redefine(name, func(p *runner.Process) { p.Env = []string{"GOMEMLIMIT=" + limit} })
+		c.Redefine(name, func(p *runner.Process) { p.Env = append(slices.Clip(p.Env), "GOMEMLIMIT="+limit) })
 	}
 	c.StartAll(t, names...)
 	return c

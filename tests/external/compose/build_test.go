@@ -53,7 +53,7 @@ func TestBuildFromSource(t *testing.T) {
 	container := e.must(t, "docker", "create", stage, "none")
 	defer e.must(t, "docker", "rm", container)
 	e.must(t, "docker", "cp", container+":/src/proxy/go.mod", t.TempDir())
-	_, err = e.run(t.Context(), "docker", "cp", container+":/src/certs", t.TempDir())
+	_, err := e.run(t.Context(), "docker", "cp", container+":/src/certs", t.TempDir())
 	require.Error(t, err, "the build context contains certs/")
 }
 

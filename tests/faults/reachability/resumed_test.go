@@ -48,10 +48,9 @@ func atLeader(s *sites, revoke func(), read func() error) {
 // site 2 is dropped, and the disk at site 3 hangs.
 func atFollower(s *sites, revoke func(), read func() error) {
 	s.thirdMachine().SetDiskHangs(true)
-	go func() {
-		time.Sleep(s.trip / 4) // simulated; the read is on its way to the leader
-		revoke()
-	}()
+	// The leader needs a round trip to rule out a fence, so it proposes while the read is on its way.
+	go revoke()
+	time.Sleep(s.trip * 3 / 4) // simulated
 	// By then the read has reached the leader, and the revocation has not reached site 2.
 	time.AfterFunc(s.trip*5/8, func() { s.dropBetweenSites("2", "13") })
 	require.ErrorIs(s.t, read(), rpctypes.ErrPermissionDenied)

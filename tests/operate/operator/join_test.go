@@ -117,10 +117,12 @@ func proxyWithEndpointsOfTwoClusters(t *testing.T) {
 	first, _ := member(t, "m0")
 	second, _ := member(t, "m1")
 	first, second = append(first, "--data-dir", filepath.Join(dir, "m0")), append(second, "--data-dir", filepath.Join(dir, "m1"))
+	secret := framework.SecretFlag(t)
+	first, second = append(first, secret), append(second, secret)
 	spare, client := member(t, "proxy")
 	start(t, dir, nil, "holdfast", first...).Await(t, "holdfast: ready")
 	proxy := start(t, dir, nil, "proxy", "--listen-client-urls", client, "--advertise-client-urls", flag(spare, "--advertise-client-urls"),
-		"--consensus-endpoints", flag(first, "--listen-peer-urls")+","+flag(second, "--listen-peer-urls"))
+		secret, "--consensus-endpoints", flag(first, "--listen-peer-urls")+","+flag(second, "--listen-peer-urls"))
 	proxy.Await(t, "ready to serve client requests")
 	checks := healthv1.NewHealthClient(framework.Dial(t, framework.HostPort(t, client)))
 	await := func(code int, serving healthv1.HealthCheckResponse_ServingStatus, text string) {

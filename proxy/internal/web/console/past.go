@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/holdfastdb/holdfast/services/data/history"
@@ -42,6 +43,11 @@ func (w pastConn) NewStream(
 	if method == pb.Watch_Watch_FullMethodName {
 		w.watches.Add(1)
 		context.AfterFunc(ctx, func() { w.watches.Add(-1) })
+	}
+	// Outgoing metadata replaces that of the user's request, which has the token.
+	if own, ok := metadata.FromOutgoingContext(ctx); ok {
+		user, _ := metadata.FromIncomingContext(ctx)
+		ctx = metadata.NewOutgoingContext(ctx, metadata.Join(user, own))
 	}
 	return w.ClientConnInterface.NewStream(ctx, desc, method, options...)
 }
