@@ -22,13 +22,13 @@ func TestBadFilesPreventTheStart(t *testing.T) {
 	expired := must(m.ClientCA.Issue(certs.Request{Validity: -time.Hour}))
 	expiredCert, expiredKey := m.write(t, "expired.crt", expired.Cert), m.write(t, "expired.key", expired.Key)
 	for want, flags := range map[string][]string{
-		"client TLS: cannot read " + missing + ": no such file":  {"--cert-file", missing},
-		"peer TLS: cannot read " + missing + ": no such file":    {"--peer-trusted-ca-file", missing},
-		m.ServerKeyFile + ": tls: private key does not match":    {"--peer-key-file", m.ServerKeyFile},
-		expiredKey + ": the certificate expired at":              {"--cert-file", expiredCert, "--key-file", expiredKey},
-		expiredKey + ": found no PEM block of type CERTIFICATE":  {"--trusted-ca-file", expiredKey},
-		expiredCert + ": found no PEM block of type X509 CRL":    {"--client-crl-file", expiredCert},
-		"https://" + m.client + " without a certificate: set --": {"--cert-file=", "--key-file="},
+		"client TLS: cannot read " + missing + ": no such file":   {"--cert-file", missing},
+		"peer TLS: cannot read " + missing + ": no such file":     {"--peer-trusted-ca-file", missing},
+		m.ServerKeyFile + ": tls: private key does not match":     {"--peer-key-file", m.ServerKeyFile},
+		expiredKey + ": the certificate expired at":               {"--cert-file", expiredCert, "--key-file", expiredKey},
+		expiredKey + ": found no PEM block of type CERTIFICATE":   {"--trusted-ca-file", expiredKey},
+		expiredCert + ": found no PEM block of type X509 CRL":     {"--client-crl-file", expiredCert},
+		"https://" + m.metrics + " without a certificate: set --": {"--cert-file=", "--key-file="},
 	} {
 		output, err := run(t, "holdfast", m.flags(append(flags, "--data-dir", data)...)...)
 		require.EqualError(t, err, "exit status 1")
