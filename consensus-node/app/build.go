@@ -127,7 +127,9 @@ func (n *Node) openDisk() error {
 		URLs:   append(n.cfg.AdvertisePeerURLs.Strings(), n.cfg.AdvertiseClientURLs.Strings()...),
 		Member: member, Force: n.cfg.ForceNewCluster, BumpRevision: n.cfg.bumpRevision,
 		BumpGiven: n.cfg.bumpFlag != nil && n.cfg.bumpFlag.Changed,
-		Log:       wal.Options{ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.views.Confidential},
+		Log: wal.Options{
+			ObserveSync: n.logSynced, ObserveWrite: n.metrics.LogWritten, Confidential: n.views.Confidential,
+		},
 		Store: store.Options{
 			Logger: n.deps.Logger, MapBytes: n.cfg.Space.mapBytes(), CheckRows: node.CheckRows,
 			NoSync: storage.noSync, Mlock: storage.mlock, CommitInterval: storage.commitInterval, CommitOps: storage.commitOps,
