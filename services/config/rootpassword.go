@@ -15,8 +15,8 @@ const (
 
 // The variables of Bitnami's image.
 const (
-	envRootPassword     = "ETCD_ROOT_PASSWORD"
-	envRootPasswordFile = "ETCD_ROOT_PASSWORD_FILE"
+	envRootPassword     = "ETCD_ROOT_PASSWORD"      //nolint:gosec // the name of a variable
+	envRootPasswordFile = "ETCD_ROOT_PASSWORD_FILE" //nolint:gosec // the name of a variable
 	// envAllowOpen permits an empty envRootPassword.
 	envAllowOpen = "ALLOW_NONE_AUTHENTICATION"
 	// envBitnamiScripts is exported by the image's scripts, and not by the image itself.

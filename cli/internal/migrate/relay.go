@@ -218,7 +218,7 @@ func (r *leaseRelay) checkFence(ctx context.Context, read sites) error {
 	final := read.target.GetState().GetFinished().GetRevision()
 	switch {
 	case err != nil:
-		return nil //nolint:nilerr // the next round asks again
+		return nil // the next round asks again
 	case !fenced && time.Since(r.fencedAt) < maintenanceInterval+r.timeout:
 		r.log.Warn("the source accepts writes; fencing it again unless the cutover was undone")
 		return errUnfenced

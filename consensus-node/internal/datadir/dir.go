@@ -125,7 +125,7 @@ func (d Dir) databaseDamage() error {
 	if errors.Is(err, store.ErrUnreadable) {
 		return err
 	} else if err != nil {
-		return nil //nolint:nilerr // it is no sign of damage
+		return nil // it is no sign of damage
 	}
 	defer func() { _ = database.Close() }() // read-only
 	has, err := database.Has(schema.Key)

@@ -55,7 +55,7 @@ func (d Dir) checkOwnLog(database wal.SnapshotRecord, log *wal.State, force bool
 	}
 	err := offline.CheckLog(store.Meta{Index: database.Index, Term: database.Term}, rows, log)
 	if !errors.Is(err, offline.ErrOtherLog) || d.databaseDamage() != nil {
-		return nil // opening the database reports its errors
+		return nil //nolint:nilerr // opening the database reports its errors
 	}
 	return refuse("%s cannot be used with the raft log in %s: %v; set --wal-dir to the log that this database last "+
 		"ran with; if that is lost, replace this member or, %s", d.DatabasePath(), d.LogDir(), err, restoreAloneHint)

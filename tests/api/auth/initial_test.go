@@ -133,7 +133,7 @@ func TestInitialRootPasswordClosesARestoredCluster(t *testing.T) {
 	restore := func(tb testing.TB, _ string, flags []string) {
 		tb.Helper()
 		args := []string{"snapshot", "restore", snapshot}
-		for _, name := range strings.Fields("name data-dir initial-cluster initial-advertise-peer-urls") {
+		for name := range strings.FieldsSeq("name data-dir initial-cluster initial-advertise-peer-urls") {
 			if i := slices.Index(flags, "--"+name); i >= 0 {
 				args = append(args, flags[i:i+2]...)
 			}

@@ -17,8 +17,9 @@ func listenersOf(t *testing.T, pid int) (addresses []string) {
 	const listening = 0x0a
 	fs := must(procfs.NewDefaultFS())
 	targets := strings.Join(must(must(fs.Proc(pid)).FileDescriptorTargets()), " ")
-	v6, _ := fs.NetTCP6() // the machine may have no IPv6
-	for _, socket := range append(must(fs.NetTCP()), v6...) {
+	v4 := must(fs.NetTCP()) //nolint:staticcheck // netlink is faster, but needs another library
+	v6, _ := fs.NetTCP6()   //nolint:staticcheck // as above; the machine may have no IPv6
+	for _, socket := range append(v4, v6...) {
 		if socket.St != listening || !strings.Contains(targets, fmt.Sprintf("socket:[%d]", socket.Inode)) {
 			continue
 		}

@@ -1,14 +1,14 @@
 package bus
 
 import (
-	"time"
-	"strings"
 	"context"
 	"fmt"
 	"net"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nkeys"
 	"github.com/stretchr/testify/require"

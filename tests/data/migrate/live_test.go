@@ -275,7 +275,7 @@ func TestRunRestoresTheFenceOfEtcd(t *testing.T) {
 	await(t, "the command to see the fence", seen.Load)
 	paused.Lock()
 	_, err := m.source.Client(t).AlarmDisarm(m.source.ctx(t), &clientv3.AlarmMember{})
-	assert.NoError(t, err)
+	require.NoError(t, err)
 	m.source.put(t, "late", "value", 0)
 	paused.Unlock()
 	run.Await(t, "fencing it again")

@@ -54,7 +54,7 @@ func (r InitialRoot) Run(ctx context.Context) error {
 			break
 		}
 	}
-	return nil
+	return nil //nolint:nilerr // a stop is not a failure
 }
 
 // enable makes one attempt. If it succeeds, this member has applied the result.

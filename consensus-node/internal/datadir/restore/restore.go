@@ -228,7 +228,7 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	return Result{
 		ClusterID: c.start.ClusterID, MemberID: p.Self,
 		Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
-		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Losses: Losses{Lost: c.lost},
+		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Lost: c.lost,
 	}, written(p, (vfs.OS{}).SyncDir(snap))
 }
 
