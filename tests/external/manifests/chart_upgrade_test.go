@@ -110,7 +110,11 @@ func TestChartWithReusedValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, values := range variants() {
-			if !reflect.DeepEqual(site{defaults: parseValues(t, string(released))}.apply(t, values), install(t, values)) {
+			want, reused := install(t, values), site{defaults: parseValues(t, string(released))}
+			for _, secret := range byName[*corev1.Secret](want) { // a random one, which the chart must keep
+				reused.objects = append(reused.objects, secret)
+			}
+			if !reflect.DeepEqual(reused.apply(t, values), want) {
 				t.Errorf("%s renders differently with the defaults of %s", name, commit)
 			}
 		}

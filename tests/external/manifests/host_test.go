@@ -31,12 +31,15 @@ type host struct {
 
 var (
 	podHost     = regexp.MustCompile(`(db-[a-z]+-\d)\.db-[a-z]+(\.prod\.svc)?`)
-	mountedPath = regexp.MustCompile(`(^|=)/(data|tls|tmp|source|primary-tls|root-login)\b`)
+	mountedPath = regexp.MustCompile(`(^|=)/(data|tls|tmp|source|primary-tls|root-login|cluster-secret)\b`)
 	podNames    = []string{"db-member-0", "db-member-1", "db-member-2", "db-replica-0", "db-backup-0", "db-standby-0"}
 )
 
 // fromElsewhere is the value of each variable that refers to another object, and so the password of root.
 const fromElsewhere = "from-elsewhere"
+
+// clusterSecret replaces the one that the chart generates.
+const clusterSecret = "the secret of a cluster under test"
 
 func newHost(t *testing.T) *host {
 	t.Helper()
@@ -49,8 +52,10 @@ func newHost(t *testing.T) *host {
 		flags = append(flags, "--host", h.address(pod))
 	}
 	h.certs = makeCerts(t, flags...)
-	if err := os.WriteFile(filepath.Join(h.certs, "root", "password"), []byte(fromElsewhere), 0o600); err != nil {
-		t.Fatal(err)
+	for name, content := range map[string]string{"password": fromElsewhere, "secret": clusterSecret} {
+		if err := os.WriteFile(filepath.Join(h.certs, "root", name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 	t.Cleanup(func() { h.stop(podNames...) })
 	return h

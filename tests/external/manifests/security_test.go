@@ -236,6 +236,11 @@ func TestSecureOverride(t *testing.T) {
 		for key, value := range services[name].Environment {
 			env[key] = *value
 		}
+		for _, volume := range services[name].Volumes {
+			if volume.Target == path.Dir(env["HOLDFAST_CLUSTER_SECRET_FILE"]) { // the first service writes the file
+				delete(env, "HOLDFAST_CLUSTER_SECRET_FILE")
+			}
+		}
 		checkTLS(t, name, env, func(file string) bool {
 			_, err := os.Stat(filepath.Join(dir, identity, file))
 			return err == nil
