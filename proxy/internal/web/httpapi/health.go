@@ -160,7 +160,10 @@ func (a *API) warning() string {
 // memberFailure returns the first alarm that is not excluded, else the local member's storage fault, else "".
 // A member that does not answer counts as having neither: the checks that follow give the better reason.
 func (a *API) memberFailure(ctx context.Context, exclude []string) string {
-	if _, ok := a.config.Topology.Table().First(routing.Query{Class: routing.Serializable}); !ok {
+	table := a.config.Topology.Table()
+	_, canRead := table.First(routing.Query{Class: routing.Serializable})
+	_, canAsk := table.First(routing.Query{Class: a.memberClass()}) // a joining member answers, but serves no reads
+	if !canRead && !canAsk {
 		return ""
 	}
 	member, err := a.member(ctx)
