@@ -102,6 +102,9 @@ func (c *copier) follow(ctx context.Context, from follow.State) (follow.State, e
 			return err
 		}
 		c.verified = began
+		if c.lasting() && !c.standby {
+			c.learnURLs(ctx) // the source may stop right after a cutover
+		}
 		c.log.Info("following the source", "revision", from.Revision)
 		if c.lasting() {
 			group.Go(func() error { return c.maintain(following, f) })

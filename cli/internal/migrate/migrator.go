@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -32,6 +33,8 @@ type migrator struct {
 	progress       *progress.Reporter
 	stdout, stderr io.Writer
 	clients        []*connect.Client
+	// sourceURLs has --from and the client URLs of the source's members. It is nil until the source has listed those.
+	sourceURLs atomic.Pointer[[]string]
 }
 
 func newMigrator(ctx context.Context, o *options, stdout, stderr io.Writer) (_ *migrator, err error) {

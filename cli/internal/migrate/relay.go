@@ -62,8 +62,8 @@ type leaseRelay struct {
 	*migrator
 	leases  map[int64]*relayed
 	contact contact
-	// urls has --from and the client URLs of the source's members. It is nil until the source has listed those.
-	urls []string
+	// listed is set once the source has listed its members to this relay.
+	listed bool
 	// running is when the source last answered, or was silent without being known to be stopped.
 	running time.Time
 	// changed is when contact last changed.
@@ -171,13 +171,13 @@ func (r *leaseRelay) round(ctx context.Context) error {
 func (r *leaseRelay) classify(ctx context.Context, sourceErr error) contact {
 	ctx, cancel := context.WithTimeout(ctx, r.source.Client.Wait(sourceTimeout))
 	defer cancel()
-	switch {
+	switch urls := r.sourceURLs.Load(); {
 	case sourceErr == nil:
 		r.running = time.Now()
-		r.learnURLs(ctx)
+		r.listed = r.listed || r.learnURLs(ctx)
 		return sourceUp
 	case r.standby:
-	case status.Code(sourceErr) == codes.DeadlineExceeded || !connect.NothingListens(ctx, r.urls):
+	case status.Code(sourceErr) == codes.DeadlineExceeded || urls == nil || !connect.NothingListens(ctx, *urls):
 		r.running = time.Now()
 	}
 	if time.Since(r.running) < r.source.Client.Wait(stopTime) {
@@ -186,19 +186,21 @@ func (r *leaseRelay) classify(ctx context.Context, sourceErr error) contact {
 	return sourceGone
 }
 
-// learnURLs sets r.urls once. --from alone may name a tunnel or a load balancer, which can stop before the source does.
-func (r *leaseRelay) learnURLs(ctx context.Context) {
-	if r.urls != nil {
-		return
-	}
-	list, err := pb.NewClusterClient(r.source.Client).MemberList(ctx, &pb.MemberListRequest{})
+// learnURLs sets m.sourceURLs, and reports whether the source answered. --from alone may name a tunnel or a load
+// balancer, which can stop before the source does.
+func (m *migrator) learnURLs(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, m.source.Client.Wait(sourceTimeout))
+	defer cancel()
+	list, err := pb.NewClusterClient(m.source.Client).MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
-		return // the next round asks again
+		return false
 	}
-	r.urls = slices.Clone(r.from.Endpoints)
+	urls := slices.Clone(m.from.Endpoints)
 	for _, member := range list.GetMembers() {
-		r.urls = append(r.urls, member.GetClientURLs()...)
+		urls = append(urls, member.GetClientURLs()...)
 	}
+	m.sourceURLs.Store(&urls)
+	return true
 }
 
 // checkFence tests the fence of a migration's source every maintenanceInterval, and before the relay ends. A standby
