@@ -54,22 +54,29 @@ var routes = sync.OnceValue(func() (all []route) {
 	return all
 })
 
-// tryRoutes requests every route at an address. config is nil for plaintext.
-func (f *findings) tryRoutes(ctx context.Context, address string, config *tls.Config) {
+// tryRoutes requests every route at an address. config is nil for plaintext. It calls answered once the plain reads
+// of keys have ended; other routes may stream until ctx ends.
+func (f *findings) tryRoutes(ctx context.Context, address string, config *tls.Config, answered func()) {
 	transport, base := &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}, "http://"+address
 	if config != nil {
 		base = "https://" + address
 	}
-	var requests sync.WaitGroup
+	var requests, reads sync.WaitGroup
 	defer requests.Wait()
+	defer answered()
+	defer reads.Wait()
 	for _, r := range routes() {
-		requests.Go(func() {
+		path, _, _ := strings.Cut(r.path, "?")
+		group := &requests
+		if path == "/v3/kv/range" || path == "/api/keys" {
+			group = &reads
+		}
+		group.Go(func() {
 			request := must(http.NewRequestWithContext(ctx, r.method, base+r.path, strings.NewReader(r.body)))
 			request.Header.Set("Content-Type", "application/json")
 			if response, err := transport.RoundTrip(request); err == nil {
 				defer response.Body.Close()
 				body, _ := io.ReadAll(response.Body) // a stream ends with ctx
-				path, _, _ := strings.Cut(r.path, "?")
 				f.check(address, path, body)
 			}
 		})

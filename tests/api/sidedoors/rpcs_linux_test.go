@@ -121,6 +121,9 @@ func requestsFor(method protoreflect.MethodDescriptor) (requests []proto.Message
 		request.Key = victim
 		return []proto.Message{request}
 	default:
+		if method.Name() == "Unlock" { // it deletes its key, which the reads must still find
+			key = victim
+		}
 		if field := method.Input().Fields().ByName("key"); field != nil && field.Kind() == protoreflect.BytesKind {
 			request.ProtoReflect().Set(field, protoreflect.ValueOfBytes(key))
 		}

@@ -78,9 +78,9 @@ func intrude(t *testing.T, c *framework.Cluster, owner *clientv3.Client, certifi
 		for _, address := range listenersOf(t, c.PID(t, name)) {
 			attempts.Go(func() { f.tryNATS(ctx, address) })
 			for _, config := range configs {
-				unary.Add(1)
+				unary.Add(2)
 				attempts.Go(func() { f.tryRPCs(ctx, address, config, unary.Done) })
-				attempts.Go(func() { f.tryRoutes(ctx, address, config) })
+				attempts.Go(func() { f.tryRoutes(ctx, address, config, unary.Done) })
 			}
 		}
 		unary.Wait()
