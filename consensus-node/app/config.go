@@ -69,7 +69,7 @@ type Config struct {
 	avoidDegraded bool
 	// bumpRevision is what ForceNewCluster adds to the revision if it may lose writes.
 	bumpRevision int64
-	// bumpFlag tells whether the operator has set bumpRevision. It is nil if the flags were not declared.
+	// bumpFlag reports whether the operator has set bumpRevision. It is nil if the flags were not declared.
 	bumpFlag *pflag.Flag
 	// listenFirst is --listen-before-bootstrap.
 	listenFirst bool

@@ -24,7 +24,7 @@ func TestAuthIsOff(t *testing.T) {
 		// That it is off needs nobody's word.
 		r.world.update(func(t *consensusv1.Topology) { t.Leader, t.Term = 0, 3 })
 		require.Eventually(t, func() bool { // until the proxy has the new topology, it asks the node
-			_, err = auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "somebody", Password: "secret"})
+			_, err = auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: "alice", Password: "secret"})
 			return status.Code(err) != codes.Unimplemented
 		}, 10*time.Second, time.Millisecond)
 		require.Equal(t, rpctypes.ErrGRPCAuthNotEnabled.Error(), err.Error())

@@ -30,7 +30,7 @@ type Watched[T any] struct {
 	logger *slog.Logger
 	parse  func(contents [][]byte) (T, error)
 	paths  []string
-	// Consequence tells the reader of the log what a failed reload means. Change it only before the first use.
+	// Consequence is logged to explain the effect of a failed reload. Change it only before the first use.
 	Consequence string
 
 	value   atomic.Pointer[T]
