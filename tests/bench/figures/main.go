@@ -1,5 +1,6 @@
 // Command figures runs the benchmark rows that the manual cites, and writes their tables and charts into the
-// manual and the README. `make figures` runs it in the repository's root.
+// manual and the README. `make figures` runs it in the repository's root. With -only=none it measures
+// nothing, and still updates the README's list of etcd's wins from the manual's tables.
 package main
 
 import (
@@ -17,6 +18,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/services/base/version"
 )
+
+const performancePage = "docs/performance.md"
 
 func main() {
 	only := flag.String("only", "", "comma-separated parts to measure again, or none; the others keep their results")
@@ -56,10 +59,11 @@ func run(ctx context.Context, only string) error {
 			return err
 		}
 	}
-	for _, page := range []string{"README.md", "docs/performance.md"} {
-		if err := rewrite(page, all, measured); err != nil {
-			return fmt.Errorf("%s: %w", page, err)
-		}
+	if err := rewrite(performancePage, all, measured); err != nil {
+		return fmt.Errorf("%s: %w", performancePage, err)
+	}
+	if err := writeWins("README.md", performancePage, all); err != nil {
+		return err
 	}
 	if all["chart"].kept {
 		return nil

@@ -21,6 +21,12 @@ const (
 	memory = "anonymous_mb"
 )
 
+// The factors by which figures vary between runs, as the page's method states them.
+const (
+	usualVariation       = 1.10
+	manyClientsVariation = 1.25
+)
+
 // parts returns what is measured. No row may be in two parts, or a ratio could compare runs that were not paired.
 func parts() []part {
 	const short = "-seconds=2 -warmup=0.6"
@@ -52,15 +58,14 @@ func parts() []part {
 func tables() map[string]table {
 	const systems = "Measure | etcd | Standalone | Split"
 	return map[string]table{
-		"etcd-wins":      etcdWins(),
 		"one-shared":     besideOthers(),
 		"one-standalone": oneClient(standalone),
 		"one-split":      oneClient(split),
-		"resume": {head: systems, lines: []line{
+		"resume": {head: systems, subject: "resuming watches ", lines: []line{
 			versus("Without auth", "lone-resume", "p50_ms", " ms"),
 			versus("With TLS and a token", "lone-resume-token", "p50_ms", " ms"),
 		}},
-		"calls": {head: systems + " | Compose", lines: []line{
+		"calls": {head: systems + " | Compose", variation: manyClientsVariation, lines: []line{
 			versus("Puts per second", "put-1000-equal", rate, "", compose),
 			versus("p99 of a put", "put-1000-equal", p99, " ms", compose),
 			versus("CPU time per put", "put-1000-equal", cpu, " µs", compose),
@@ -69,7 +74,7 @@ func tables() map[string]table {
 			versus("p99 of a get", "range-1000", p99, " ms", compose),
 			versus("CPU time per get", "range-1000", cpu, " µs", compose),
 		}},
-		"streams": {head: systems, lines: []line{
+		"streams": {head: systems, variation: manyClientsVariation, lines: []line{
 			versus("CPU time per event", "watch-1000", cpu, " µs"),
 			versus("CPU time per keepalive", "keepalive-1000", cpu, " µs"),
 		}},

@@ -15,8 +15,11 @@ type table struct {
 	head       string // the titles of the columns, separated by " | "
 	lines      []line
 	ratiosOnly bool
-	noRatios   bool
 	kept       bool // the page keeps the table that it has
+
+	// The README's list of etcd's wins uses these.
+	subject   string  // precedes each label, if the labels do not say what is measured
+	variation float64 // replaces usualVariation, unless it is 0
 }
 
 // needs reports whether the table shows a result of the part.
@@ -27,12 +30,11 @@ func (t table) needs(p part) bool {
 	})
 }
 
-// line is one line of a table. Columns beyond its cells stay empty, unless it has a reason.
+// line is one line of a table. Columns beyond its cells stay empty.
 type line struct {
-	label  string
-	unit   string
-	cells  []cell
-	reason string
+	label string
+	unit  string
+	cells []cell
 }
 
 // cell shows a value, and its ratio to base if that is set.
@@ -79,9 +81,6 @@ func (t table) render(measured results) (string, error) {
 			}
 			fmt.Fprintf(&out, " %s |", text)
 		}
-		if l.reason != "" {
-			fmt.Fprintf(&out, " %s", l.reason)
-		}
 		fmt.Fprintln(&out, strings.Repeat(" |", columns-len(l.cells)))
 	}
 	return out.String(), nil
@@ -93,7 +92,7 @@ func (t table) renderCell(c cell, unit string, measured results) (string, error)
 		return "", err
 	}
 	text := number(value) + unit
-	if c.base == (series{}) || t.noRatios {
+	if c.base == (series{}) {
 		return text, nil
 	}
 	base, err := measured.median(c.base)

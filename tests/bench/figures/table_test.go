@@ -54,14 +54,6 @@ After
 `, string(got))
 }
 
-func TestATableWithReasonsShowsOnlyUnits(t *testing.T) {
-	measured := results{{"put", etcd, p99}: {4}, {"put", standalone, p99}: {5}, {"put", split, p99}: {60}}
-	lines := []line{versus("p99", "put", p99, " ms").because("A hop")}
-	got, err := table{head: "Measure | A | B | C | Why", lines: lines, noRatios: true}.render(measured)
-	require.NoError(t, err)
-	require.Contains(t, got, "\n| p99 | 4.0 ms | 5.0 ms | 60 ms | A hop |\n")
-}
-
 func TestEachRatioComesFromOnePart(t *testing.T) {
 	partsOf := func(s series) (names []string) {
 		for _, p := range parts() {
