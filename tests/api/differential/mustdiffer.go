@@ -89,6 +89,10 @@ func MustDiffer() []Exception {
 			Reason: "the owner answers from memory, with a revision that was current within the last 5 s and is never later than etcd's",
 		},
 		{
+			What: []string{"the leases in a range with keys_only"}, allow: leasesOfKeysOnly,
+			Reason: "etcd 3.7.3 omits them unless it sorts by value; Holdfast returns them, as etcd 3.6 does",
+		},
+		{
 			What: []string{"LeaseRevoke of a lease of a second or two that has lived that long"}, allow: mayHaveExpired,
 			Reason: "the lease may have expired in either system, so both answers are correct",
 		},
@@ -255,6 +259,38 @@ func revisionOfKeepAlive(c *clocks, _ Op, ours, etcds Outcome) bool {
 		o.Header.Revision = e.GetHeader().GetRevision()
 	}
 	return false
+}
+
+func leasesOfKeysOnly(_ *clocks, op Op, ours, _ Outcome) bool {
+	switch response := ours.Response.(type) {
+	case *pb.RangeResponse:
+		request, _ := op.Request.(*pb.RangeRequest)
+		omitLeases(request, response)
+	case *pb.TxnResponse:
+		request, _ := op.Request.(*pb.TxnRequest)
+		omitLeasesInTxn(request, response)
+	}
+	return false
+}
+
+// omitLeases clears the leases that etcd 3.7.3 omits.
+func omitLeases(request *pb.RangeRequest, response *pb.RangeResponse) {
+	if request.GetKeysOnly() && request.GetSortTarget() != pb.RangeRequest_VALUE {
+		for _, kv := range response.GetKvs() {
+			kv.Lease = 0
+		}
+	}
+}
+
+func omitLeasesInTxn(request *pb.TxnRequest, response *pb.TxnResponse) {
+	ops, results := request.GetFailure(), response.GetResponses()
+	if response.GetSucceeded() {
+		ops = request.GetSuccess()
+	}
+	for i := range min(len(ops), len(results)) {
+		omitLeases(ops[i].GetRequestRange(), results[i].GetResponseRange())
+		omitLeasesInTxn(ops[i].GetRequestTxn(), results[i].GetResponseTxn())
+	}
 }
 
 func mayHaveExpired(c *clocks, op Op, ours, etcds Outcome) bool {

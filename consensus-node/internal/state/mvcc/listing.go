@@ -90,7 +90,7 @@ const (
 // keyOnlySize returns the number of bytes that appendKeyOnly appends.
 func (h *hit) keyOnlySize() int {
 	return fieldSize(len(h.key)) + protofield.IntSize(h.create) + protofield.IntSize(h.rev.Main) +
-		protofield.IntSize(h.version) + protofield.IntSize(h.kv.GetLease())
+		protofield.IntSize(h.version) + protofield.IntSize(h.lease)
 }
 
 // appendKeyOnly appends the encoded key-value that a keys_only request returns.
@@ -99,5 +99,5 @@ func (h *hit) appendKeyOnly(b []byte) []byte {
 	b = protofield.AppendInt(b, kvCreate, h.create)
 	b = protofield.AppendInt(b, kvMod, h.rev.Main)
 	b = protofield.AppendInt(b, kvVersion, h.version)
-	return protofield.AppendInt(b, kvLease, h.kv.GetLease())
+	return protofield.AppendInt(b, kvLease, h.lease)
 }

@@ -68,7 +68,11 @@ func (v *View) MeasureRange(req *pb.RangeRequest, vals Rows) (size Size) {
 			size.SortedBytes += bytes + DecodedKeyBytes
 		}
 		if req.GetKeysOnly() {
-			bytes = int64(fieldSize((&hit{key: e.key, record: r}).keyOnlySize()))
+			found := newHit(e.key, h, r)
+			if found.superseded {
+				found.lease = -1 // has the longest encoding
+			}
+			bytes = int64(fieldSize(found.keyOnlySize()))
 		}
 		size.Collected++
 		size.Bytes += bytes

@@ -156,11 +156,10 @@ func (m *model) rangeKeys(req *pb.RangeRequest) (*pb.RangeResponse, error) {
 	cut()
 	for _, kv := range list {
 		if req.KeysOnly {
-			short := &mvccpb.KeyValue{Key: kv.Key, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version}
-			if req.SortTarget == pb.RangeRequest_VALUE {
-				short.Lease = kv.Lease
+			kv = &mvccpb.KeyValue{
+				Key: kv.Key, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version,
+				Lease: kv.Lease,
 			}
-			kv = short
 		}
 		resp.Kvs = append(resp.Kvs, kv)
 	}

@@ -76,7 +76,7 @@ func TestViewsWhileWriting(t *testing.T) {
 		wg.Go(func() {
 			defer func() { <-limit }()
 			for range 5 {
-				resp, err := v.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}, nil)
+				resp, err := v.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}, &lastValue{})
 				if err != nil || resp.Count != want || int64(len(resp.Kvs)) != want {
 					t.Errorf("view of %d: %d keys, want %d, error %v", v.Revision(), resp.GetCount(), want, err)
 				}
@@ -340,7 +340,7 @@ func TestNilOperations(t *testing.T) {
 }
 
 // TestTheIndexAloneAnswers counts what is read from the store: nothing for keys and counts, whatever else is asked, but for an
-// order by value.
+// order by value and the lease of a key that has changed since.
 func TestTheIndexAloneAnswers(t *testing.T) {
 	s, b := New(), newBucket()
 	for i := range 50 {
@@ -359,7 +359,7 @@ func TestTheIndexAloneAnswers(t *testing.T) {
 			{CountOnly: true, Revision: 30},
 			{CountOnly: true, MinModRevision: 20},
 			{KeysOnly: true},
-			{KeysOnly: true, Revision: 30},
+			{KeysOnly: true, Revision: 51},
 			{KeysOnly: true, Limit: 3},
 			{KeysOnly: true, MaxCreateRevision: 20},
 			{KeysOnly: true, SortTarget: pb.RangeRequest_MOD, SortOrder: pb.RangeRequest_DESCEND},
@@ -375,6 +375,10 @@ func TestTheIndexAloneAnswers(t *testing.T) {
 		_, err := read(all(&pb.RangeRequest{Limit: 3}))
 		require.NoError(t, err)
 		require.Equal(t, 3, b.reads, "only what is answered is read")
+		b.reads = 0
+		_, err = read(all(&pb.RangeRequest{KeysOnly: true, Revision: 30}))
+		require.NoError(t, err)
+		require.Equal(t, 10, b.reads, "only the leases of the keys that have changed since are read")
 	}
 	b.reads = 0
 	_, _, err := s.Txn(&pb.TxnRequest{

@@ -9,7 +9,8 @@ import (
 )
 
 // Range executes a range request. The response header contains only the view's revision. vals is
-// not used if the request is count_only, or keys_only and not sorted by value.
+// not used if the request is count_only. For keys_only it is used only to sort by value, and for
+// the leases of keys that have changed since the requested revision.
 //
 // It returns ErrGRPCFutureRev, ErrGRPCCompacted, ErrGRPCInvalidSortOption, or an error from vals.
 func (v *View) Range(req *pb.RangeRequest, vals Values) (*pb.RangeResponse, error) {
@@ -20,7 +21,15 @@ func (v *View) Range(req *pb.RangeRequest, vals Values) (*pb.RangeResponse, erro
 type hit struct {
 	key string
 	record
-	kv *mvccpb.KeyValue
+	lease int64
+	// superseded is set if the key has changed since record. The index then lacks the lease.
+	superseded bool
+	kv         *mvccpb.KeyValue
+}
+
+// newHit returns the hit for r, a record of h.
+func newHit(key string, h *history, r record) hit {
+	return hit{key: key, record: r, lease: h.lease, superseded: r.rev != h.last.rev}
 }
 
 func (s *snapshot) rangeKeys(req *pb.RangeRequest, vals Values, count bool) (*pb.RangeResponse, error) {
@@ -55,10 +64,7 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 		return resp, nil, nil
 	}
 	hits, total := s.collect(req, rev, count)
-	byValue := req.SortTarget == pb.RangeRequest_VALUE
-	if byValue {
-		// This is the only case in which etcd builds a keys_only response from the stored
-		// key-values, so it is the only one that includes the lease.
+	if req.SortTarget == pb.RangeRequest_VALUE {
 		if err := loadHits(hits, vals); err != nil {
 			return nil, nil, err
 		}
@@ -68,6 +74,11 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 	}
 	if req.Limit > 0 && int64(len(hits)) > req.Limit {
 		hits, resp.More = hits[:req.Limit], true
+	}
+	if req.KeysOnly {
+		if err := loadLeases(hits, vals); err != nil {
+			return nil, nil, err
+		}
 	}
 	resp.Count = total
 	if !count {
@@ -110,7 +121,7 @@ func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []
 				}
 				hits = append(make([]hit, 0, sampledKeysMin+remaining), hits...)
 			}
-			hits = append(hits, hit{key: e.key, record: r})
+			hits = append(hits, newHit(e.key, h, r))
 		}
 		return true
 	})
@@ -175,6 +186,21 @@ func loadHits(hits []hit, vals Values) error {
 	return nil
 }
 
+// loadLeases reads the leases that the index lacks. It does not retain the values.
+func loadLeases(hits []hit, vals Values) error {
+	for i := range hits {
+		if !hits[i].superseded {
+			continue
+		}
+		kv, err := load(vals, hits[i].rev)
+		if err != nil {
+			return err
+		}
+		hits[i].lease = kv.Lease
+	}
+	return nil
+}
+
 // keysOnly builds key-values without values from the hits, in three allocations regardless of
 // their number.
 func keysOnly(hits []hit) []*mvccpb.KeyValue {
@@ -188,10 +214,7 @@ func keysOnly(hits []hit) []*mvccpb.KeyValue {
 		buf = append(buf, h.key...)
 		kv := &kvs[i]
 		kv.Key = buf[start:len(buf):len(buf)]
-		kv.CreateRevision, kv.ModRevision, kv.Version = h.create, h.rev.Main, h.version
-		if h.kv != nil {
-			kv.Lease = h.kv.Lease
-		}
+		kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = h.create, h.rev.Main, h.version, h.lease
 		out[i] = kv
 	}
 	return out
