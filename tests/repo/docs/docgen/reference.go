@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/config"
@@ -25,7 +24,7 @@ func updateReference(path string, programs []command) error {
 }
 
 // withReference returns page with a current table of commands, and one table of flags per program after the marker.
-// A flag that is the same as in the first program is only named.
+// A flag that is the same as in an earlier program is only named.
 func withReference(page string, programs []command) (string, error) {
 	written, _, found := strings.Cut(page, marker)
 	if !found {
@@ -33,20 +32,24 @@ func withReference(page string, programs []command) (string, error) {
 	}
 	var b strings.Builder
 	b.WriteString(written + marker + "\n## Commands\n\n" + commands(programs))
-	ofFirst := flagRows(programs[0])
-	for i, program := range programs {
-		var shared, own []string
+	describedUnder := map[flagRow]string{} // the program whose table has the row
+	for _, program := range programs {
+		var own []string
+		shared := map[string][]string{}
 		for _, row := range flagRows(program) {
-			if i > 0 && slices.Contains(ofFirst, row) {
-				shared = append(shared, row.name)
+			if earlier, described := describedUnder[row]; described {
+				shared[earlier] = append(shared[earlier], row.name)
 			} else {
+				describedUnder[row] = program.Use
 				own = append(own, "| "+row.name+" | "+row.cells+" |\n")
 			}
 		}
 		fmt.Fprintf(&b, "\n## %s\n\n| Flag | Variable | Default | Description |\n| --- | --- | --- | --- |\n", program.Use)
 		b.WriteString(strings.Join(own, ""))
-		if len(shared) > 0 {
-			fmt.Fprintf(&b, "\nIt also has these flags of [%[1]s](#%[1]s): %s.\n", programs[0].Use, strings.Join(shared, ", "))
+		for _, earlier := range programs {
+			if names := strings.Join(shared[earlier.Use], ", "); names != "" {
+				fmt.Fprintf(&b, "\nIt also has these flags of [%[1]s](#%[1]s): %s.\n", earlier.Use, names)
+			}
 		}
 	}
 	return b.String(), nil
