@@ -1,30 +1,35 @@
 # Critical alerts should page; warnings can wait for working hours. The tests are in *_test.yml (promtool test rules).
+# No rule needs a certain job name: a member is a target that has the metric holdfast_raft_has_leader.
 groups:
   - name: holdfast
     rules:
       - alert: HoldfastNoLeader
-        expr: max by (job) (etcd_server_has_leader{job=~".*etcd.*"}) == 0
+        expr: max by (job) (etcd_server_has_leader and holdfast_raft_has_leader) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: No consensus node has a leader
           description: Writes and linearizable reads fail. A majority of the nodes must be up and reach each other.
       - alert: HoldfastMemberWithoutLeader
-        expr: etcd_server_has_leader{job=~".*etcd.*"} == 0 or holdfast_raft_has_leader{job=~".*etcd.*"} == 0
+        expr: (etcd_server_has_leader == 0 and holdfast_raft_has_leader) or holdfast_raft_has_leader == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader"
           description: The member is partitioned from the other members, or they are down.
+      # A member that is down has no metrics, so its earlier ones identify it, and after a day the alert itself does.
+      # Only the job's name can identify one that Prometheus has never reached.
       - alert: HoldfastMemberDown
-        expr: up{job=~".*etcd.*"} == 0
+        expr: |
+          up == 0 and on (job, instance)
+            (last_over_time(holdfast_raft_has_leader[1d]) or ALERTS{alertname="HoldfastMemberDown"} or up{job=~".*etcd.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Consensus node {{ $labels.instance }} is unreachable"
           description: The cluster stays available while a majority of the members is up.
       - alert: HoldfastManyLeaderChanges
-        expr: increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m]) > 4
+        expr: increase(etcd_server_leader_changes_seen_total[15m]) > 4 and holdfast_raft_has_leader
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value }} leader changes in 15 minutes"

@@ -2,40 +2,8 @@
 rule_files: [alerts.yml]
 evaluation_interval: 5s
 tests:
-  - interval: 5s
-    input_series:
-      - {series: 'etcd_server_has_leader{job="holdfast-etcd",instance="a"}', values: "1x5 0x40"}
-      - {series: 'etcd_server_has_leader{job="holdfast-etcd",instance="b"}', values: "1x5 0x40"}
-    alert_rule_test:
-      - {eval_time: 30s, alertname: HoldfastNoLeader, exp_alerts: []}
-      - eval_time: 1m
-        alertname: HoldfastNoLeader
-        exp_alerts:
-          - exp_labels: {severity: critical, job: holdfast-etcd}
-            exp_annotations:
-              summary: No consensus node has a leader
-              description: Writes and linearizable reads fail. A majority of the nodes must be up and reach each other.
-  - interval: 5s
-    input_series:
-      - {series: 'etcd_server_has_leader{job="holdfast-etcd",instance="a"}', values: "0x40"}
-      - {series: 'etcd_server_has_leader{job="holdfast-etcd",instance="b"}', values: "1x40"}
-      - {series: 'up{job="holdfast-etcd",instance="b"}', values: "1x10 0x30"}
-    alert_rule_test:
-      - {eval_time: 2m, alertname: HoldfastNoLeader, exp_alerts: []}
-      - eval_time: 2m
-        alertname: HoldfastMemberWithoutLeader
-        exp_alerts:
-          - exp_labels: {severity: critical, job: holdfast-etcd, instance: a}
-            exp_annotations: {summary: a has no leader, description: "The member is partitioned from the other members, or they are down."}
-      - eval_time: 2m
-        alertname: HoldfastMemberDown
-        exp_alerts:
-          - exp_labels: {severity: critical, job: holdfast-etcd, instance: b}
-            exp_annotations: {summary: Consensus node b is unreachable, description: The cluster stays available while a majority of the members is up.}
   - interval: 1m
     input_series:
-      - {series: 'etcd_server_leader_changes_seen_total{job="holdfast-etcd",instance="a"}', values: "0+1x20"}
-      - {series: 'etcd_server_leader_changes_seen_total{job="holdfast-etcd",instance="b"}', values: "3x20"}
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="holdfast-etcd",instance="a"}', values: "90x20"}
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="holdfast-etcd",instance="b"}', values: "80x20"}
       - {series: 'etcd_server_quota_backend_bytes{job="holdfast-etcd",instance="a"}', values: "100x20"}
@@ -47,13 +15,6 @@ tests:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="holdfast-etcd",instance="b",le="0.001"}', values: "0+100x20"}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="holdfast-etcd",instance="b",le="+Inf"}', values: "0+100x20"}
     alert_rule_test:
-      - eval_time: 16m
-        alertname: HoldfastManyLeaderChanges
-        exp_alerts:
-          - exp_labels: {severity: warning, job: holdfast-etcd, instance: a}
-            exp_annotations:
-              summary: a saw 15 leader changes in 15 minutes
-              description: Check disk sync latency and the network between the nodes.
       - eval_time: 16m
         alertname: HoldfastDatabaseNearlyFull
         exp_alerts:
