@@ -286,7 +286,7 @@ services:
     build:
       <<: *build
       target: nats
-      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-docker.io/library/nats:2.14.2}"}
+      args: {<<: *build-args, BASE_IMAGE: "${HOLDFAST_NATS_IMAGE:-docker.io/library/nats:2.15.4}"}
 
   nats-2:
     <<: *nats

@@ -31,7 +31,7 @@ images:
   - {name: holdfast/proxy, newTag: dev}
   - {name: holdfast/watch-hub, newTag: dev}
   - {name: holdfast/lease-service, newTag: dev}
-  - {name: nats, newTag: 2.14.2}
+  - {name: nats, newTag: 2.15.4}
 # To export traces, uncomment the patch and set the address of an OTLP gRPC receiver.
 #patches:
 #  - target: {kind: Deployment|StatefulSet, name: consensus|proxy|watch-hub|lease-service}

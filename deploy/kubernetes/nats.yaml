@@ -60,7 +60,7 @@ spec:
           labelSelector: {matchLabels: {app: nats}}
       containers:
         - name: nats
-          image: nats:2.14.2
+          image: nats:2.15.4
           imagePullPolicy: IfNotPresent
           resources:
             limits:

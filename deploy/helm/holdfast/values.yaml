@@ -173,7 +173,7 @@ leaseService:
 # Without NATS, watch-hubs and lease-services stream changes directly from a consensus node.
 nats:
   enabled: true
-  image: nats:2.14.2 # must have the program at /nats-server, which the alpine variants do not
+  image: nats:2.15.4 # must have the program at /nats-server, which the alpine variants do not
   replicas: 3
   resources:
     requests: {cpu: 100m, memory: 64Mi}

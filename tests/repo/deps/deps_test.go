@@ -64,3 +64,26 @@ func TestVersions(t *testing.T) {
 	}
 	require.Greater(t, len(version), 20, "the go.mod files were not understood")
 }
+
+// Users get the release of NATS that the tests run, and that is the one that standalone members embed.
+func TestDeployedNATSIsTheTestedOne(t *testing.T) {
+	versionsIn := func(file, pattern string) (versions []string) {
+		text, err := os.ReadFile(filepath.Join(root(t), file))
+		require.NoError(t, err)
+		for _, m := range regexp.MustCompile(pattern+`(\d+\.\d+\.\d+)`).FindAllSubmatch(text, -1) {
+			versions = append(versions, string(m[1]))
+		}
+		return versions
+	}
+	const module = `nats-io/nats-server/v2 v`
+	tested := versionsIn("tools/peers/nats-server/go.mod", module)
+	require.Len(t, tested, 1)
+	for file, pattern := range map[string]string{
+		"deploy/go.mod":                        module,
+		"docker-compose.yml":                   `/nats:`,
+		"deploy/helm/holdfast/values.yaml":     `image: nats:`,
+		"deploy/kubernetes/kustomization.yaml": `name: nats, newTag: `,
+	} {
+		require.Equal(t, tested, versionsIn(file, pattern), file)
+	}
+}
