@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the compatibility and upgrade tests build the latest release
           persist-credentials: false
@@ -26,7 +26,7 @@ jobs:
           go-version: "1.27"
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: ~/.cache/holdfast
           key: tools-${{ hashFiles('tools/*/*/go.sum', 'tools/make/tools.mk', 'tests/internal/framework/release.txt') }}
@@ -40,7 +40,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-go@v6
@@ -56,7 +56,7 @@ jobs:
     container: golang:1.27-bookworm
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core node-typescript
@@ -68,7 +68,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-go@v6

@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 330
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build the latest release
           persist-credentials: false
@@ -33,7 +33,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build the latest release
           persist-credentials: false
@@ -53,7 +53,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build the latest release
           persist-credentials: false
@@ -62,7 +62,7 @@ jobs:
           go-version: "1.27"
           check-latest: true
           cache: false
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: ~/.cache/holdfast
           key: ${{ matrix.target }}-${{ hashFiles('tools/*/*/go.sum', 'tools/make/tools.mk') }}
@@ -80,7 +80,7 @@ jobs:
     env:
       HOLDFAST_SEED: ${{ github.run_id }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the update starts from the latest released commit
           persist-credentials: false
@@ -104,7 +104,7 @@ jobs:
       options: --init # reaps the PostgreSQL processes that the test kills
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$PWD" # the checkout belongs to the runner's user
@@ -127,7 +127,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-go@v6
@@ -136,4 +136,4 @@ jobs:
           check-latest: true
           cache-dependency-path: "**/go.sum"
       # This module links all four services.
-      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -C deploy ./...
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -C deploy ./...
