@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -124,4 +125,17 @@ func TestPayloadsGoToThePoolAndComeFromIt(t *testing.T) {
 		}
 	}
 	require.NotZero(t, again)
+}
+
+// Without a limit, a large enough message would overflow the stack and end the process.
+func TestDeeplyNestedMessageIsRefused(t *testing.T) {
+	stage := &consensusv1.Stage{}
+	for range protowire.DefaultRecursionLimit + 1 {
+		stage = &consensusv1.Stage{Children: []*consensusv1.Stage{stage}}
+	}
+	ours := New(nil)
+	data, err := ours.Marshal(stage)
+	require.NoError(t, err)
+	defer data.Free()
+	require.ErrorContains(t, ours.Unmarshal(data, &consensusv1.Stage{}), "recursion depth")
 }

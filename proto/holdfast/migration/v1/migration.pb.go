@@ -376,8 +376,11 @@ type Part struct {
 	// At most 256 KiB.
 	Data []byte `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	// Discards the parts of an incomplete message.
-	First         bool `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
-	Last          bool `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	First bool `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	Last  bool `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	// The message enables auth or keeps it enabled. The leader refuses the part if a port of the
+	// cluster would bypass auth.
+	AuthEnabled   bool `protobuf:"varint,4,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -429,6 +432,13 @@ func (x *Part) GetFirst() bool {
 func (x *Part) GetLast() bool {
 	if x != nil {
 		return x.Last
+	}
+	return false
+}
+
+func (x *Part) GetAuthEnabled() bool {
+	if x != nil {
+		return x.AuthEnabled
 	}
 	return false
 }
@@ -1282,11 +1292,12 @@ const file_holdfast_migration_v1_migration_proto_rawDesc = "" +
 	"\x04Take\x12*\n" +
 	"\x11source_cluster_id\x18\x01 \x01(\x04R\x0fsourceClusterId\x12\x16\n" +
 	"\x06reopen\x18\x02 \x01(\bR\x06reopen\x12#\n" +
-	"\rbump_revision\x18\x03 \x01(\x03R\fbumpRevision\"D\n" +
+	"\rbump_revision\x18\x03 \x01(\x03R\fbumpRevision\"g\n" +
 	"\x04Part\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05first\x18\x02 \x01(\bR\x05first\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\bR\x04last\"$\n" +
+	"\x04last\x18\x03 \x01(\bR\x04last\x12!\n" +
+	"\fauth_enabled\x18\x04 \x01(\bR\vauthEnabled\"$\n" +
 	"\x06Finish\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\"\xee\x03\n" +
 	"\aChanges\x12/\n" +
