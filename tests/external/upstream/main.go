@@ -84,7 +84,7 @@ type suite struct {
 	bin      string // the directory of the programs
 	binary   string
 	tests    []string
-	expected []string // the tests and subtests that must fail
+	expected expectations
 }
 
 func newSuite(bin, name string) (*suite, error) {
@@ -153,7 +153,7 @@ func (s *suite) run(test string, attempt int) (outcome, error) {
 		return "", err
 	}
 	limit := timeout
-	if slices.Contains(s.expected, test) {
+	if slices.Contains(s.expected.mustFail, test) {
 		limit = expectedTimeout
 	}
 	args := []string{"--net", "--pid", "--mount-proc", "--kill-child", "sh", "-c", `ip link set lo up && "$@"`, "sh"}

@@ -22,14 +22,27 @@ const (
 //go:embed expected.txt
 var expectedText string
 
-// expectedFailures returns the tests and subtests that the text lists for a server and a suite.
-func expectedFailures(text, server, suite string) (tests []string) {
+// expectations lists tests and subtests.
+type expectations struct {
+	mayFail []string
+	// mustFail leaves out those of mayFail that are unsteady.
+	mustFail []string
+}
+
+// expectedFailures returns what the text lists for a server and a suite.
+func expectedFailures(text, server, suite string) (e expectations) {
 	for line := range strings.Lines(text) {
-		if f := strings.Fields(line); len(f) == 3 && (f[0] == server || f[0] == "both") && f[1] == suite {
-			tests = append(tests, f[2])
+		entry, isUnsteady := strings.CutSuffix(strings.TrimSpace(line), " unsteady")
+		f := strings.Fields(entry)
+		if len(f) != 3 || f[0] != server && f[0] != "both" || f[1] != suite {
+			continue
+		}
+		e.mayFail = append(e.mayFail, f[2])
+		if !isUnsteady {
+			e.mustFail = append(e.mustFail, f[2])
 		}
 	}
-	return tests
+	return e
 }
 
 // matching returns the tests that match a regular expression.
@@ -46,10 +59,10 @@ var failure = regexp.MustCompile(`(?m)^(?: *--- FAIL: |\t\t)(Test\S*) \(\S+\)$`)
 
 // judge returns the outcome of a test from its verbose output. The exit code is of no use: etcd's TestMain
 // also fails if the last test does not wait for its server to exit, and here each test is the last.
-func judge(test, output string, listed []string) outcome {
+func judge(test, output string, listed expectations) outcome {
 	if strings.Contains(output, "\nPASS\n") {
 		switch {
-		case slices.ContainsFunc(listed, func(name string) bool { return within(name, test) }):
+		case slices.ContainsFunc(listed.mustFail, func(name string) bool { return within(name, test) }):
 			return stale
 		case strings.Contains(output, "--- SKIP: "+test+" "):
 			return skipped
@@ -67,7 +80,8 @@ func judge(test, output string, listed []string) outcome {
 	}
 	for _, name := range failures {
 		isParent := slices.ContainsFunc(failures, func(other string) bool { return strings.HasPrefix(other, name+"/") })
-		if !isParent && !slices.ContainsFunc(listed, func(entry string) bool { return within(name, entry) }) {
+		isListed := slices.ContainsFunc(listed.mayFail, func(entry string) bool { return within(name, entry) })
+		if !isParent && !isListed {
 			return failed
 		}
 	}

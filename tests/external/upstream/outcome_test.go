@@ -34,12 +34,16 @@ func TestJudge(t *testing.T) {
 		"listed subtest hangs":       {twoHangs, []string{"TestA/two"}, expected},
 		"another subtest hangs":      {twoHangs, []string{"TestA/one"}, failed},
 	} {
-		assert.Equal(t, c.want, judge("TestA", c.output, c.listed), name)
+		assert.Equal(t, c.want, judge("TestA", c.output, expectations{c.listed, c.listed}), name)
 	}
+	either := expectedFailures("holdfast e2e TestA/one unsteady\n", "holdfast", "e2e")
+	assert.Equal(t, passed, judge("TestA", passes, either))
+	assert.Equal(t, expected, judge("TestA", oneFails, either))
+	assert.Equal(t, failed, judge("TestA", twoFail, either))
 }
 
 func TestExpectedFailures(t *testing.T) {
 	const text = "# e2e TestComment\nholdfast e2e TestA\nboth e2e TestB/one\netcd e2e TestC\nholdfast common TestD\n"
-	assert.Equal(t, []string{"TestA", "TestB/one"}, expectedFailures(text, "holdfast", "e2e"))
-	assert.Equal(t, []string{"TestB/one", "TestC"}, expectedFailures(text, "etcd", "e2e"))
+	assert.Equal(t, []string{"TestA", "TestB/one"}, expectedFailures(text, "holdfast", "e2e").mustFail)
+	assert.Equal(t, []string{"TestB/one", "TestC"}, expectedFailures(text, "etcd", "e2e").mustFail)
 }
