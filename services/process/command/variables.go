@@ -77,11 +77,20 @@ func (c *call) checkProtections() (err error) {
 		if !config.IsProtection(flag.Name) {
 			return
 		}
-		variable := VariableName(ours, flag.Name)
-		if s := c.find(flag.Name); s != nil && s.value == "" {
-			err = config.EmptyProtection("--" + flag.Name)
-		} else if s == nil && slices.Contains(c.Env, variable+"=") {
-			err = config.EmptyProtection(variable)
+		if s := c.find(flag.Name); s != nil {
+			if s.value == "" {
+				err = config.EmptyProtection("--" + flag.Name)
+			}
+			return
+		}
+		variables := []string{VariableName(ours, flag.Name)}
+		if connectionFlags().Lookup(flag.Name) != nil {
+			variables = append(variables, VariableName(etcdctl, flag.Name))
+		}
+		for _, variable := range variables {
+			if slices.Contains(c.Env, variable+"=") {
+				err = config.EmptyProtection(variable)
+			}
 		}
 	})
 	return err

@@ -20,6 +20,8 @@ func TestCommandRefusesAnEmptyProtection(t *testing.T) {
 		{"", "status --cacert=", "--cacert"},
 		{"", "ctl put k v --cacert=", "--cacert"},
 		{"HOLDFAST_CACERT=", "ctl put k v", "HOLDFAST_CACERT"},
+		{"ETCDCTL_CACERT=", "ctl put k v", "ETCDCTL_CACERT"},
+		{"ETCDCTL_CACERT=", "backup run --to=bucket", "ETCDCTL_CACERT"},
 		{"", "migrate status --to-cacert= --from=" + endpoint + " --to=" + endpoint, "--to-cacert"},
 	} {
 		cmd := exec.CommandContext(bounded(t), framework.Program(t, "holdfast"), strings.Fields(c.args)...)
