@@ -250,7 +250,10 @@ func (c *claim) send(ctx context.Context, changes *migrationv1.Changes, hold boo
 	data, err := changes.MarshalVT()
 	for more := true; err == nil && more; more = len(data) > 0 {
 		n := min(len(data), partBytes)
-		part := &migrationv1.Part{Data: data[:n], First: !c.continuing, Last: n == len(data) && !hold}
+		part := &migrationv1.Part{
+			Data: data[:n], First: !c.continuing, Last: n == len(data) && !hold,
+			AuthEnabled: changes.GetAuth().GetEnabled(),
+		}
 		c.continuing = !part.GetLast()
 		data = data[n:]
 		err = c.next(ctx, &migrationv1.ImportRequest{Step: &migrationv1.ImportRequest_Part{Part: part}})

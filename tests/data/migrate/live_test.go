@@ -376,6 +376,19 @@ func tlsFlags(t *testing.T, s *side, prefix, commonName string) []string {
 	return flags
 }
 
+// The target's nodes would exit if they got auth while their peer ports bypass it.
+func TestAuthIsNotCopiedToATargetWithOpenPorts(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, framework.Options{Args: []string{"--bcrypt-cost=4"}})
+	target := newSide(t, framework.Split(t, framework.Options{WithoutSecret: true}))
+	source.enableAuth(t, "secret")
+	source.put(t, "key", "value", 0)
+	m := between(source, target, "--from-user=root:secret")
+	m.start(t, "run").fails(t, "auth cannot be enabled", "--cluster-secret-file")
+	copied := call(t, target, target.Range, &pb.RangeRequest{Key: []byte("key"), Serializable: true})
+	require.Empty(t, copied.GetKvs())
+}
+
 // The sides have different CAs and different root passwords.
 func TestTLSAndAuthOnBothSides(t *testing.T) {
 	t.Parallel()

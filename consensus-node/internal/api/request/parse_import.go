@@ -37,6 +37,11 @@ func (p *parser) importStep(call *consensusv1.Call, request *migrationv1.ImportR
 		if err := p.checkFirstImportStep(ctx, request); err != nil {
 			return b.Failed(ctx, call, err)
 		}
+		if request.GetPart().GetAuthEnabled() && !b.Node.State().Auth.Enabled() {
+			if err := p.auth.CheckPorts(ctx); err != nil {
+				return b.Failed(ctx, call, err)
+			}
+		}
 		command := &journalv1.Command{Command: &journalv1.Command_ImportStep{ImportStep: call.GetRequest()}}
 		if request.GetClaim().GetStandby() {
 			command.StandbyUnixMs = host.Now().UnixMilli()
