@@ -23,6 +23,8 @@ type TLS struct {
 	SelfSignedYears uint
 	// PeerServerName, if set, is verified in the certificate of a dialed peer instead of its host.
 	PeerServerName string
+	// PeerURLs are those at which peers dial this process. A renewed peer certificate must be valid for one.
+	PeerURLs []string
 	// ClusterSecretFile, if set, has the secret with which the cluster's processes recognize each other.
 	ClusterSecretFile string
 	// CreateClusterSecret makes that file if it does not exist.

@@ -75,13 +75,13 @@ func (n *Network) recordPorts(change func(*peerauth.Ports)) {
 // AddWarning adds a source for Warnings, which returns "" while it has none. Call it before serving.
 func (n *Network) AddWarning(warning func() string) { n.warnings = append(n.warnings, warning) }
 
-// Warnings describes each certificate that expires within 14 days, and what the sources of AddWarning report.
-// It returns nil on a nil Network.
+// Warnings describes each certificate that expires within 14 days, each credential file that cannot be used, and
+// what the sources of AddWarning report. It returns nil on a nil Network.
 func (n *Network) Warnings() []string {
 	if n == nil {
 		return nil
 	}
-	warnings := n.stores.expiryWarnings(host.Now())
+	warnings := append(n.stores.expiryWarnings(host.Now()), n.stores.problems()...)
 	for _, source := range n.warnings {
 		if warning := source(); warning != "" {
 			warnings = append(warnings, warning)

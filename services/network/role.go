@@ -89,7 +89,18 @@ func (r *role) certsConfig() certs.Config {
 		CAFile: s.TrustedCAFile, CRLFile: s.CRLFile, RequireClientCert: r.verifiesCallers(), SkipServerVerification: s.AutoTLS,
 		AllowedCNs: s.AllowedCNs, AllowedHostnames: s.AllowedHostnames,
 		CipherSuites: r.common.CipherSuites, MinVersion: r.common.MinVersion, MaxVersion: r.common.MaxVersion,
+		Peers: r.name == "peer", ServerNames: r.serverNames(),
 	}
+}
+
+// serverNames returns the names that peers expect in the certificate of this process.
+func (r *role) serverNames() (names []string) {
+	for _, url := range r.common.PeerURLs {
+		if socket, err := config.ParseSocket(url); err == nil && socket.TLS {
+			names = append(names, cmp.Or(r.common.PeerServerName, socket.ServerName()))
+		}
+	}
+	return names
 }
 
 // newDialer loads the role's files for outgoing connections. Under auto-TLS they present no

@@ -3,6 +3,7 @@ package network
 import (
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -55,6 +56,17 @@ func (s *stores) reload() {
 	if s.poll != nil {
 		s.poll.Reset(pollInterval)
 	}
+}
+
+// problems returns the warnings about files that cannot be used.
+func (s *stores) problems() (warnings []string) {
+	for _, store := range s.snapshot() {
+		for _, err := range store.Problems() {
+			warnings = append(warnings, strings.ToValidUTF8(err.Error(), "?")+"; fix that before you restart a process")
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }
 
 // get returns the credentials of a role, or nil if it has loaded no file.

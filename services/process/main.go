@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/pflag"
@@ -132,6 +133,8 @@ func (prog Program) serve(ctx context.Context, set *config.Set, common *commonSe
 		// As in etcd: a forged SRV record must not lead to any host that has a publicly trusted certificate.
 		security.PeerServerName = flagValue(set, "discovery-srv")
 	}
+	security.PeerURLs = strings.Split(cmp.Or(flagValue(set, "initial-advertise-peer-urls"),
+		flagValue(set, "advertise-peer-urls"), flagValue(set, "listen-peer-urls")), ",")
 	p.Network.SetReusePort(common.reusePort)
 	if err := p.Network.ConfigureTLS(*security, flagValue(set, "data-dir")); err != nil {
 		return p.close(ctx, err)

@@ -3,6 +3,7 @@ package certs
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"log/slog"
@@ -141,9 +142,9 @@ func TestStoreFollowsItsFiles(t *testing.T) {
 	require.NoError(t, connect(t, server, s.ClientConfig()))
 
 	write(t, config.CertFile, newPair.Cert)
-	require.Equal(t, "old", next(s.server).chain[0].Issuer.CommonName, "the key does not match yet")
+	require.Equal(t, "old", next(s.server.Watched).chain[0].Issuer.CommonName, "the key does not match yet")
 	write(t, config.KeyFile, newPair.Key)
-	next(s.server)
+	next(s.server.Watched)
 	require.ErrorContains(t, connect(t, server, s.ClientConfig()), "unknown authority")
 
 	write(t, config.CAFile, newCA.Pair().Cert)
@@ -191,4 +192,115 @@ func TestNoWeakCipherSuiteByDefault(t *testing.T) {
 	require.ErrorContains(t, connect(t, server, client), "no cipher suite supported")
 	client = &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS10, MaxVersion: tls.VersionTLS11}
 	require.ErrorContains(t, connect(t, server, client), "unsupported versions")
+}
+
+// peer is the store of a member whose peers dial it as m1, with its files and its CA.
+type peer struct {
+	*Store
+	t  *testing.T
+	ca *Authority
+}
+
+func newPeer(t *testing.T, change func(*Config)) peer {
+	t.Helper()
+	ca := must(NewAuthority(Request{CommonName: "old"}))
+	pair := must(ca.Issue(Request{CommonName: "member", Hosts: []string{"m1"}}))
+	config := Config{
+		CertFile: temp(t, "crt", pair.Cert), KeyFile: temp(t, "key", pair.Key), CAFile: temp(t, "ca", ca.Pair().Cert),
+		CRLFile: temp(t, "crl", must(ca.CRL())), AllowedCNs: []string{"member"},
+		RequireClientCert: true, Peers: true, ServerNames: []string{"m1"},
+	}
+	change(&config)
+	return peer{must(Load(config, discard)), t, ca}
+}
+
+// renew replaces the files of the key pair, and reports whether it is in use then.
+func (p peer) renew(pair Pair) bool {
+	write(p.t, p.config.CertFile, pair.Cert)
+	write(p.t, p.config.KeyFile, pair.Key)
+	return next(p.server.Watched).chain[0].Equal(must(pair.TLS()).Leaf)
+}
+
+func (p peer) trust(authorities ...*Authority) {
+	var bundle []byte
+	for _, ca := range authorities {
+		bundle = append(bundle, ca.Pair().Cert...)
+	}
+	write(p.t, p.config.CAFile, bundle)
+	next(p.trusted)
+}
+
+func TestACertificateThatPeersWouldRefuseIsNotLoaded(t *testing.T) {
+	p, m1 := newPeer(t, func(*Config) {}), []string{"m1"}
+	valid := Request{CommonName: "member", Hosts: m1}
+	only := func(usage x509.ExtKeyUsage) Pair {
+		return must(p.ca.Issue(Request{CommonName: "member", Hosts: m1, Usages: []x509.ExtKeyUsage{usage}}))
+	}
+	revoked := must(p.ca.Issue(valid))
+	write(t, p.config.CRLFile, must(p.ca.CRL(revoked)))
+	next(p.revoked)
+	for _, c := range []struct {
+		pair Pair
+		want string
+	}{
+		{must(must(NewAuthority(Request{CommonName: "wrong"})).Issue(valid)), "unknown authority"},
+		{must(p.ca.Issue(Request{CommonName: "member", Hosts: []string{"m2"}})), "valid for m2, not m1"},
+		{must(p.ca.Issue(Request{CommonName: "other", Hosts: m1})), "not one of the allowed names"},
+		{only(x509.ExtKeyUsageServerAuth), "incompatible key usage"},
+		{only(x509.ExtKeyUsageClientAuth), "incompatible key usage"},
+		{revoked, "is revoked"},
+	} {
+		require.False(t, p.renew(c.pair), c.want)
+		require.ErrorContains(t, errors.Join(p.Problems()...), c.want)
+	}
+	require.True(t, p.renew(must(p.ca.Issue(valid))))
+	require.Empty(t, p.Problems())
+}
+
+func TestACAIsReplacedInAnyOrder(t *testing.T) {
+	newCA := must(NewAuthority(Request{CommonName: "new"}))
+	pair := must(newCA.Issue(Request{CommonName: "member", Hosts: []string{"m1"}}))
+	t.Run("as documented", func(t *testing.T) {
+		p := newPeer(t, func(*Config) {})
+		p.trust(p.ca, newCA)
+		require.Empty(t, p.Problems())
+		require.True(t, p.renew(pair))
+		p.trust(newCA)
+		require.Empty(t, p.Problems())
+	})
+	t.Run("the certificate first", func(t *testing.T) {
+		p := newPeer(t, func(*Config) {})
+		require.False(t, p.renew(pair))
+		p.trust(p.ca, newCA)
+		require.Equal(t, "new", next(p.server.Watched).chain[0].Issuer.CommonName)
+		require.Empty(t, p.Problems())
+	})
+	t.Run("the old CA is removed first", func(t *testing.T) {
+		p := newPeer(t, func(*Config) {})
+		p.trust(newCA)
+		require.ErrorContains(t, errors.Join(p.Problems()...), "refuse "+p.config.CertFile)
+		require.True(t, p.renew(pair))
+		require.Empty(t, p.Problems())
+	})
+}
+
+func TestRenewalWherePeersHaveOtherSettings(t *testing.T) {
+	other := must(NewAuthority(Request{CommonName: "other"}))
+	member := Request{CommonName: "member", Hosts: []string{"m1"}}
+	for name, c := range map[string]struct {
+		change  func(*Config)
+		request Request
+	}{
+		"it trusts only their CA":    {func(c *Config) { write(t, c.CAFile, other.Pair().Cert) }, member},
+		"it allows only their names": {func(c *Config) { c.AllowedCNs = []string{"node"} }, member},
+		"nothing dials a proxy": {
+			func(c *Config) { c.ServerNames = nil },
+			Request{CommonName: "member", Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}},
+		},
+		"the other side is a client": {func(c *Config) { c.Peers = false }, Request{CommonName: "public"}},
+	} {
+		p := newPeer(t, c.change)
+		require.True(t, p.renew(must(p.ca.Issue(c.request))), name)
+		require.Empty(t, p.Problems(), name)
+	}
 }

@@ -9,5 +9,7 @@
 // after it. Files are compared by content, so it does not matter whether they are overwritten,
 // renamed, or replaced through a symbolic link as in a Kubernetes volume. A file that is missing,
 // half-written or otherwise invalid leaves the previous value in force and causes one warning. While
-// a revocation list is in that state, every handshake fails.
+// a revocation list is in that state, every handshake fails. With Config.Peers, a new certificate
+// that the peers would refuse is invalid too. It is tried again at each check, so it takes effect once
+// its CA is in the bundle.
 package certs

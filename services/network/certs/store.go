@@ -33,6 +33,10 @@ type Config struct {
 	// AllowedCNs, if not empty, lists the common names accepted from the other side.
 	// AllowedHostnames does the same for subject alternative names.
 	AllowedCNs, AllowedHostnames []string
+	// Peers is set if the other side has the same kind of settings. A new certificate that these settings would
+	// refuse is then not loaded. ServerNames are the names by which the peers dial this process, if they do.
+	Peers       bool
+	ServerNames []string
 	// CipherSuites, MinVersion and MaxVersion are as in tls.Config. MinVersion defaults to TLS 1.2.
 	CipherSuites           []uint16
 	MinVersion, MaxVersion uint16
@@ -42,7 +46,7 @@ type Config struct {
 type Store struct {
 	config Config
 	// Each of these is nil if its file is not configured.
-	server, client *Watched[keyPair]
+	server, client *ownPair
 	trusted        *Watched[bundle]
 	revoked        *Watched[revocations]
 }
@@ -52,11 +56,12 @@ type Store struct {
 // failure.Config. logger receives the results of later reloads.
 func Load(config Config, logger *slog.Logger) (*Store, error) {
 	s := &Store{config: config}
+	serverRules, clientRules := s.rules(true, config.ClientCertFile == ""), s.rules(false, true)
 	var err error
-	if s.server, err = watchKeyPair(logger, config.CertFile, config.KeyFile); err != nil {
+	if s.server, err = watchKeyPair(logger, serverRules, config.CertFile, config.KeyFile); err != nil {
 		return nil, err
 	}
-	if s.client, err = watchKeyPair(logger, config.ClientCertFile, config.ClientKeyFile); err != nil {
+	if s.client, err = watchKeyPair(logger, clientRules, config.ClientCertFile, config.ClientKeyFile); err != nil {
 		return nil, err
 	}
 	if config.CAFile != "" {
@@ -70,10 +75,15 @@ func Load(config Config, logger *slog.Logger) (*Store, error) {
 		}
 		s.revoked.Consequence = "new connections are refused until the revocation list is valid"
 	}
+	for _, pair := range s.ownPairs() {
+		if _, err := s.checkTrust(pair); err != nil {
+			logger.Warn("the peer certificate works only if the peers trust other CAs than this process", "error", err)
+		}
+	}
 	return s, nil
 }
 
-func watchKeyPair(logger *slog.Logger, certFile, keyFile string) (*Watched[keyPair], error) {
+func watchKeyPair(logger *slog.Logger, rules []rule, certFile, keyFile string) (*ownPair, error) {
 	switch {
 	case certFile == "" && keyFile == "":
 		return nil, nil
@@ -82,7 +92,10 @@ func watchKeyPair(logger *slog.Logger, certFile, keyFile string) (*Watched[keyPa
 	case certFile == "":
 		return nil, failure.New(failure.Config, "the key "+keyFile+" is given without its certificate file")
 	}
-	return Watch(logger, parseKeyPair, certFile, keyFile)
+	pair := &ownPair{rules: rules}
+	var err error
+	pair.Watched, err = Watch(logger, pair.parse, certFile, keyFile)
+	return pair, err
 }
 
 // ServerConfig returns a configuration for a listener that offers the given ALPN protocols, in
