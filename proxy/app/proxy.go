@@ -175,7 +175,9 @@ func New(ctx context.Context, config *Config, deps Dependencies) (*Proxy, error)
 	chain := p.edge.Chain(server, p.local)
 	p.edge.Register(chain) //nolint:contextcheck // each call has its own context
 	locks.Register(chain, locks.API{Conn: p.local, OnBehalf: p.edge.OnBehalf, Admit: p.edge.AwaitJoined})
-	statusv1.RegisterClusterServer(chain, &overview.Server{Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus})
+	statusv1.RegisterClusterServer(chain, &overview.Server{
+		Cluster: p.topology.Client, Calls: p.calls, Permit: p.edge.PermitStatus, Separate: config.Own == "",
+	})
 	statusv1.RegisterBackupsServer(chain, &overview.Backups{Cluster: p.topology.Client, Permit: p.edge.PermitRoot})
 	statusv1.RegisterUsageServer(chain, p.usage)
 	return p, nil
@@ -210,7 +212,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	}
 	self.TraceKeys = string(p.config.shownKeys())
 	if len(listeners) > 0 {
-		self.Address = listeners[0].Addr().String()
+		self.Address = config.WithHostName(listeners[0].Addr().String())
 	}
 	p.topology = topology.New(topology.Config{
 		Own: p.config.Own, Endpoints: p.config.ConsensusEndpoints, Log: p.log,

@@ -2,6 +2,8 @@ package config
 
 import (
 	"net"
+	"net/netip"
+	"strconv"
 	"strings"
 
 	"github.com/holdfastdb/holdfast/services/base/failure"
@@ -40,4 +42,18 @@ func DefaultPeerAddress(listen *URLs) (string, error) {
 		}
 	}
 	return DialAddress(first.Scheme + "://" + net.JoinHostPort(host, port)), nil
+}
+
+// WithHostName returns a listener's address with the host name in place of a wildcard, which says nothing to
+// other hosts. It returns any other address unchanged, and also if the host name is unavailable.
+func WithHostName(address string) string {
+	bound, err := netip.ParseAddrPort(address)
+	if err != nil || !bound.Addr().IsUnspecified() {
+		return address
+	}
+	name, err := HostName("")
+	if err != nil {
+		return address
+	}
+	return net.JoinHostPort(name, strconv.Itoa(int(bound.Port())))
 }

@@ -227,17 +227,20 @@ func TestSplitServicesFail(t *testing.T) {
 		awaitStatus(t, c, want, 0)
 		stopped := []string{"proxy1", "hub1", "lease1"}
 		for _, signal := range []os.Signal{syscall.SIGKILL, syscall.SIGTERM} {
-			want, code := healthySplit(), 0
+			want := healthySplit()
 			for _, name := range stopped {
 				c.Kill(t, name, signal)
 				c.Wait(t, name)
 			}
 			for _, key := range []string{"proxy1 proxy", "hub1 watch-hub", "lease1 lease-service"} {
 				if delete(want, key); signal == syscall.SIGKILL {
-					want[key], code = "down", 1
+					want[key] = "down"
 				}
 			}
-			awaitStatus(t, c, want, code)
+			awaitStatus(t, c, want, 0) // the other instances do the work
+			if signal == syscall.SIGKILL {
+				awaitVerdict(t, c.Endpoints()[1], 0, works, `^warning: Gone without .*: proxy1, hub1, lease1$`)
+			}
 			c.StartAll(t, stopped...)
 			awaitStatus(t, c, healthySplit(), 0)
 		}

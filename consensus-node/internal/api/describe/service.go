@@ -134,8 +134,8 @@ func (s *Service) describeTiming(response *statusv1.DescribeResponse, members []
 	response.RoundTripUs, response.ClockOffsetMs = map[uint64]uint64{}, map[uint64]int64{}
 	for _, m := range members {
 		response.ClockOffsetMs[m.ID] = s.ClockOffset(m.ID).Milliseconds()
-		if trip := s.Backend.RoundTrip(m.ID); trip > 0 {
-			response.RoundTripUs[m.ID] = uint64(trip.Microseconds())
+		if !s.ActiveSince(m.ID).IsZero() {
+			response.RoundTripUs[m.ID] = uint64(s.Backend.RoundTrip(m.ID).Microseconds())
 		}
 	}
 }

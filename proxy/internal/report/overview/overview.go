@@ -29,6 +29,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/network/peerauth"
 )
 
 // askTimeout is how long a member has to answer before it is listed as down.
@@ -44,6 +45,8 @@ type Server struct {
 	Calls   *calls.Client
 	// Permit returns an error unless the caller may see the overview.
 	Permit func(context.Context) error
+	// Separate is set unless the proxy is part of a standalone member.
+	Separate bool
 }
 
 // member is one member with its answers. Err is set if it did not answer.
@@ -58,12 +61,18 @@ type member struct {
 	replica bool
 	// current is nil unless the member is a running replica, and says whether it keeps up with the leader.
 	current *bool
+	// refuses is set if Err says that the proxy lacks the member's cluster secret.
+	refuses bool
 }
 
 // Overview asks all members concurrently. It fails only if the proxy has never seen a member list,
 // Permit fails, or the caller's deadline is too near to distinguish a far member from one that is down.
 func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest) (*statusv1.OverviewResponse, error) {
 	state, _ := s.Cluster.State()
+	if len(state.Members) == 0 && s.refused(state.Err()) {
+		return nil, status.Error(codes.Unavailable, "holdfast: the consensus nodes refuse this proxy: "+
+			"give it their --cluster-secret-file, or a peer certificate that no client can have")
+	}
 	if len(state.Members) == 0 {
 		return nil, status.Errorf(codes.Unavailable, "holdfast: no member list is known: %v",
 			cmp.Or(state.Err(), errStarting))
@@ -74,6 +83,7 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 	members := make([]member, len(state.Members))
 	var asking sync.WaitGroup
 	var hurried atomic.Bool
+	linksDue := time.Now().Add(timeoutFor(ctx, state, cluster.Member{}))
 	for i, m := range state.Members {
 		members[i].Member, members[i].replica = m, m.Learner && listedAsReplica(state, m.ID)
 		if report := state.Reports[m.Address]; report != nil {
@@ -92,6 +102,7 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 			default:
 				members[i].Err = cluster.Cause(err)
 			}
+			members[i].refuses = s.refused(members[i].Err)
 			if deadline, _ := ctx.Deadline(); time.Until(deadline) <= 0 && timeout < roundTripsPerAsk*state.Timing.RoundTrip {
 				hurried.Store(true)
 			}
@@ -101,6 +112,7 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 	if hurried.Load() {
 		return nil, status.Errorf(codes.DeadlineExceeded, "holdfast: the deadline is too near for members that are %v apart", state.Timing.RoundTrip)
 	}
+	s.awaitLinks(ctx, members, linksDue)
 	rows := memberRows(members)
 	overview := verdict.Overview(append(rows, serviceRows(state, members)...))
 	if request.GetDetails() {
@@ -109,6 +121,12 @@ func (s *Server) Overview(ctx context.Context, request *statusv1.OverviewRequest
 	identify(overview, state, members)
 	overview.Events = mergeEvents(members)
 	return overview, nil
+}
+
+// refused reports whether a node has refused the proxy for lack of the cluster secret. A standalone member needs
+// none. The errors of Join streams keep only their text.
+func (s *Server) refused(err error) bool {
+	return s.Separate && err != nil && strings.Contains(err.Error(), status.Convert(peerauth.ErrUnproven).Message())
 }
 
 // timeoutFor returns the time that a member has to answer. A far replica's own timeouts are longer than the cluster's.
@@ -210,7 +228,9 @@ func memberRows(members []member) []verdict.Instance {
 			}
 			setHealth(row, statusv1.Health_HEALTH_UNHEALTHY, strings.Join(problems, "; "))
 		}
-		rows[i] = verdict.Instance{Instance: row, Status: m.status, Description: m.description, Causes: m.causes()}
+		rows[i] = verdict.Instance{
+			Instance: row, Status: m.status, Description: m.description, Causes: m.causes(), Refuses: m.refuses,
+		}
 	}
 	slices.SortFunc(rows, func(a, b verdict.Instance) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetMemberId(), b.GetMemberId()))

@@ -64,7 +64,8 @@ func serviceRows(state *cluster.State, members []member) []verdict.Instance {
 		if p.running() && a.GetHealth() != nil {
 			row.Lag, row.Warnings, row.Memory = new(a.GetHealth().GetLag()), a.GetHealth().GetWarnings(), a.GetHealth().GetMemory()
 		}
-		rows = append(rows, verdict.Instance{Instance: row, Announcement: a, Causes: causes})
+		gone := !p.joined && a.GetMemberId() == 0
+		rows = append(rows, verdict.Instance{Instance: row, Announcement: a, Causes: causes, Gone: gone})
 	}
 	slices.SortFunc(rows, func(a, b verdict.Instance) int {
 		return cmp.Or(cmp.Compare(a.GetRole(), b.GetRole()), cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetAddress(), b.GetAddress()))

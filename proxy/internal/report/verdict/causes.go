@@ -22,6 +22,15 @@ func (c cluster) causes(rows []*statusv1.Instance) []*statusv1.Finding {
 			stopped = stopped.without(c.withRole(role))
 		}
 	}
+	gone := c.where(func(i Instance) bool { return i.Gone && len(c.withRole(i.GetRole()).running()) > 0 })
+	stopped = stopped.without(gone)
+	if refusals := c.refusals(); refusals != nil { // the count of voters would be wrong
+		if c.noLeader() != nil {
+			return present(refusals)
+		}
+		refusing := c.where(func(m Instance) bool { return m.Refuses })
+		return append(findings, refusals, stopped.without(refusing).areDown(len(rows)))
+	}
 	margin, lostDown := c.margin(), lost.where(func(m Instance) bool { return m.GetHealth() == down })
 	switch {
 	case c.noLeader() != nil:
@@ -40,7 +49,7 @@ func (c cluster) causes(rows []*statusv1.Instance) []*statusv1.Finding {
 	if slices.ContainsFunc(voters, func(m Instance) bool { return m.Causes.GetWritesStalled() }) {
 		margin = nil // voters whose disks hang still answer, so the count would be wrong
 	}
-	return append(findings, margin, slow.areSlow(), troubled.areUnhealthy(len(rows)))
+	return append(findings, c.missingLinks(), margin, slow.areSlow(), troubled.areUnhealthy(len(rows)), gone.areGone())
 }
 
 func withHealth(rows []*statusv1.Instance, health statusv1.Health) (c cluster) {
@@ -56,7 +65,8 @@ func withHealth(rows []*statusv1.Instance, health statusv1.Health) (c cluster) {
 func (c cluster) without(others cluster) cluster {
 	return c.where(func(i Instance) bool {
 		return !slices.ContainsFunc(others, func(o Instance) bool {
-			return o.GetRole() == i.GetRole() && o.GetMemberId() == i.GetMemberId() && (o.GetMemberId() != 0 || o.GetName() == i.GetName())
+			sameService := o.GetName() == i.GetName() && o.GetAddress() == i.GetAddress()
+			return o.GetRole() == i.GetRole() && o.GetMemberId() == i.GetMemberId() && (o.GetMemberId() != 0 || sameService)
 		})
 	})
 }
@@ -64,6 +74,11 @@ func (c cluster) without(others cluster) cluster {
 func (c cluster) areDown(processes int) *statusv1.Finding {
 	return c.list(failed, "Restart what has stopped. If a process is running, check its log and the network to it.",
 		fmt.Sprintf("%d of %d Holdfast processes down", len(c), processes))
+}
+
+func (c cluster) areGone() *statusv1.Finding {
+	return c.list(warning, "Restart a service that has crashed. One that you have removed leaves the list in 5 minutes.",
+		"Gone without shutting down; other instances do the work")
 }
 
 func (c cluster) areUnhealthy(processes int) *statusv1.Finding {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/cluster/quorum"
 )
 
 // experience returns what does not work for clients, or else one finding that everything does.
@@ -117,6 +118,9 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 	return nil
 }
 
+// ifRunning is the next step for a service that the nodes may refuse, and therefore do not list.
+const ifRunning = "If one is running, check its log, and that it has the nodes' --cluster-secret-file."
+
 func (c cluster) noWatches() *statusv1.Finding {
 	hubs, proxies := c.withRole(statusv1.Role_ROLE_WATCH_HUB).running(), c.withRole(statusv1.Role_ROLE_PROXY).running()
 	delivers := func(hub Instance) bool {
@@ -127,9 +131,10 @@ func (c cluster) noWatches() *statusv1.Finding {
 	}
 	switch {
 	case len(hubs) == 0:
-		return finding(failed, "Start a watch-hub.", "Watches get no events: no watch-hub is running")
+		return finding(failed, "Start a watch-hub. "+ifRunning, "Watches get no events: no watch-hub has joined")
 	case !slices.ContainsFunc(hubs, delivers):
-		return finding(degraded, "Check the watch-hubs' logs and their --advertise-peer-urls.", "Watches are stalled: every watch-hub lags or is unreachable")
+		return finding(degraded, "Check the watch-hubs' logs, --advertise-peer-urls and --cluster-secret-file.",
+			"Watches are stalled: every watch-hub lags or is unreachable")
 	}
 	return nil
 }
@@ -140,7 +145,8 @@ func (c cluster) noKeepalives() *statusv1.Finding {
 	serves := func(i Instance) bool { return i.GetHealth() != unhealthy || i.Causes.GetRelayed() }
 	switch {
 	case len(instances) == 0:
-		return finding(failed, "Start a lease-service.", "Keepalives fail and leases do not expire: no lease-service is running")
+		return finding(failed, "Start a lease-service. "+ifRunning,
+			"Keepalives fail and leases do not expire: no lease-service has joined")
 	case !slices.ContainsFunc(instances, serves):
 		return finding(degraded, "Check the lease-services' connections to the leader.", "Keepalives are stalled: no lease-service is healthy")
 	}
@@ -151,7 +157,7 @@ func (c cluster) voters() cluster {
 	return c.withRole(statusv1.Role_ROLE_LEADER, statusv1.Role_ROLE_FOLLOWER, statusv1.Role_ROLE_VOTER)
 }
 
-func (c cluster) quorum() int { return len(c.voters())/2 + 1 }
+func (c cluster) quorum() int { return quorum.Of(len(c.voters())) }
 
 // replicates reports whether a member can help to commit writes. An alarm does not keep it from that.
 func (i Instance) replicates() bool {
@@ -170,9 +176,13 @@ func (c cluster) margin() *statusv1.Finding {
 	if len(lost) > 0 {
 		f.Severity, f.NextStep, more = degraded, "Repair or replace "+lost.names()+" before you stop another member.", "more "
 	}
-	switch spare := working - c.quorum(); {
-	case spare < 0:
+	links := c.links()
+	switch spare := links.Spare(len(voters)); {
+	case working < c.quorum():
 		f.Text += "this endpoint cannot confirm that the others work"
+	case spare <= 0 && len(links.Missing()) > 0:
+		f.Severity = degraded
+		f.Text += "without those connections, one " + more + "failure can stop writes"
 	case spare == 0:
 		f.Text += "one " + more + "failure stops writes"
 	default:

@@ -47,6 +47,10 @@ type Instance struct {
 	Announcement *consensusv1.Announcement
 	// Causes are those of the row's reason. No rule reads the reason itself.
 	Causes *consensusv1.Causes
+	// Gone is set for a separate service that has no connection to any node, and so gets no more work.
+	Gone bool
+	// Refuses is set for a member that runs, but refuses the proxy for lack of the cluster secret.
+	Refuses bool
 }
 
 // Overview returns the overview of the instances, without the cluster ID.

@@ -33,6 +33,7 @@ func split() (c cluster) {
 		i := Instance{Instance: &statusv1.Instance{Name: name, Role: roles[n], Address: name + ":1", Version: "1-dev", Health: healthy}}
 		if n <= n3 {
 			i.MemberId, i.Description = uint64(n+1), &statusv1.DescribeResponse{Commit: "c"}
+			i.Description.RoundTripUs = map[uint64]uint64{1: 0, 2: 0, 3: 0}
 			i.Status = &pb.StatusResponse{DbSize: 28e6, DbSizeInUse: 12e3, DbSizeQuota: 20e6}
 		} else {
 			i.Announcement = &consensusv1.Announcement{Version: "1-dev", Health: &consensusv1.ServiceHealth{Commit: "c"}}
@@ -102,6 +103,17 @@ func TestFindings(t *testing.T) {
 		{"a file above the quota", func(cluster) {}, quiet},
 		{"a voter down", func(c cluster) { c.kill(n3) }, works + "FAILED 1 of 6 Holdfast processes down: n3. That leaves 2 of 3 voters; one more failure stops writes\n$"},
 		{"a voter that the leader does not hear", func(c cluster) { c.complain(stalled, n3) }, lastOne},
+		{"followers without a link", func(c cluster) {
+			delete(c[n2].Description.GetRoundTripUs(), 3)
+		}, works + "FAILED Voters cannot connect: n2 to n3\nDEGRADED 3 of 3 voters; .*one failure can stop writes\n$"},
+		{"a node with another secret", func(c cluster) {
+			c.kill(n3)
+			c[n3].Refuses = true
+		}, works + "FAILED .* does not have the cluster secret of n3\n$"},
+		{"a quorum with another secret", func(c cluster) {
+			c.kill(n1, n2)
+			c[n1].Refuses, c[n2].Refuses = true, true
+		}, "^FAILED .* does not have the cluster secret of n1, n2\n$"},
 		{"a slow voter", func(c cluster) {
 			c.complain(&consensusv1.Causes{Degraded: true}, n3)
 		}, well + "DEGRADED Much slower .*: n3\n$"},
