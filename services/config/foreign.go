@@ -12,7 +12,7 @@ const ownFlags = `
 advertise-peer-urls atomic-catch-up-bytes audit-log audit-log-maxbackups audit-log-maxsize auth-jwt-token auto-defrag
 auto-defrag-delay auto-defrag-free-bytes auto-defrag-free-percent auto-membership avoid-degraded-members bump-revision
 bus-cert-file bus-key-file bus-listen bus-trusted-ca-file bus-users-file cacert cert client-cert-allowed-cn
-cluster-secret-file create-cluster-secret
+can-stop cluster-secret-file create-cluster-secret wait
 command-timeout compact compress-values consensus-endpoints console-fallback-urls console-hosts console-jaeger-url
 console-writes delete-extra dial-timeout discard-v2-keys drain-delay drain-timeout dry-run early-commit
 encryption-key-file endpoints events feed-buffer-bytes fence-timeout flush-interval from from-auth-jwt-token

@@ -126,9 +126,9 @@ func (s side) describe() string {
 	var voters []string
 	for _, i := range overview.GetInstances() {
 		name := cmp.Or(i.GetName(), fmt.Sprintf("%x", i.GetMemberId()))
-		if role := i.GetRole(); role == statusv1.Role_ROLE_LEADER {
+		if i.GetRole() == statusv1.Role_ROLE_LEADER {
 			voters = append(voters, name+" (leader)")
-		} else if role == statusv1.Role_ROLE_FOLLOWER || role == statusv1.Role_ROLE_VOTER {
+		} else if isVoter(i) {
 			voters = append(voters, name)
 		}
 	}

@@ -22,9 +22,8 @@ import (
 
 const details = `Says what clients experience, how many more voters may fail and what will cause
 trouble later, and lists every process with its role, version, lag and health.
-Exits with 1 if a process is down, writes are refused, no watch-hub or
-lease-service runs, no endpoint answers, or the endpoints belong to different
-clusters or generations.`
+Exits with 1 if a finding is "failed" or no endpoint answers. With --can-stop or
+--wait, it exits with 0 only if their condition holds.`
 
 // defaultTimeout allows for a login and a survey among far members. The endpoint limits its own wait for each member.
 const defaultTimeout = 30 * time.Second
@@ -40,7 +39,8 @@ func Command() command.Command {
 type options struct {
 	connection     *connect.Flags
 	format         string
-	timeout        time.Duration
+	canStop        string
+	timeout, wait  time.Duration
 	events, memory bool
 }
 
@@ -52,8 +52,20 @@ func declare(f *pflag.FlagSet) connect.Action {
 		"Also list recent events, such as processes that went down or came back, leader changes and alarms.")
 	f.BoolVar(&o.memory, "memory", false,
 		"List who holds the memory budget of every process, not only of those that use a tenth of it or more.")
+	f.StringVar(&o.canStop, "can-stop", "",
+		"Succeed only if writes continue without the process of this `name`, ID or address, and all others are ready.")
+	f.DurationVar(&o.wait, "wait", 0,
+		"Wait this long for --can-stop to succeed, or else for a healthy cluster in which every endpoint answers.")
 	command.Mark(f, command.Harmless, "events", "memory")
-	return o.run
+	return func(ctx context.Context, c connect.Console) error {
+		switch { // a script's unset variable must not turn the gate off
+		case f.Changed("can-stop") && o.canStop == "":
+			return command.BadInput("--can-stop is empty: name a process")
+		case f.Changed("wait") && o.wait <= 0:
+			return command.BadInput("--wait is %v: must be positive", o.wait)
+		}
+		return o.run(ctx, c)
+	}
 }
 
 // run prints the overview even if it returns an error because something is down.
@@ -77,22 +89,20 @@ func (o *options) run(ctx context.Context, c connect.Console) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
-	defer cancel()
-	overview, err := survey(ctx, via, o.connection.Endpoints)
-	if err != nil {
-		return err
+	result := o.await(ctx, via, c.Logger)
+	if result.overview == nil {
+		return result.err
 	}
 	if !o.events {
-		overview.Events = nil
+		result.overview.Events = nil
 	}
-	if err := write(c.Stdout, overview); err != nil {
+	if err := write(c.Stdout, result.overview); err != nil {
 		return err
 	}
-	if err = failures(overview.GetVerdict()); err != nil && o.format == "table" && sharedWithErrors(c.Stdout) {
-		return command.ExitError{Code: failure.ExitCode(err)} // the table has shown the failure
+	if result.err != nil && o.format == "table" && sharedWithErrors(c.Stdout) {
+		return command.ExitError{Code: failure.ExitCode(result.err)} // the table has shown the failure
 	}
-	return err
+	return result.err
 }
 
 // sharedWithErrors reports whether the reader of w also sees the standard error, as on a terminal.
@@ -108,14 +118,19 @@ func sharedWithErrors(w io.Writer) bool {
 
 // failures returns an error with the failures that the verdict lists, if there are any.
 func failures(verdict *statusv1.Verdict) error {
-	var texts []string
-	for _, f := range verdict.GetFindings() {
-		if f.GetSeverity() == statusv1.Severity_SEVERITY_FAILED {
-			texts = append(texts, logging.EscapeLine(f.GetText()))
-		}
-	}
+	texts := findingsFrom(verdict, statusv1.Severity_SEVERITY_FAILED)
 	if texts == nil {
 		return nil
 	}
-	return failure.New(failure.Unavailable, strings.Join(texts, "; "))
+	return failure.New(failure.Unavailable, logging.EscapeLine(strings.Join(texts, "; ")))
+}
+
+// findingsFrom returns the texts of the findings that have at least the severity.
+func findingsFrom(verdict *statusv1.Verdict, least statusv1.Severity) (texts []string) {
+	for _, f := range verdict.GetFindings() {
+		if f.GetSeverity() >= least {
+			texts = append(texts, f.GetText())
+		}
+	}
+	return texts
 }

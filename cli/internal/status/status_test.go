@@ -129,6 +129,7 @@ func TestFlags(t *testing.T) {
 	endpoint := serve(t, leader())
 	for arg, want := range map[string]string{
 		"-wyaml": "must be table or json", "extra": "takes no arguments", "--command-timeout=0": "must be positive", "--nothing": "unknown flag",
+		"--can-stop=": "--can-stop is empty", "--wait=0": "must be positive",
 	} {
 		_, err := run(t, "--endpoints", endpoint, arg)
 		require.ErrorContains(t, err, want)

@@ -43,9 +43,16 @@ type answer struct {
 	steady bool
 }
 
-// survey asks all endpoints, and returns the overview to print, with its verdict. It fails if none answers.
+// report is the result of a survey: the overview to print, with its verdict.
+type report struct {
+	*statusv1.OverviewResponse
+	// silent has the endpoints that returned no overview.
+	silent []*answer
+}
+
+// survey asks all endpoints. It fails if none answers, with kind failure.Config if all refuse the credentials.
 // ctx must have a deadline.
-func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*statusv1.OverviewResponse, error) {
+func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (report, error) {
 	var answers, failed []*answer
 	for _, a := range askAll(ctx, via, endpoints) {
 		if a.err != nil {
@@ -55,7 +62,11 @@ func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*stat
 		}
 	}
 	if answers == nil {
-		return nil, failure.New(failure.Unavailable, "cannot get the status: "+logging.EscapeLine(problems(failed)))
+		kind := failure.Config
+		if slices.ContainsFunc(failed, func(a *answer) bool { return !failure.Is(a.err, failure.Config) }) {
+			kind = failure.Unavailable
+		}
+		return report{}, failure.New(kind, "cannot get the status: "+logging.EscapeLine(problems(failed)))
 	}
 	recheckRivals(ctx, via, answers)
 	slices.SortStableFunc(answers, preference)
@@ -64,12 +75,13 @@ func survey(ctx context.Context, via *connect.Dialer, endpoints []string) (*stat
 		// One side's own findings could advise replacing the members that hold the only real data.
 		overview.Verdict.Findings = disagreement(sides, unplaced)
 	}
+	result := report{overview, slices.Clone(failed)}
 	if failed = slices.DeleteFunc(failed, func(a *answer) bool { return listedAsStopped(overview, a) }); len(failed) > 0 {
 		overview.Verdict.Findings = append(overview.Verdict.Findings, &statusv1.Finding{
 			Severity: statusv1.Severity_SEVERITY_WARNING, Text: "Not compared with the other endpoints: " + problems(failed),
 		})
 	}
-	return overview, nil
+	return result, nil
 }
 
 func problems(failed []*answer) string {
@@ -156,7 +168,7 @@ func preference(a, b *answer) int {
 	return cmp.Or(
 		cmp.Compare(lacks(hasLeader(x)), lacks(hasLeader(y))),
 		cmp.Compare(lacks(leadershipOf(x).member != 0), lacks(leadershipOf(y).member != 0)),
-		cmp.Compare(countDown(x), countDown(y)),
+		cmp.Compare(count(x.GetInstances(), isDown), count(y.GetInstances(), isDown)),
 	)
 }
 
@@ -166,15 +178,19 @@ func fetch(ctx context.Context, via *connect.Dialer, endpoint string) (*statusv1
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // the result is already known
-	if ctx, err = via.Login(ctx, conn); err != nil {
+	ctx, err = via.Login(ctx, conn)
+	if grpcstatus.Code(err) == codes.InvalidArgument {
+		return nil, failure.Wrap(failure.Config, "cannot log in", cluster.Cause(err))
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot log in: %w", cluster.Cause(err))
 	}
-	overview, err := statusv1.NewClusterClient(conn).Overview(ctx, &statusv1.OverviewRequest{Events: true})
+	request := &statusv1.OverviewRequest{Events: true, Details: true}
+	overview, err := statusv1.NewClusterClient(conn).Overview(ctx, request)
 	switch code := grpcstatus.Code(err); {
 	case code == codes.DeadlineExceeded:
 		return nil, errors.New("no response within --command-timeout")
 	case errors.Is(err, rpctypes.ErrGRPCUserEmpty):
-		return nil, errors.New("auth is enabled: use --user, or --cert and --key")
+		return nil, failure.New(failure.Config, "auth is enabled: use --user, or --cert and --key")
 	case code == codes.Unimplemented, err == nil && overview.GetVerdict() == nil:
 		return nil, errors.New("not the client port of a supported Holdfast release; try `etcdctl endpoint status`")
 	case err != nil:
@@ -185,13 +201,4 @@ func fetch(ctx context.Context, via *connect.Dialer, endpoint string) (*statusv1
 
 func hasLeader(overview *statusv1.OverviewResponse) bool {
 	return slices.ContainsFunc(overview.GetInstances(), func(i *statusv1.Instance) bool { return i.GetRole() == statusv1.Role_ROLE_LEADER })
-}
-
-func countDown(overview *statusv1.OverviewResponse) (down int) {
-	for _, i := range overview.GetInstances() {
-		if i.GetHealth() == statusv1.Health_HEALTH_DOWN {
-			down++
-		}
-	}
-	return down
 }

@@ -97,6 +97,8 @@ func TestVerdictBesideTheRelease(t *testing.T) {
 	const threeRows = `HEALTH\ns1 .* healthy\ns2 .* healthy\ns3 .* healthy\n\z`
 	for _, name := range []string{"s2", "s3"} {
 		awaitVerdict(t, c.ClientURL(name), 0, works, `^ok: 3 of 3 voters`, `^warning: Versions are mixed`, threeRows)
+		output, code := runStatus(t, "--endpoints", c.ClientURL(name), "--can-stop=s1", "--wait=30s")
+		require.Zero(t, code, output)
 	}
 
 	maintenance := pb.NewMaintenanceClient(c.Conn(t, c.ClientURL("s3")))
