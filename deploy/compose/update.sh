@@ -5,6 +5,7 @@
 #   BUILD           docker (as `up --build` does), host (as `make images` does) or none. The default
 #                   is the way in which the running images were built.
 #   HEALTH_TIMEOUT  The seconds that a container has to become healthy. The default is 120.
+#   HOLDFAST_USER   NAME:PASSWORD of any user, if you have enabled auth without certificates.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 timeout=${HEALTH_TIMEOUT:-120}
@@ -103,24 +104,40 @@ remove_surplus() {
 	surplus=
 }
 
-# update_voters: replaces the unhealthy voters, and then each healthy one while all the others are healthy.
-update_voters() {
-	local voters voter other broken=() healthy=()
-	voters=$(services 'consensus-[0-9]+')
-	for voter in $voters; do
-		if await_health "$(containers "$voter")"; then healthy+=("$voter"); else broken+=("$voter"); fi
+# status ARGUMENT...: runs the new version's `holdfast status`. The backup has that program, and a client certificate.
+status() {
+	local flags=(--endpoints=http://proxy:2379)
+	[[ $(inspect "$(containers proxy | sed -n 1p)" '{{.Config.Env}}') != *ETCD_LISTEN_CLIENT_URLS=https:* ]] ||
+		flags=(--endpoints=https://proxy:2379 --cacert=/tls/client-ca.crt --cert=/tls/client.crt --key=/tls/client.key)
+	compose run --rm --no-deps -T ${HOLDFAST_USER:+-e HOLDFAST_USER} backup status "${flags[@]}" "$@" </dev/null
+}
+
+# replace_member MEMBER: replaces a healthy member once the cluster can do without it.
+replace_member() {
+	local output
+	output=$(status --can-stop "$1" --wait "${timeout}s" 2>&1) ||
+		fail "stopped, because \`holdfast status\` does not confirm that writes continue without $1: $output"
+	recreate "$1"
+}
+
+# healthy SERVICE: succeeds if all its containers are or become healthy.
+healthy() {
+	local container
+	for container in $(containers "$1"); do await_health "$container" || return; done
+}
+
+# update_members: replaces what is unhealthy, which the new version may repair, and then each healthy member.
+update_members() {
+	local service broken=() working=()
+	for service in $(services 'consensus-[0-9]+') $(services 'replica-[0-9]+'); do
+		if healthy "$service"; then working+=("$service"); else broken+=("$service"); fi
 	done
 	if [ ${#broken[@]} -gt 0 ]; then # together, because each may need the others for a quorum
 		say "replacing the unhealthy members first: ${broken[*]}"
 		recreate "${broken[@]}"
 	fi
-	for voter in ${healthy[@]+"${healthy[@]}"}; do
-		for other in $(compose config --services | grep -Ex 'consensus-[0-9]+'); do
-			[ -n "$(containers "$other")" ] && await_health "$(containers "$other")" ||
-				fail "stopped, because $other is not healthy, and replacing $voter could lose the quorum"
-		done
-		recreate "$voter"
-	done
+	for service in watch-hub lease-service proxy; do healthy "$service" || roll "$service"; done
+	for service in ${working[@]+"${working[@]}"}; do replace_member "$service"; done
 }
 
 # keep VARIABLE VALUE: gives a variable the value that it had at the start, unless the environment or .env sets it.
@@ -223,10 +240,6 @@ none) ;;
 *) fail "BUILD is \"$BUILD\": set it to docker, host or none" ;;
 esac || fail "the build failed, and no container was replaced"
 
-update_members() {
-	update_voters
-	for service in $(services 'replica-[0-9]+'); do recreate "$service"; done
-}
 # A process with the cluster secret refuses callers without it, so the callers get it first.
 if inspect "$(containers consensus-1)" '{{.Config.Env}}' 2>/dev/null | grep -qv HOLDFAST_CLUSTER_SECRET_FILE=; then
 	for service in proxy watch-hub lease-service; do roll "$service"; done

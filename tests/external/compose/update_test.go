@@ -96,7 +96,7 @@ func TestUpdateFromTheLatestRelease(t *testing.T) {
 		current+"/.dockerignore", ".")
 	e.must(t, "chmod", "-R", "o-rwx", "deploy")
 	// As after a rebuild, the tag now names this version's programs, but still the release's HAProxy and NATS.
-	for _, program := range []string{"consensus-node", "watch-hub", "lease-service", "proxy"} {
+	for _, program := range []string{"consensus-node", "watch-hub", "lease-service", "proxy", "holdfast"} {
 		e.must(t, "docker", "tag", "holdfast/"+program+":test", "holdfast/"+program+":"+tag)
 	}
 	e.forgetImageIDs(t)
