@@ -67,7 +67,8 @@ zones:
   # Prefer the own zone for reads and watches. Pods need the label topology.kubernetes.io/zone.
   routing: false
 
-# If not empty, these replace the restricted defaults of all pods and of all containers.
+# If not empty, these replace the restricted defaults of all pods and of all containers. If you keep
+# runAsNonRoot, also keep runAsUser, which the balancers need.
 podSecurityContext: {}
 securityContext: {}
 
@@ -120,7 +121,8 @@ readReplicas:
   replicas: 0
 
 # HAProxy between the Service for clients and the proxies. It closes the connections to a frozen or
-# disconnected proxy in time for a lease of 10 s.
+# disconnected proxy in time for a lease of 10 s. It needs an image.tag that is at least as new as the chart.
+# Its port 8404 serves HAProxy's status page and /metrics to networkPolicy.monitoring.
 balancer:
   enabled: false
   # Run the balancers, but send clients directly to the proxies. To turn the balancer on or off in a
@@ -129,7 +131,7 @@ balancer:
   # The networks of the balancers' pods, such as [10.244.0.0/16]. If this is empty, the proxies see a
   # balancer's address instead of the client's. In a running release, set or clear it with standby: true.
   proxyProtocolFrom: []
-  image: haproxy:2.6 # or later
+  image: haproxy:2.6 # or later; image.repository does not apply to it
   replicas: 2
   # The balancers find the proxies through the cluster's DNS.
   clusterDomain: cluster.local
