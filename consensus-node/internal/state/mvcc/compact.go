@@ -101,15 +101,12 @@ func (s *State) sweepStep(limit int) {
 	for looked := 0; !ended && looked < limit && len(run) < most; {
 		keys := s.nextKeys(limit - looked)
 		ended = len(keys) == 0
-		for _, e := range keys {
+		for _, k := range keys {
 			if len(run) == most {
 				break
 			}
-			h := e.slot.Load()
-			n := s.obsolete(h)
-			capacity := most - len(run)
-			s.sweep.cursor, s.sweep.passed = e.key, n <= capacity
-			run = s.drop(run, e.key, h, min(n, capacity))
+			run, s.sweep.passed = s.drop(run, k, most)
+			s.sweep.cursor = k.key
 			looked++
 		}
 	}
@@ -206,58 +203,52 @@ func (f *freed) Pop() any {
 	return run
 }
 
-// nextKeys returns up to n entries starting at the cursor, or none at the end of the round.
-func (s *State) nextKeys(n int) []entry {
-	var batch []entry
+// sweptKey is a key with its obsolete records, which may be none.
+type sweptKey struct {
+	key      string
+	obsolete records
+}
+
+// nextKeys returns up to n keys starting at the cursor, or none at the end of the round.
+func (s *State) nextKeys(n int) []sweptKey {
+	var batch []sweptKey
 	p := &s.sweep
-	s.tree.Ascend(entry{key: p.cursor}, func(e entry) bool {
-		if p.end != nil && e.key > *p.end {
+	s.tree.ascend(p.cursor, func(key string, h history) bool {
+		if p.end != nil && key > *p.end {
 			return false
 		}
-		if p.passed && e.key == p.cursor {
+		if p.passed && key == p.cursor {
 			return true
 		}
-		batch = append(batch, e)
+		batch = append(batch, sweptKey{key, s.obsolete(&h)})
 		return len(batch) < n
 	})
 	return batch
 }
 
-// obsolete returns how many of h's oldest records are obsolete at the compact revision.
-func (s *State) obsolete(h *history) int {
-	n, last := len(h.older), h.last
-	if h.last.rev.Main > s.compact {
-		n = firstAfter(h.older, s.compact) - 1
-		if n < 0 {
-			return 0
-		}
-		last = h.older[n]
-	}
+// obsolete returns the oldest records of h that are obsolete at the compact revision.
+func (s *State) obsolete(h *history) records {
+	compacted, _ := h.records.split(s.compact)
+	last, before := compacted.last()
 	if last.tombstone() && last.rev.Main < s.compact {
-		n++
+		return compacted
 	}
-	return n
+	return before
 }
 
-// drop removes the n oldest records of h from the index and appends them to list. The remaining history gets
-// a new slot (history pointer), because existing Views share the old slot and need all its records.
-func (s *State) drop(list []Drop, key string, h *history, n int) []Drop {
-	if n == 0 {
-		return list
+// drop removes a key's obsolete records from the index and appends them to list, until that has the
+// length most. It reports whether it removed all of them.
+func (s *State) drop(list []Drop, k sweptKey, most int) (_ []Drop, all bool) {
+	if len(k.obsolete) == 0 {
+		return list, true
 	}
-	for i := range n {
-		r := h.last
-		if i < len(h.older) {
-			r = h.older[i]
-		}
+	rest := k.obsolete
+	for len(rest) > 0 && len(list) < most {
+		var r record
+		r, rest = rest.first()
 		list = append(list, Drop{r.rev, r.tombstone()})
 	}
 	s.view = nil
-	s.recent.set(key).forget(key)
-	if rest := h.trim(n); rest == nil {
-		s.tree.Delete(entry{key: key})
-	} else {
-		s.tree.Set(entry{key, newSlot(rest)})
-	}
-	return list
+	s.tree.update(k.key, func(h history) history { return h.trim(len(k.obsolete) - len(rest)) })
+	return list, len(rest) == 0
 }

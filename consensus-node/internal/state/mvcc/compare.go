@@ -22,25 +22,22 @@ func (s *snapshot) compareAll(cmps []*pb.Compare, vals Values) (holds bool, made
 // the API cannot distinguish an empty value from a missing one.
 func (s *snapshot) compareKeys(c *pb.Compare, vals Values) (holds bool, err error) {
 	holds, found := true, false
-	s.histories(span{c.Key, c.RangeEnd}, func(h *history) bool {
-		r, ok := h.at(s.rev)
-		if !ok {
+	s.scan(span{c.Key, c.RangeEnd}, func(_ string, h history) bool {
+		r := h.last
+		if r.tombstone() {
 			return true
 		}
 		found = true
-		// The index stores only the lease of a key's latest change, and the key may have changed
-		// since the view was taken.
-		lease, stale := h.lease, h.last.rev != r.rev
 		var value []byte
-		if c.Target == pb.Compare_VALUE || (c.Target == pb.Compare_LEASE && stale) {
+		if c.Target == pb.Compare_VALUE {
 			kv, lerr := load(vals, r.rev)
 			if lerr != nil {
 				err = lerr
 				return false
 			}
-			value, lease = kv.Value, kv.Lease
+			value = kv.Value
 		}
-		holds = compareOne(c, r, lease, value)
+		holds = compareOne(c, r, h.lease, value)
 		return holds
 	})
 	if err != nil {

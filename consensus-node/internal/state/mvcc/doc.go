@@ -36,13 +36,17 @@
 //
 // # Memory
 //
-// A key with one revision costs its length (rounded up by the allocator) plus 96 to 120 bytes: 64
-// for its history, 8 for its slot, and 24 in a tree node that is 50 to 100% full. Each further
-// uncompacted revision costs 32 bytes, or up to twice that with a slice's spare capacity. A
+// A key with one revision costs its length plus 22 to 30 bytes, and 8 more with a lease. Each further
+// uncompacted revision costs about 10 bytes, or up to twice that in a long history's spare capacity. A
 // tombstone costs as much as a put until it is compacted. A revision freed by compaction costs 24
 // bytes until it is dropped, and at most a million are buffered.
 //
-// A put to a key that is already indexed copies no tree node. After a View is taken, the first new
-// key in a node copies that node and its ancestors, 4 KiB in total at a million keys. Writes
-// between two Views share these copies.
+// A write copies the histories of one leaf of the index, and also its keys if it adds one. After a View
+// is taken, the first write below a branch copies that branch too. Writes between two Views share
+// those copies.
+//
+// # Time
+//
+// A range with a limit takes time in proportion to the keys up to that limit, and its count takes
+// logarithmic time. The first count at an older revision also visits the leaves that have changed since.
 package mvcc

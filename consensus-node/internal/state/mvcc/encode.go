@@ -300,15 +300,16 @@ func (e *Encoder) findByKey(v *View, req *pb.RangeRequest) (count int64, more bo
 	if limit <= 0 {
 		limit = math.MaxInt64
 	}
-	v.histories(span{req.Key, req.RangeEnd}, func(h *history) bool {
-		r, ok := h.at(rev)
-		if !ok {
-			return true
-		}
-		if count++; count <= limit {
+	keys := span{req.Key, req.RangeEnd}
+	v.scan(keys, func(_ string, h history) bool {
+		if r, ok := h.at(rev); ok {
 			e.revs = append(e.revs, r.rev)
+			count++
 		}
-		return true
+		return count < limit
 	})
+	if count == limit {
+		count = v.count(keys, rev)
+	}
 	return count, count > limit, nil
 }

@@ -15,10 +15,10 @@ func (v *View) estimateRange(req *pb.RangeRequest, vals Rows) int64 {
 		return 0
 	}
 	var bytes int64
-	first, samples := int64(v.rank(req.GetKey())), min(keys, sampleValues)
+	first, samples := int64(v.tree.rank(borrow(req.GetKey()))), min(keys, sampleValues)
 	for i := range samples { // spread evenly, because deleted keys are often adjacent
-		sampled, _ := v.tree.GetAt(int(first + (2*i+1)*keys/(2*samples)))
-		if r, ok := sampled.slot.Load().at(rev); ok {
+		sampled := v.tree.historyAt(int(first + (2*i+1)*keys/(2*samples)))
+		if r, ok := sampled.at(rev); ok {
 			data, _ := vals.Row(r.rev) // the read itself reports an error
 			bytes += int64(fieldSize(compressed.Size(data)))
 		}

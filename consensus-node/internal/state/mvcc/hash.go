@@ -130,8 +130,7 @@ func (v *View) kept(rev int64) []Revision {
 // This matches etcd, whose index uses the key's first generation (from creation to deletion) that did not end
 // before rev. For the hash of a compaction, etcd counts every key that rev deleted as existing.
 func (v *View) heldAt(rev int64) (held []Revision, exist bool) {
-	v.tree.Scan(func(e entry) bool {
-		h := e.slot.Load()
+	v.tree.ascend("", func(_ string, h history) bool {
 		exist = exist || v.compacting && h.ends(rev)
 		if r, ok := h.at(rev); ok {
 			exist = exist || !h.ends(rev)

@@ -95,7 +95,7 @@ func (r *replay) ended(next Revision) bool {
 var errStop = errors.New("mvcc: the reader has stopped")
 
 func (r *replay) add(rev Revision, tombstone bool, kv *mvccpb.KeyValue) error {
-	if rev.Main <= r.v.compact && !r.v.left(lookup(r.v.tree, kv.Key), rev) {
+	if rev.Main <= r.v.compact && !r.v.left(r.v.lookup(kv.Key), rev) {
 		return nil // compacted but not yet dropped
 	}
 	if r.ended(rev) {
@@ -135,10 +135,9 @@ func (r *replay) event(rev Revision, tombstone bool, kv *mvccpb.KeyValue) {
 		ev = Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: kv.Key, ModRevision: rev.Main}}
 	}
 	if rev.Main > r.v.compact && !ev.creates() {
-		if h := lookup(r.v.tree, kv.Key); h != nil {
-			if p, ok := h.at(rev.Main - 1); ok {
-				ev.Prev = p.rev
-			}
+		h := r.v.lookup(kv.Key)
+		if p, ok := h.at(rev.Main - 1); ok {
+			ev.Prev = p.rev
 		}
 	}
 	r.events = append(r.events, ev)

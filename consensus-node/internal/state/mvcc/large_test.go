@@ -23,10 +23,10 @@ const (
 )
 
 // used returns the process's CPU time, which does not depend on the machine's load.
-func used(t *testing.T) time.Duration {
-	t.Helper()
+func used(tb testing.TB) time.Duration {
+	tb.Helper()
 	var usage syscall.Rusage
-	require.NoError(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	require.NoError(tb, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 

@@ -20,8 +20,8 @@ type Listing struct {
 	revision int64
 }
 
-// List executes a range request, with the errors of Range. Without count it stops at the limit and counts
-// only the keys that it lists, so paging through a large range scans it once in total.
+// List executes a range request, with the errors of Range. Without count it counts only the keys that
+// it lists.
 func (v *View) List(req *pb.RangeRequest, vals Values, count bool) (*Listing, error) {
 	resp, hits, err := v.rangeHits(req, vals, count)
 	if err != nil {

@@ -54,7 +54,7 @@ func (v *View) MeasureRange(req *pb.RangeRequest, vals Rows) (size Size) {
 	}
 	limit, keep := collectLimit(req), revisionFilter(req)
 	byValue := req.GetSortTarget() == pb.RangeRequest_VALUE
-	v.scan(span{req.GetKey(), req.GetRangeEnd()}, func(e entry, h *history) bool {
+	v.scan(span{req.GetKey(), req.GetRangeEnd()}, func(key string, h history) bool {
 		r, ok := h.at(rev)
 		if !ok || keep != nil && !keep(r) {
 			return true
@@ -68,7 +68,7 @@ func (v *View) MeasureRange(req *pb.RangeRequest, vals Rows) (size Size) {
 			size.SortedBytes += bytes + DecodedKeyBytes
 		}
 		if req.GetKeysOnly() {
-			found := newHit(e.key, h, r)
+			found := newHit(key, &h, r)
 			if found.superseded {
 				found.lease = -1 // has the longest encoding
 			}
@@ -141,10 +141,10 @@ func (m *txnMeasure) op(op *pb.RequestOp) Size {
 	size := m.view.MeasureRange(req, m.vals)
 	keys := span{req.GetKey(), req.GetRangeEnd()}
 	if op.GetRequestDeleteRange() != nil {
-		m.view.scan(keys, func(e entry, h *history) bool {
+		m.view.scan(keys, func(key string, h history) bool {
 			if _, ok := h.at(m.view.rev); ok {
 				size.Deleted++
-				size.DeletedKeyBytes += int64(len(e.key))
+				size.DeletedKeyBytes += int64(len(key))
 			}
 			return true
 		})

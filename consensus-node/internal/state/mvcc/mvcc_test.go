@@ -76,7 +76,7 @@ func TestViewsWhileWriting(t *testing.T) {
 		wg.Go(func() {
 			defer func() { <-limit }()
 			for range 5 {
-				resp, err := v.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}, &lastValue{})
+				resp, err := v.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}, nil)
 				if err != nil || resp.Count != want || int64(len(resp.Kvs)) != want {
 					t.Errorf("view of %d: %d keys, want %d, error %v", v.Revision(), resp.GetCount(), want, err)
 				}
@@ -447,8 +447,7 @@ func TestALongReadHoldsUpNobody(t *testing.T) {
 	}
 }
 
-// TestOlderViewsAfterCompaction: what the State remembers of a key is not what
-// an older View has of it.
+// TestOlderViewsAfterCompaction checks that a View keeps the records that the State drops.
 func TestOlderViewsAfterCompaction(t *testing.T) {
 	s, b := New(), newBucket()
 	for range 3 {
@@ -460,10 +459,11 @@ func TestOlderViewsAfterCompaction(t *testing.T) {
 	require.Len(t, dropped, 2)
 	require.True(t, done)
 	put(t, s, b, "a", "v")
-	r, ok := v.lookup([]byte("a")).at(2)
+	older, newer := v.lookup([]byte("a")), s.View().lookup([]byte("a"))
+	r, ok := older.at(2)
 	require.True(t, ok)
 	require.Equal(t, Revision{Main: 2}, r.rev)
-	r, ok = s.View().lookup([]byte("a")).at(5)
+	r, ok = newer.at(5)
 	require.True(t, ok)
 	require.Equal(t, Revision{Main: 5}, r.rev)
 }

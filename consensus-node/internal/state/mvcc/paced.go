@@ -1,10 +1,6 @@
 package mvcc
 
-import (
-	"sort"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-)
+import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 // stepEntries is the number of index entries that a paced scan visits in one step.
 const stepEntries = 128
@@ -17,16 +13,16 @@ func (v *View) Paced(step func() error) *View {
 	return &paced
 }
 
-// scan calls fn for every entry of a span in key order until it returns false.
-func (s *snapshot) scan(keys span, fn func(entry, *history) bool) {
+// scan calls fn for every indexed key of a span in key order until it returns false.
+func (s *snapshot) scan(keys span, fn func(string, history) bool) {
 	if s.step == nil {
-		keys.each(s.tree, fn)
+		keys.each(&s.tree, fn)
 		return
 	}
 	visited := 0
-	keys.each(s.tree, func(e entry, h *history) bool {
+	keys.each(&s.tree, func(key string, h history) bool {
 		visited++
-		return (visited%stepEntries != 0 || s.step() == nil) && fn(e, h)
+		return (visited%stepEntries != 0 || s.step() == nil) && fn(key, h)
 	})
 }
 
@@ -39,17 +35,9 @@ func (s *snapshot) Collects(req *pb.RangeRequest) int64 {
 	case keys.single():
 		return 1
 	}
-	end := s.tree.Len()
+	end := s.tree.root.size
 	if !keys.open() {
-		end = s.rank(keys.end)
+		end = s.tree.rank(borrow(keys.end))
 	}
-	return min(int64(max(0, end-s.rank(keys.key))), collectLimit(req))
-}
-
-// rank returns the number of index entries below key.
-func (s *snapshot) rank(key []byte) int {
-	return sort.Search(s.tree.Len(), func(i int) bool {
-		e, _ := s.tree.GetAt(i)
-		return e.key >= borrow(key)
-	})
+	return min(int64(max(0, end-s.tree.rank(borrow(keys.key)))), collectLimit(req))
 }

@@ -107,7 +107,7 @@ func TestAPacedScanStepsAndStops(t *testing.T) {
 		}
 		return nil
 	})
-	response, err := view.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true}, b)
+	response, err := view.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true}, b)
 	require.NoError(t, err)
 	require.EqualValues(t, 3*stepEntries-1, response.GetCount())
 }

@@ -36,9 +36,9 @@ func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 	}
 	p := &Past{upTo: to, compact: v.compact}
 	visited := 0
-	if !keys.each(v.tree, func(e entry, h *history) bool {
-		if e.key != "" { // an empty key marks a revision bump; see Loader.Add
-			p.take(v, e.key, h, from)
+	if !keys.each(&v.tree, func(key string, h history) bool {
+		if key != "" { // an empty key marks a revision bump; see Loader.Add
+			p.take(v, key, h, from)
 		}
 		if len(p.changes) >= 4*changesMax {
 			p.cut()
@@ -56,7 +56,7 @@ func (v *View) Past(keys *Ranges, from, to int64) (*Past, error) {
 }
 
 // take appends the changes of one key. If the key alone exceeds changesMax, take lowers p.upTo.
-func (p *Past) take(v *View, key string, h *history, from int64) {
+func (p *Past) take(v *View, key string, h history, from int64) {
 	begin := len(p.changes)
 	h.between(from, p.upTo, func(r record) bool {
 		if n := len(p.changes); n-begin >= changesMax && p.changes[n-1].Rev.Main != r.rev.Main {
@@ -75,7 +75,7 @@ func (p *Past) take(v *View, key string, h *history, from int64) {
 
 // previous returns the key's last revision before the main revision of r, a record of h. It returns zero if
 // the key did not exist then, if r creates it, or if r is at or below the compact revision.
-func (v *View) previous(h *history, r record) Revision {
+func (v *View) previous(h history, r record) Revision {
 	if r.rev.Main > v.compact && r.create != r.rev.Main {
 		if p, ok := h.at(r.rev.Main - 1); ok {
 			return p.rev
@@ -85,11 +85,8 @@ func (v *View) previous(h *history, r record) Revision {
 }
 
 // left reports whether rev is the key's newest change at or below the compact revision, the only one of those
-// that compaction can keep. h is the key's history and may be nil.
-func (v *View) left(h *history, rev Revision) bool {
-	if h == nil {
-		return false
-	}
+// that compaction can keep. h is the key's history.
+func (v *View) left(h history, rev Revision) bool {
 	last, _ := h.at(v.compact) // may be a tombstone
 	return last.rev == rev
 }

@@ -130,6 +130,7 @@ func TestModel(t *testing.T) {
 		p := &pair{t: t, b: newBucket(1, 2, 3), s: New()}
 		p.m = newModel(p.b)
 		rnd := rand.New(rand.NewPCG(s, i))
+		p.s.tree.width = 4 // so that the few keys need several nodes
 		if i%2 == 0 {
 			p.s.freed.max = 1 + rnd.IntN(5) // a step may remember so many and be full
 		}
@@ -297,7 +298,7 @@ func (p *pair) restore() {
 		require.Equal(p.t, []any{s.Revision(), keys, s.Compacting()}, []any{again.Revision(), again.View().Keys(), again.Compacting()})
 		s = again
 	}
-	s.freed.max = most
+	s.freed.max, s.tree.width = most, p.s.tree.width
 	p.s = s
 	require.Equal(p.t, before, p.hash())
 }

@@ -60,10 +60,10 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: s.rev}}
 	keys := span{req.Key, req.RangeEnd}
 	if req.CountOnly {
-		resp.Count = s.count(keys, rev, nil)
+		resp.Count = s.count(keys, rev)
 		return resp, nil, nil
 	}
-	hits, total := s.collect(req, rev, count)
+	hits := s.collect(req, rev)
 	if req.SortTarget == pb.RangeRequest_VALUE {
 		if err := loadHits(hits, vals); err != nil {
 			return nil, nil, err
@@ -80,18 +80,18 @@ func (s *snapshot) rangeHits(req *pb.RangeRequest, vals Values, count bool) (*pb
 			return nil, nil, err
 		}
 	}
-	resp.Count = total
-	if !count {
-		resp.Count = int64(len(hits))
+	resp.Count = int64(len(hits))
+	if count && (resp.More || HasRevisionFilters(req)) { // as in etcd, neither affects the count
+		resp.Count = s.count(keys, rev)
 	}
 	return resp, hits, nil
 }
 
-// count returns the number of keys in a span that pass the filter keep, which may be nil.
-func (s *snapshot) count(keys span, rev int64, keep func(record) bool) int64 {
+// countMatches returns the number of keys in a span that pass the filter keep.
+func (s *snapshot) countMatches(keys span, rev int64, keep func(record) bool) int64 {
 	var n int64
-	s.scan(keys, func(_ entry, h *history) bool {
-		if r, ok := h.at(rev); ok && (keep == nil || keep(r)) {
+	s.scan(keys, func(_ string, h history) bool {
+		if r, ok := h.at(rev); ok && keep(r) {
 			n++
 		}
 		return true
@@ -99,33 +99,25 @@ func (s *snapshot) count(keys span, rev int64, keep func(record) bool) int64 {
 	return n
 }
 
-// collect returns the keys that match a range request and its filters, in key order. As in etcd,
-// total counts every key in the range, regardless of the limit and filters.
-func (s *snapshot) collect(req *pb.RangeRequest, rev int64, count bool) (hits []hit, total int64) {
+// collect returns the keys that match a range request and its filters, in key order.
+func (s *snapshot) collect(req *pb.RangeRequest, rev int64) (hits []hit) {
 	limit, keep := collectLimit(req), revisionFilter(req)
-	s.scan(span{req.Key, req.RangeEnd}, func(e entry, h *history) bool {
-		full := int64(len(hits)) >= limit
-		if full && !count {
-			return false
-		}
+	s.scan(span{req.Key, req.RangeEnd}, func(key string, h history) bool {
 		r, ok := h.at(rev)
-		if !ok {
+		if !ok || keep != nil && !keep(r) {
 			return true
 		}
-		total++
-		if !full && (keep == nil || keep(r)) {
-			if len(hits) == sampledKeysMin { // growing step by step would take five times the memory
-				remaining := s.Collects(req) - sampledKeysMin
-				if keep != nil { // few of those keys may match
-					remaining = s.count(span{[]byte(e.key), req.RangeEnd}, rev, keep)
-				}
-				hits = append(make([]hit, 0, sampledKeysMin+remaining), hits...)
+		if len(hits) == sampledKeysMin { // growing step by step would take five times the memory
+			remaining := s.Collects(req) - sampledKeysMin
+			if keep != nil { // few of those keys may match
+				remaining = s.countMatches(span{[]byte(key), req.RangeEnd}, rev, keep)
 			}
-			hits = append(hits, newHit(e.key, h, r))
+			hits = append(make([]hit, 0, sampledKeysMin+remaining), hits...)
 		}
-		return true
+		hits = append(hits, newHit(key, &h, r))
+		return int64(len(hits)) < limit
 	})
-	return hits, total
+	return hits
 }
 
 // collectLimit returns how many keys to collect in key order: one more than the limit, to detect

@@ -24,10 +24,9 @@ func TestALargeRangeAllocatesItsHitsOnce(t *testing.T) {
 		filter.Key, filter.RangeEnd = []byte{0}, []byte{0}
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		hits, total := view.collect(filter, view.Revision(), true)
+		hits := view.collect(filter, view.Revision())
 		runtime.ReadMemStats(&after)
 		require.Len(t, hits, want)
-		require.EqualValues(t, keys, total)
 		needed := uint64(want) * uint64(unsafe.Sizeof(hit{}))
 		require.Less(t, after.TotalAlloc-before.TotalAlloc, needed*3/2, filter)
 	}
@@ -46,7 +45,7 @@ func TestAFilteredRangeCanStopAtAnyStep(t *testing.T) {
 			}
 			return nil
 		})
-		hits, _ := view.collect(request, view.Revision(), true)
+		hits := view.collect(request, view.Revision())
 		require.Less(t, len(hits), keys)
 	}
 }

@@ -30,26 +30,22 @@ func (r *Ranges) Contain(key []byte) bool {
 	return r.open != nil && k >= *r.open || r.bounded.contain(k)
 }
 
-// each calls fn once for every tree entry whose key is in the set. It stops and returns false as
-// soon as fn returns false.
-func (r *Ranges) each(t *tree, fn func(e entry, h *history) bool) bool {
+// each calls fn once for every indexed key that is in the set. It stops and returns false as soon as
+// fn returns false.
+func (r *Ranges) each(t *tree, fn func(key string, h history) bool) bool {
 	more := true
-	visit := func(e entry) bool {
-		more = fn(e, e.slot.Load())
+	visit := func(key string, h history) bool {
+		more = fn(key, h)
 		return more
 	}
 	for _, i := range r.bounded {
-		if i.end != i.begin+"\x00" {
-			t.Ascend(entry{key: i.begin}, func(e entry) bool { return e.key < i.end && !r.after(e.key) && visit(e) })
-		} else if e, ok := t.Get(entry{key: i.begin}); ok && !r.after(i.begin) {
-			visit(e)
-		}
+		t.ascend(i.begin, func(key string, h history) bool { return key < i.end && !r.after(key) && visit(key, h) })
 		if !more {
 			return false
 		}
 	}
 	if r.open != nil {
-		t.Ascend(entry{key: *r.open}, visit)
+		t.ascend(*r.open, visit)
 	}
 	return more
 }

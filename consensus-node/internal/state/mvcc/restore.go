@@ -3,6 +3,7 @@ package mvcc
 import (
 	"fmt"
 	"hash/maphash"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
@@ -25,7 +26,7 @@ type Loader struct {
 
 	waiting []change
 	keys    []byte // concatenated keys of the changes in waiting
-	slots   []slot // preallocated, unused slots
+	spare   []byte // the unused rest of the block from which new entries get their bytes
 }
 
 // change is a stored change that is queued for lookup.
@@ -44,9 +45,8 @@ const (
 	hashShift = 32
 	// waitingMax is how many changes are looked up together.
 	waitingMax = 64
-	// slotBlock is how many slots (per-key history pointers) are allocated at once. This wastes little
-	// memory, because most slots live as long as their keys.
-	slotBlock = 64
+	// spareBytes is how much memory for keys and their first records is allocated at once.
+	spareBytes = 64 << 10
 )
 
 // NewLoader starts a restore. compact is the latest compact revision in the database, scheduled or
@@ -120,24 +120,23 @@ func (l *Loader) lookUp() {
 func (l *Loader) take(c *change, key []byte) {
 	at, found := l.place(borrow(key), c.hash)
 	if !found {
-		l.insert(at, c.hash, entry{string(key), l.newSlot(&history{last: c.record, lease: c.lease})})
+		l.insert(at, c.hash, l.newEntry(key, c))
 		l.pending = l.pending || (c.tombstone() && c.rev.Main < l.compact)
 		return
 	}
-	// The history is not shared yet, so it can be modified in place.
-	h := l.entries.at(uint32(l.table[at]) - 1).slot.Load()
-	h.older, h.last, h.lease = append(h.older, h.last), c.record, c.lease
+	e := l.entries.at(uint32(l.table[at]) - 1)
+	e.records, e.lease = e.records.add(c.record), c.lease
 	l.pending = l.pending || c.rev.Main <= l.compact
 }
 
-func (l *Loader) newSlot(h *history) *slot {
-	if len(l.slots) == 0 {
-		l.slots = make([]slot, slotBlock)
+// newEntry returns the entry of a key with its first change.
+func (l *Loader) newEntry(key []byte, c *change) entry {
+	if need := len(key) + recordBytesMax; cap(l.spare) < need {
+		l.spare = make([]byte, 0, max(need, spareBytes))
 	}
-	s := &l.slots[0]
-	l.slots = l.slots[1:]
-	s.Store(h)
-	return s
+	b := records(append(l.spare, key...)).add(c.record)
+	l.spare = b[len(b):]
+	return entry{key: borrow(b[:len(key)]), records: slices.Clip(b[len(key):]), lease: c.lease}
 }
 
 // place returns the key's position in the table, or the free position at which to insert it.
@@ -189,16 +188,17 @@ func (l *Loader) State() *State {
 		s.freed.swept, s.freed.gone = l.compact, l.compact
 	}
 	l.table = nil
-	for n := range l.entries.count { // insertion order matches the histories' order in memory
-		if e := l.entries.at(uint32(n)); e.key != "" && !e.slot.Load().last.tombstone() {
-			s.live++
-		}
-	}
-	for _, r := range l.entries.order() {
-		s.tree.Load(*l.entries.at(r.at))
-	}
+	order := l.entries.order()
+	s.tree.load(len(order), func(i int) *entry { return l.entries.at(order[i].at) })
 	l.entries = entries{}
 	return s
+}
+
+// entry is a key with its history, before it is in a tree.
+type entry struct {
+	key     string
+	records records
+	lease   int64
 }
 
 // entries is a list that grows in blocks, without moving its elements.

@@ -1,7 +1,8 @@
 package mvcc
 
 import (
-	"github.com/tidwall/btree"
+	"strings"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -19,7 +20,7 @@ type State struct {
 // New returns an empty key space at revision 1, never compacted.
 func New() *State {
 	return &State{
-		tree: newTree(), recent: newRecent(recentMin), rev: 1, compact: -1,
+		tree: newTree(), rev: 1, compact: -1,
 		freed: freed{max: freedMax, swept: -1, gone: -1},
 	}
 }
@@ -29,7 +30,7 @@ func New() *State {
 func (s *State) View() *View {
 	if s.view == nil {
 		s.view = &View{snapshot: s.snapshot}
-		s.view.tree = s.tree.Copy()
+		s.view.tree = s.tree.snapshot()
 	}
 	return s.view
 }
@@ -37,9 +38,9 @@ func (s *State) View() *View {
 // Leased calls fn for every key that is attached to a lease, in key order. It is used to rebuild
 // the lease table after a restart.
 func (s *State) Leased(fn func(key string, lease int64)) {
-	s.tree.Scan(func(e entry) bool {
-		if h := e.slot.Load(); h.lease != 0 {
-			fn(e.key, h.lease)
+	s.tree.ascend("", func(key string, h history) bool {
+		if h.lease != 0 {
+			fn(strings.Clone(key), h.lease)
 		}
 		return true
 	})
@@ -149,13 +150,13 @@ func (s *State) DeleteRange(req *pb.DeleteRangeRequest, env Env) (*pb.DeleteRang
 func (s *State) DeleteKeys(keys []string) Effects {
 	w := s.write(Env{})
 	w.reserve(len(keys))
-	var hint btree.PathHint // bypass the cache of recent keys, which a large lease would only flush
-	for _, key := range keys {
-		if e, ok := s.tree.GetHint(entry{key: key}, &hint); ok && !e.slot.Load().last.tombstone() {
-			w.ops.Deletes++
-			w.remove(e, nil)
+	s.tree.updateEach(keys, func(key string, h history) history {
+		if h.last.tombstone() {
+			return h
 		}
-	}
+		w.ops.Deletes++
+		return w.remove(key, &h, nil)
+	})
 	return w.finish()
 }
 
@@ -165,11 +166,7 @@ func (s *snapshot) checkPut(req *pb.PutRequest, leases Leases) error {
 		return rpctypes.ErrGRPCLeaseNotFound
 	}
 	if req.IgnoreValue || req.IgnoreLease {
-		h := lookup(s.tree, req.Key)
-		if h == nil {
-			return rpctypes.ErrGRPCKeyNotFound
-		}
-		if _, ok := h.at(s.rev); !ok {
+		if s.lookup(req.Key).last.tombstone() {
 			return rpctypes.ErrGRPCKeyNotFound
 		}
 	}

@@ -7,23 +7,22 @@ import (
 )
 
 // EachChange calls fn for every change that the index holds, by key and then by revision, until fn returns false.
-// kv has no value, and a lease only in a key's last change. It is valid only during the call. Changes after the
-// view's revision may be included.
+// kv has no value, and a lease only in a key's last change. It is valid only during the call.
 func (v *View) EachChange(fn func(rev Revision, tombstone bool, kv *mvccpb.KeyValue) bool) {
 	var kv mvccpb.KeyValue
-	report := func(r record, lease int64) bool {
-		kv.CreateRevision, kv.Version, kv.Lease = r.create, r.version, lease
-		return fn(r.rev, r.tombstone(), &kv)
-	}
-	v.tree.Scan(func(e entry) bool {
-		h := e.slot.Load()
-		kv.Key = append(kv.Key[:0], e.key...)
-		for _, r := range h.older {
-			if !report(r, 0) {
+	v.tree.ascend("", func(key string, h history) bool {
+		kv.Key, kv.Lease = append(kv.Key[:0], key...), 0
+		for rest := h.records; len(rest) > 0; {
+			var r record
+			if r, rest = rest.first(); len(rest) == 0 {
+				kv.Lease = h.lease
+			}
+			kv.CreateRevision, kv.Version = r.create, r.version
+			if !fn(r.rev, r.tombstone(), &kv) {
 				return false
 			}
 		}
-		return report(h.last, h.lease)
+		return true
 	})
 }
 
@@ -31,14 +30,13 @@ func (v *View) EachChange(fn func(rev Revision, tombstone bool, kv *mvccpb.KeyVa
 // until fn returns false. current is true for the revision that a read of the view returns. Compaction
 // may remove older revisions meanwhile.
 func (v *View) EachRevision(prefix string, fn func(key string, rev Revision, current bool) bool) {
-	v.tree.Ascend(entry{key: prefix}, func(e entry) bool {
-		if !strings.HasPrefix(e.key, prefix) {
+	v.tree.ascend(prefix, func(key string, h history) bool {
+		if !strings.HasPrefix(key, prefix) {
 			return false
 		}
-		h, more := e.slot.Load(), true
-		now, exists := h.at(v.rev)
+		more := true
 		h.between(0, v.rev, func(r record) bool {
-			more = fn(e.key, r.rev, exists && r.rev == now.rev)
+			more = fn(key, r.rev, r == h.last && !r.tombstone())
 			return more
 		})
 		return more
@@ -49,7 +47,7 @@ func (v *View) EachRevision(prefix string, fn func(key string, rev Revision, cur
 // exist then. It returns ErrGRPCFutureRev or ErrGRPCCompacted as Range does.
 func (v *View) RevisionAt(key []byte, main int64) (Revision, error) {
 	main, err := v.readRevision(main)
-	if h := v.lookup(key); err == nil && h != nil {
+	if h := v.lookup(key); err == nil {
 		if r, exists := h.at(main); exists {
 			return r.rev, nil
 		}

@@ -41,15 +41,18 @@ func (v *View) Summaries(
 // eachChange visits the changes of each key up to revision to, newest first. It moves on to the next key
 // once visit returns false.
 func (v *View) eachChange(keys span, to int64, visit func(key string, r record) bool) {
-	v.scan(keys, func(e entry, h *history) bool {
-		// An empty key marks a revision bump; see Loader.Add.
-		if e.key == "" || h.last.rev.Main <= to && !visit(e.key, h.last) {
+	v.scan(keys, func(key string, h history) bool {
+		if key == "" { // marks a revision bump; see Loader.Add
 			return true
 		}
-		for _, r := range slices.Backward(h.older[:firstAfter(h.older, to)]) {
-			if !visit(e.key, r) {
-				break
-			}
+		rest := h.records
+		if h.last.rev.Main > to {
+			rest, _ = rest.split(to)
+		}
+		for more := true; more && len(rest) > 0; {
+			var r record
+			r, rest = rest.last()
+			more = visit(key, r)
 		}
 		return true
 	})

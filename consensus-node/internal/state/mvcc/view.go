@@ -30,7 +30,7 @@ func (s *snapshot) Revision() int64 { return s.rev }
 func (s *snapshot) CompactRevision() int64 { return s.compact }
 
 // Keys returns the number of keys that exist at Revision.
-func (v *View) Keys() int64 { return v.live }
+func (v *View) Keys() int64 { return int64(v.tree.root.live) }
 
 // Visits returns the number of index entries that a read of the range visits at any revision,
 // including deleted keys that are not yet compacted. The result is at least 1, and counting stops
@@ -38,7 +38,7 @@ func (v *View) Keys() int64 { return v.live }
 func (v *View) Visits(key, end []byte, limit int) int {
 	n := 0
 	if keys := (span{key, end}); !keys.single() {
-		keys.each(v.tree, func(entry, *history) bool {
+		keys.each(&v.tree, func(string, history) bool {
 			n++
 			return n < limit
 		})
@@ -48,13 +48,17 @@ func (v *View) Visits(key, end []byte, limit int) int {
 
 // snapshot holds the state that reads need. It is used by View, and by State during a write.
 type snapshot struct {
-	tree    *tree
-	recent  *recent
+	tree    tree
 	rev     int64
 	compact int64
-	earlier []int64 // the last values of compact before this one, oldest first; immutable
-	live    int64
+	earlier []int64      // the last values of compact before this one, oldest first; immutable
 	step    func() error // see View.Paced
+}
+
+// lookup returns the history of key, which is empty if the index has none.
+func (s *snapshot) lookup(key []byte) history {
+	_, h := s.tree.get(borrow(key))
+	return h
 }
 
 // readRevision returns the revision that a request for rev reads. As in etcd, 0 and below mean the

@@ -80,8 +80,8 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	if req.PrevKv || req.IgnoreValue || req.IgnoreLease {
 		w.ops.Ranges++
 	}
-	e, h := w.s.find(req.Key)
-	exists := h != nil && !h.last.tombstone()
+	h := w.s.lookup(req.Key)
+	exists := !h.last.tombstone()
 	var prev *mvccpb.KeyValue
 	if exists && (req.IgnoreValue || (req.PrevKv && !w.env.SkipReads)) {
 		var err error
@@ -102,7 +102,7 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	if req.IgnoreLease && exists {
 		kv.Lease = h.lease
 	}
-	w.store(e, h, kv, prev)
+	w.store(Write{Rev: w.nextRevision(), KV: kv}, prev)
 	if w.env.SkipReads {
 		return nil, nil
 	}
@@ -118,23 +118,19 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	return &out.resp, nil
 }
 
-// store appends kv to h, the history of e. h is nil if the key is not in the index.
-func (w *writer) store(e entry, h *history, kv, prev *mvccpb.KeyValue) {
-	rev := w.nextRevision()
-	if h == nil || h.last.tombstone() {
-		w.s.live++
+// store adds a change to the index and to the effects.
+func (w *writer) store(write Write, prev *mvccpb.KeyValue) {
+	kv := write.KeyValue()
+	ev := Event{Type: mvccpb.Event_PUT, Kv: kv}
+	if write.Tombstone {
+		ev = Event{Type: mvccpb.Event_DELETE}
 	}
-	w.event(Event{Type: mvccpb.Event_PUT, Kv: kv}, h, prev)
-	w.eff.Writes = append(w.eff.Writes, Write{Rev: rev, KV: kv})
-	w.moveLease(h, kv.Key, kv.Lease)
-	next := h.next(record{rev: rev, create: kv.CreateRevision, version: kv.Version}, kv.Lease)
-	if h == nil {
-		e = entry{string(kv.Key), newSlot(next)}
-		w.s.tree.Set(e)
-		w.s.remember(e)
-		return
-	}
-	e.slot.Store(next)
+	w.s.tree.update(borrow(kv.Key), func(h history) history {
+		w.event(ev, &h, prev)
+		w.moveLease(&h, kv.Key, kv.Lease)
+		return h.next(record{rev: write.Rev, create: kv.CreateRevision, version: kv.Version}, kv.Lease)
+	})
+	w.eff.Writes = append(w.eff.Writes, write)
 }
 
 // deleteRange deletes a range. It loads the previous key-values before it changes anything.
@@ -143,18 +139,19 @@ func (w *writer) deleteRange(req *pb.DeleteRangeRequest) (*pb.DeleteRangeRespons
 	if req.PrevKv {
 		w.ops.Ranges++
 	}
-	var doomed []entry
-	span{req.Key, req.RangeEnd}.each(w.s.tree, func(e entry, h *history) bool {
+	var doomed []string
+	span{req.Key, req.RangeEnd}.each(&w.s.tree, func(key string, h history) bool {
 		if !h.last.tombstone() {
-			doomed = append(doomed, e)
+			doomed = append(doomed, key)
 		}
 		return true
 	})
 	resp := &pb.DeleteRangeResponse{Deleted: int64(len(doomed))}
 	if req.PrevKv && !w.env.SkipReads {
 		resp.PrevKvs = make([]*mvccpb.KeyValue, len(doomed))
-		for i, e := range doomed {
-			kv, err := load(w, e.slot.Load().last.rev)
+		for i, key := range doomed {
+			_, h := w.s.tree.get(key)
+			kv, err := load(w, h.last.rev)
 			if err != nil {
 				return nil, err
 			}
@@ -162,16 +159,17 @@ func (w *writer) deleteRange(req *pb.DeleteRangeRequest) (*pb.DeleteRangeRespons
 		}
 	}
 	w.reserve(len(doomed))
-	for i, e := range doomed {
+	first := len(w.eff.Writes)
+	w.s.tree.updateEach(doomed, func(key string, h history) history {
 		var prev *mvccpb.KeyValue
 		if resp.PrevKvs != nil {
-			prev = resp.PrevKvs[i]
+			prev = resp.PrevKvs[len(w.eff.Writes)-first]
 		}
-		if h := e.slot.Load(); h.lease != 0 {
-			w.moveLease(h, []byte(e.key), 0)
+		if h.lease != 0 {
+			w.moveLease(&h, []byte(key), 0)
 		}
-		w.remove(e, prev)
-	}
+		return w.remove(key, &h, prev)
+	})
 	resp.Header = &pb.ResponseHeader{Revision: w.snapshot().rev}
 	return resp, nil
 }
@@ -182,25 +180,21 @@ func (w *writer) reserve(n int) {
 	w.eff.Events = slices.Grow(w.eff.Events, n)
 }
 
-// remove appends a tombstone to the history of e. The key must exist.
-func (w *writer) remove(e entry, prev *mvccpb.KeyValue) {
-	rev, h := w.nextRevision(), e.slot.Load()
-	w.s.live--
+// remove adds the deletion of an existing key to the effects. It returns h with the tombstone, for the index.
+func (w *writer) remove(key string, h *history, prev *mvccpb.KeyValue) history {
+	rev := w.nextRevision()
 	w.event(Event{Type: mvccpb.Event_DELETE}, h, prev)
-	w.eff.Writes = append(w.eff.Writes, Write{Rev: rev, Tombstone: true, Key: e.key})
-	e.slot.Store(h.next(record{rev: rev}, 0))
+	w.eff.Writes = append(w.eff.Writes, Write{Rev: rev, Tombstone: true, Key: key})
+	return h.next(record{rev: rev}, 0)
 }
 
 // event appends ev, linked to the key's state before this main revision. prev is the most recent
 // key-value, if loaded, and is ignored if this request wrote it.
 func (w *writer) event(ev Event, h *history, prev *mvccpb.KeyValue) {
 	if ev.creates() {
-		h, prev = nil, nil
-	}
-	if h != nil {
-		if r, ok := h.at(w.main - 1); ok {
-			ev.Prev = r.rev
-		}
+		prev = nil
+	} else if r, ok := h.at(w.main - 1); ok {
+		ev.Prev = r.rev
 	}
 	if prev != nil && prev.ModRevision < w.main {
 		ev.PrevKv = prev
@@ -210,14 +204,11 @@ func (w *writer) event(ev Event, h *history, prev *mvccpb.KeyValue) {
 
 // moveLease records that key moves from its current lease to the lease to; 0 means no lease.
 func (w *writer) moveLease(h *history, key []byte, to int64) {
-	var from int64
-	if h != nil {
-		from = h.lease
-	}
+	from := h.lease
 	if from == to {
 		return
 	}
-	w.moved = w.moved || h != nil && h.last.rev.Main == w.main
+	w.moved = w.moved || h.last.rev.Main == w.main
 	if from != 0 {
 		w.eff.Detach = append(w.eff.Detach, LeaseKey{from, key})
 	}

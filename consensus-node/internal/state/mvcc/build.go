@@ -1,0 +1,46 @@
+package mvcc
+
+import "slices"
+
+// load fills an empty tree with count keys. entryAt returns them in key order.
+func (t *tree) load(count int, entryAt func(i int) *entry) {
+	var level []*node
+	var item []byte
+	for from := 0; from < count; {
+		first := from
+		keys := t.nextKeys(count-first, func(i int) []byte { return bytesOf(entryAt(first + i).key) })
+		leaf := &node{keys: keys}
+		leaf.histories = pack(keys.len(), func(i int) []byte {
+			e := entryAt(first + i)
+			item = appendHistory(item[:0], e.lease, e.records)
+			return item
+		})
+		for i := range keys.len() {
+			leaf.setLong(i, entryAt(first+i).records)
+		}
+		level, from = append(level, leaf.sum()), from+keys.len()
+	}
+	for len(level) > 1 {
+		var parents []*node
+		for len(level) > 0 {
+			keys := t.nextKeys(len(level), func(i int) []byte { return level[i].keys.at(0) })
+			parent := &node{keys: keys, children: slices.Clone(level[:keys.len()])}
+			parents, level = append(parents, parent.sum()), level[keys.len():]
+		}
+		level = parents
+	}
+	if count > 0 {
+		t.root = level[0]
+	}
+}
+
+// nextKeys returns as many of count keys as fill a node, and at least two if there are that many.
+func (t *tree) nextKeys(count int, key func(i int) []byte) packed {
+	n := 0
+	for size := 0; n < min(count, t.width); n++ {
+		if size += offsetBytes + len(key(n)); size > keyBytesMax && n >= 2 {
+			break
+		}
+	}
+	return pack(n, key)
+}
