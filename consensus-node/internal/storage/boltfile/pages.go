@@ -59,30 +59,39 @@ const (
 // row, if not nil, is called for each row, in key order within its bucket. Its error is reported as
 // corruption of the row's page.
 func Check(file io.ReaderAt, tx *bbolt.Tx, row func(bucket string, key, value []byte) error) (PageSet, error) {
-	c := newPageCheck(file, tx)
+	c := new(Buffers).newPageCheck(file, tx)
 	c.row = row
 	return c.seen, c.tree(rootPage(tx), nil, nil)
 }
 
 // CheckExcept is Check for the pages outside one bucket, and for those on the path to one of its keys.
 func CheckExcept(file io.ReaderAt, tx *bbolt.Tx, bucket string, key []byte, row func(bucket string, key, value []byte) error) error {
-	c := newPageCheck(file, tx)
+	c := new(Buffers).newPageCheck(file, tx)
 	c.except, c.row = bucket, row
 	if err := c.tree(rootPage(tx), nil, nil); err != nil {
 		return err
 	}
-	_, err := newPageCheck(file, tx).locate(rootPage(tx), bucket, key)
+	_, err := new(Buffers).newPageCheck(file, tx).locate(rootPage(tx), bucket, key)
 	return err
 }
 
 // VisitBucket is Check for the pages and rows of one bucket. A missing bucket has none.
 func VisitBucket(file io.ReaderAt, tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) error {
-	return VisitBucketFrom(file, tx, bucket, nil, fn)
+	return new(Buffers).VisitBucketFrom(file, tx, bucket, nil, fn)
+}
+
+// Buffers is the memory of a check, which a series of checks can reuse. The zero value is ready to use.
+type Buffers struct {
+	seen PageSet
+	// window holds the bytes last read.
+	window []byte
 }
 
 // VisitBucketFrom is VisitBucket for the rows whose key is not below from.
-func VisitBucketFrom(file io.ReaderAt, tx *bbolt.Tx, bucket string, from []byte, fn func(key, value []byte) error) error {
-	c := newPageCheck(file, tx)
+func (b *Buffers) VisitBucketFrom(
+	file io.ReaderAt, tx *bbolt.Tx, bucket string, from []byte, fn func(key, value []byte) error,
+) error {
+	c := b.newPageCheck(file, tx)
 	c.from, c.row = from, func(_ string, key, value []byte) error { return fn(key, value) }
 	id, value, err := c.find(rootPage(tx), []byte(bucket))
 	if err != nil || value == nil {
@@ -93,22 +102,23 @@ func VisitBucketFrom(file io.ReaderAt, tx *bbolt.Tx, bucket string, from []byte,
 
 func rootPage(tx *bbolt.Tx) uint64 { return uint64(tx.Cursor().Bucket().Root()) }
 
-func newPageCheck(file io.ReaderAt, tx *bbolt.Tx) *pageCheck {
+func (b *Buffers) newPageCheck(file io.ReaderAt, tx *bbolt.Tx) *pageCheck {
 	size := int64(tx.DB().Info().PageSize)
-	c := &pageCheck{file: file, size: size, pages: uint64(tx.Size() / size)}
-	c.seen, c.fetched = make(PageSet, c.pages/64+1), make([]bool, tx.Size()/prefetchBytes+1)
+	c := &pageCheck{Buffers: b, file: file, size: size, pages: uint64(tx.Size() / size)}
+	c.fetched = make([]bool, tx.Size()/prefetchBytes+1)
+	words := int(c.pages/64 + 1)
+	b.seen, b.window = slices.Grow(b.seen[:0], words)[:words], b.window[:0]
+	clear(b.seen)
 	return c
 }
 
 type pageCheck struct {
+	*Buffers
 	file  io.ReaderAt
 	size  int64  // page size
 	pages uint64 // number of pages in the database
-	seen  PageSet
-	// window holds the bytes last read, from offset at. ahead is the size requested for that read.
-	window []byte
-	at     int64
-	ahead  int64
+	// at is the offset of the window, and ahead the size that was requested for it.
+	at, ahead int64
 	// fetched records the regions of prefetchBytes for which readahead was requested.
 	fetched []bool
 	// row, if set, receives the rows of bucket, which is the one being checked.
@@ -247,7 +257,7 @@ func (c *pageCheck) locate(root uint64, bucket string, key []byte) (uint64, erro
 
 // RowError returns an error that names the page of a corrupt row and the cause.
 func RowError(file io.ReaderAt, tx *bbolt.Tx, bucket string, key []byte, cause error) error {
-	c := newPageCheck(file, tx)
+	c := new(Buffers).newPageCheck(file, tx)
 	id, err := c.locate(rootPage(tx), bucket, key)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -293,4 +294,25 @@ func TestTheScrubFollowsWritesAndFindsDamage(t *testing.T) {
 		require.ErrorIs(t, s.Damage(), ErrCorrupt)
 		require.Equal(t, before, s.Verified())
 	}
+}
+
+// Garbage from a pass would keep an idle process from returning its memory. The test is not parallel,
+// because it measures the allocations of the whole process.
+func TestTheScrubReusesItsBuffer(t *testing.T) {
+	const values, valueBytes = 1000, 10_000
+	opts := testOptions()
+	opts.NoSync = true
+	s := open(t, filepath.Join(t.TempDir(), "db"), opts)
+	b := Batch{Index: 1, Term: 1}
+	for i := range int64(values) {
+		b.Writes = append(b.Writes, putAt(rev(i+2, 0), "k", strings.Repeat("v", valueBytes)))
+	}
+	require.NoError(t, s.Apply(b))
+	require.NoError(t, s.Flush(t.Context()))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := scrubPass(s, func() {})
+	runtime.ReadMemStats(&after)
+	require.NoError(t, err)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(values*valueBytes/2))
 }

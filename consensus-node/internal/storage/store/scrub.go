@@ -24,6 +24,8 @@ type scrub struct {
 	next, end []byte
 	// unread is the checksum that they must have.
 	unread revisionSum
+	// buffers are kept during a pass. Otherwise its garbage would keep the process from counting as idle.
+	buffers boltfile.Buffers
 }
 
 // drop records that a commit deletes a revision.
@@ -83,7 +85,7 @@ func (b *base) scrubRevisions() (checked int, complete bool, err error) {
 	}
 	complete = true
 	file := struct{ io.ReaderAt }{b.file.handle} // no readahead, which would fetch more than a step reads
-	err = boltfile.VisitBucketFrom(file, b.tx, schema.Key, p.next, func(key, value []byte) error {
+	err = p.buffers.VisitBucketFrom(file, b.tx, schema.Key, p.next, func(key, value []byte) error {
 		if bytes.Compare(key, p.end) >= 0 {
 			return errStop
 		}
