@@ -160,6 +160,10 @@ const (
 	internalConnWindow   = 16 << 20
 )
 
+// readBufferBytes is the read buffer of a client's connection, which holds it even while idle. gRPC's
+// default of 32 KiB is more than the rest of the connection. Larger frames bypass the buffer.
+const readBufferBytes = 8 << 10
+
 // options keeps gRPC's write buffer of 32 KiB. One of 256 KiB sends large responses with 15% less CPU time, but
 // triples the heap when watch events go to thousands of connections.
 func options(c Config) []grpc.ServerOption {
@@ -186,6 +190,8 @@ func options(c Config) []grpc.ServerOption {
 	}
 	if c.Internal {
 		opts = append(opts, grpc.ForceServerCodecV2(codec.New(c.Payloads)))
+	} else {
+		opts = append(opts, grpc.ReadBufferSize(readBufferBytes))
 	}
 	if c.Workers > 0 {
 		opts = append(opts, grpc.NumStreamWorkers(c.Workers))
