@@ -86,7 +86,7 @@ func (c *Client) Endpoint() string { return c.endpoints[c.load().endpoint] }
 
 // Invoke implements grpc.ClientConnInterface.
 func (c *Client) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	const loginsMax = 3 // every change of a user or role outdates a JWT
+	const loginsMax = 3 // in etcd, every change of a user or role outdates a JWT
 	for attempt := 1; ; attempt++ {
 		s, err := c.session(ctx)
 		if err != nil {

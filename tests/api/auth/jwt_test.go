@@ -32,6 +32,8 @@ func TestClusterWithJWT(t *testing.T) {
 			step{"a password change ends tokens", func(t *testing.T, s *system) {
 				passwordChangeEndsTokens(t, s, rpctypes.ErrGRPCAuthOldRevision)
 			}},
+			step{"a token has the current permissions", jwtHasTheCurrentPermissions},
+			step{"a token ends with its user", jwtEndsWithItsUser},
 			step{"a token without claims is invalid", tokenWithoutClaimsIsInvalid},
 			step{"a stream outlives its token", streamOutlivesItsJWT},
 			step{"a token survives a leader change and a restart", tokenSurvivesRestarts},
@@ -50,6 +52,73 @@ func signJWT(secret, claims string) string {
 func (s *system) authRevision(t *testing.T) uint64 {
 	t.Helper()
 	return try(s.first.AuthStatus(bounded(t), &pb.AuthStatusRequest{})).ok(t).GetAuthRevision()
+}
+
+// bothJWTs returns a token from a login, and a self-issued one that never expires.
+func (s *system) bothJWTs(t *testing.T, user string) []string {
+	t.Helper()
+	claims := fmt.Sprintf(`{"username":%q,"revision":%d}`, user, s.authRevision(t))
+	return []string{s.login(t, user), signJWT(jwtSecret, claims)}
+}
+
+func jwtHasTheCurrentPermissions(t *testing.T, s *system) {
+	s.addUser(t, "steady", readWrite("/steady/"))
+	tokens, root := s.bothJWTs(t, "steady"), s.root(t)
+	s.addUser(t, "newcomer", readWrite("/newcomer/"))
+	s.resetPassword(t, "newcomer")
+	try(root.UserDelete(bounded(t), &pb.AuthUserDeleteRequest{Name: "newcomer"})).ok(t)
+	for _, token := range tokens {
+		c := s.last.withToken(token)
+		w := watchPrefix(t, c, "/steady/")
+		c.put(t, "/steady/key").ok(t)
+		w.receives(t, "/steady/key")
+		lease := c.leaseWith(t, "/steady/leased", 60)
+		renew(try(c.LeaseKeepAlive(bounded(t))).ok(t), lease).ok(t)
+		c.get(t, "/newcomer/key").fails(t, rpctypes.ErrGRPCPermissionDenied)
+	}
+	try(root.UserGrantRole(bounded(t), &pb.AuthUserGrantRoleRequest{User: "steady", Role: "newcomer"})).ok(t)
+	try(root.UserRevokeRole(bounded(t), &pb.AuthUserRevokeRoleRequest{Name: "steady", Role: "steady"})).ok(t)
+	for _, token := range tokens {
+		c := s.last.withToken(token)
+		c.get(t, "/newcomer/key").ok(t)
+		c.get(t, "/steady/key").fails(t, rpctypes.ErrGRPCPermissionDenied)
+		c.put(t, "/steady/key").fails(t, rpctypes.ErrGRPCPermissionDenied)
+	}
+}
+
+func jwtEndsWithItsUser(t *testing.T, s *system) {
+	s.addUser(t, "leaver", readWrite("/leaver/"))
+	root := s.root(t)
+	refused := func(tokens []string) {
+		t.Helper()
+		for _, token := range tokens {
+			c := s.last.withToken(token)
+			c.get(t, "/leaver/key").fails(t, rpctypes.ErrGRPCAuthOldRevision)
+			c.put(t, "/leaver/key").fails(t, rpctypes.ErrGRPCAuthOldRevision)
+			useToken(t, s.last, token).fails(t, rpctypes.ErrGRPCAuthOldRevision)
+			openWatchStream(t, c).refused(t, createWatch("/leaver/key", nil), rpctypes.ErrGRPCAuthOldRevision)
+		}
+	}
+	// endedBy returns tokens that worked until a change, which has also ended their watches.
+	endedBy := func(change func()) []string {
+		t.Helper()
+		tokens := s.bothJWTs(t, "leaver")
+		var watches []*watchStream
+		for _, token := range tokens {
+			watches = append(watches, watchPrefix(t, s.last.withToken(token), "/leaver/"))
+		}
+		change()
+		for _, w := range watches {
+			w.cancelled(t, rpctypes.ErrGRPCInvalidAuthToken)
+		}
+		refused(tokens)
+		return tokens
+	}
+	deleted := endedBy(func() { try(root.UserDelete(bounded(t), &pb.AuthUserDeleteRequest{Name: "leaver"})).ok(t) })
+	s.addUser(t, "leaver") // with the same password
+	try(root.UserGrantRole(bounded(t), &pb.AuthUserGrantRoleRequest{User: "leaver", Role: "leaver"})).ok(t)
+	refused(deleted)
+	endedBy(func() { s.resetPassword(t, "leaver") })
 }
 
 // Such a token used to make etcd panic.

@@ -133,14 +133,6 @@ func TestASimpleTokenLastsWhileItIsUsed(t *testing.T) {
 	})
 }
 
-func TestAnOutdatedJWTGetsNoSession(t *testing.T) {
-	_, state := enabled(t)
-	id := Identity{state: state.Auth, caller: state.Auth.Caller(auth.Root), byToken: true}
-	id.caller.Outdated = true
-	checked := &consensusv1.Credentials{Token: []byte("outdated")}
-	require.Same(t, checked, id.Lasting(checked))
-}
-
 func TestRefusedLoginsDoNotFloodTheLog(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		_, state := enabled(t)

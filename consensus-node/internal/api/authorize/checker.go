@@ -34,10 +34,9 @@ func (id Identity) Sign(command *journalv1.Command) {
 }
 
 // Lasting returns the credentials to use for the rest of a stream, given those of the call that was checked.
-// A token is replaced with a session (a user name and an auth revision), which does not expire. A JWT from
-// before the last auth change is kept, because it gives no access to keys and a session would.
+// A token is replaced with a session (a user name and an auth revision), which does not expire.
 func (id Identity) Lasting(checked *consensusv1.Credentials) *consensusv1.Credentials {
-	if !id.byToken || id.caller.Outdated {
+	if !id.byToken {
 		return checked
 	}
 	since, _ := id.state.Since(id.caller.Name)

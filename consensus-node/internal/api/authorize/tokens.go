@@ -47,9 +47,7 @@ func (t Tokens) verify(applied *apply.View, token []byte) (auth.Caller, error) {
 	if claims.Revision < since || claims.Revision > state.Revision() {
 		return auth.Caller{}, rpctypes.ErrGRPCAuthOldRevision
 	}
-	caller := state.Caller(claims.User)
-	caller.Outdated = claims.Revision < state.Revision()
-	return caller, nil
+	return state.Caller(claims.User), nil
 }
 
 const (

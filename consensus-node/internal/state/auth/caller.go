@@ -14,9 +14,7 @@ import (
 // The zero Caller is anonymous. Each check returns nil or etcd's error.
 type Caller struct {
 	// Name is the user's name. A certificate can name a user that does not exist, or none.
-	Name string
-	// Outdated is set if the caller's JWT predates the last auth change. Such a caller cannot access keys.
-	Outdated   bool
+	Name       string
 	identified bool
 	user       *User
 }
@@ -102,8 +100,6 @@ func (c Caller) ranges(write bool) (api.Ranges, error) {
 	switch err := c.Identified(); {
 	case err != nil:
 		return nil, err
-	case c.Outdated:
-		return nil, rpctypes.ErrGRPCAuthOldRevision
 	case c.user == nil:
 		return nil, nil
 	case write:
@@ -187,15 +183,12 @@ func (c Caller) WriteLease(id int64, leases Leases) error { return c.coversLease
 func (c Caller) ReadLease(id int64, leases Leases) error { return c.coversLease(false, id, leases) }
 
 func (c Caller) coversLease(write bool, id int64, leases Leases) error {
-	if err := c.Identified(); err != nil || c.user != nil && c.user.root {
-		return err
-	}
 	ranges, err := c.ranges(write)
-	switch {
-	case ranges.CoversKeys(func(from string) (string, bool) { return leases.NextKey(id, from) }):
-		return nil // as in etcd, even a caller with an outdated JWT may use a lease without keys
-	case err != nil:
+	if err != nil || c.user != nil && c.user.root {
 		return err
 	}
-	return rpctypes.ErrGRPCPermissionDenied
+	if !ranges.CoversKeys(func(from string) (string, bool) { return leases.NextKey(id, from) }) {
+		return rpctypes.ErrGRPCPermissionDenied
+	}
+	return nil
 }
