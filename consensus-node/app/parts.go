@@ -24,8 +24,8 @@ func (n *Node) Parts() []lifecycle.Part {
 	}
 	compaction := background.Compactor{
 		Mode:      background.CompactionMode(n.cfg.Space.CompactMode.String()),
-		Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout,
-		Leads: n.leads, Views: n.views, Packer: n.packer, Log: n.log,
+		Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout, Timing: n.cfg.timing(),
+		Leads: n.leads, Views: n.views, Times: &n.machine.Times, Packer: n.packer, Log: n.log,
 	}
 	feed := outbox.BusPublisher{
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Always: n.deps.SpeakAlways,

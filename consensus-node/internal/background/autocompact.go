@@ -14,7 +14,12 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
+
+// firstCompaction limits the delay of the first check after a start. In that time a leader is elected, and watches
+// and backups resume, before the history that has aged during an outage is discarded.
+const firstCompaction = 30 * timing.T
 
 // Compactor compacts the history while this member is the leader. It pauses during a live migration, which repeats
 // the source cluster's compactions instead.
@@ -24,8 +29,10 @@ type Compactor struct {
 	Retention int64
 	// Timeout limits each proposal.
 	Timeout time.Duration
+	Timing  timing.Model
 	Leads   func() bool
 	Views   *node.Views
+	Times   *node.Times
 	Packer  *propose.Packer
 	Log     *slog.Logger
 }
@@ -36,18 +43,13 @@ func (l Compactor) Run(ctx context.Context) error {
 		return nil
 	}
 	boot := clock.Boottime{}
-	head, _ := l.Views.Revisions()
-	schedule := NewCompactionSchedule(l.Mode, l.Retention, boot.Now(), head)
-	ticker := time.NewTicker(schedule.Interval())
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return nil
+	schedule := CompactionSchedule{Mode: l.Mode, Retention: l.Retention}
+	wait := min(schedule.Interval(), l.Timing.Of(firstCompaction))
+	for ; clock.Pause(ctx, wait) == nil; wait = schedule.Interval() {
+		if !l.Leads() || l.Views.Importing() {
+			continue
 		}
-		head, _ = l.Views.Revisions()
-		revision, due := schedule.Tick(boot.Now(), l.Leads() && !l.Views.Importing(), head)
+		revision, due := schedule.Tick(boot.Now(), l.history())
 		if !due {
 			continue
 		}
@@ -58,6 +60,16 @@ func (l Compactor) Run(ctx context.Context) error {
 		l.Log.Info("automatic compaction is done", "mode", string(l.Mode), "revision", revision)
 		schedule.Done(boot.Now())
 	}
+	return nil
+}
+
+func (l Compactor) history() History {
+	head, compacted := l.Views.Revisions()
+	return History{Head: head, Compacted: compacted, Reached: func(ago time.Duration) int64 {
+		times := l.Times.View()
+		lowest, _, _ := times.RevisionAt(times.NowMs()-ago.Milliseconds(), head)
+		return lowest
+	}}
 }
 
 // compact proposes a compaction. A revision that is already compacted counts as success.

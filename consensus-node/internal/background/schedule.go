@@ -6,21 +6,6 @@ import (
 	"time"
 )
 
-// The leader compacts the history with the same timing as etcd 3.7
-// (server/etcdserver/api/v3compactor).
-//
-// CompactionSchedule is pure: time is an argument, and the result is the revision to compact at. One
-// goroutine calls Tick every Interval.
-//
-//   - Periodic mode with retention R samples the revision every R/10, or every six minutes if R
-//     exceeds an hour. Once R has elapsed, it compacts at the revision of R ago, and repeats every
-//     R, or every hour if R exceeds an hour.
-//   - Revision mode with retention N compacts every five minutes at N revisions below the head.
-//
-// Only the leader compacts, but every node samples, so a new leader that has been running for R
-// knows the revision of R ago. A failed compaction is retried at the next tick. One that another
-// leader has already performed counts as done.
-
 // CompactionMode selects how the retention is interpreted.
 type CompactionMode string
 
@@ -33,7 +18,7 @@ const (
 const (
 	revisionInterval = 5 * time.Minute
 	periodMax        = time.Hour
-	samplesPerPeriod = 10
+	ticksPerPeriod   = 10
 )
 
 // ParseRetention parses --auto-compaction-retention as etcd does. A plain number is a count of
@@ -62,77 +47,53 @@ func ParseRetention(mode CompactionMode, text string) (int64, error) {
 	return int64(period), nil
 }
 
-// CompactionSchedule is the state of automatic compaction on one node.
+// CompactionSchedule decides when the leader compacts the history, and at which revision. It has the intervals of
+// etcd 3.7 (server/etcdserver/api/v3compactor):
+//
+//   - Periodic mode with retention R compacts at the revision of R ago, every R or every hour if R exceeds an hour.
+//   - Revision mode with retention N compacts every five minutes at N revisions below the head.
+//
+// The first compaction is due at once, and its revision follows from stored state, so neither a restart nor a change
+// of leader postpones it. A failed compaction is retried at the next tick.
+//
+// It is pure: time is an argument, and one goroutine calls Tick every Interval.
 type CompactionSchedule struct {
-	mode      CompactionMode
-	retention int64
+	Mode CompactionMode
+	// Retention is a nonzero result of ParseRetention.
+	Retention int64
 
-	// samples holds the head revision sampled once per Interval, oldest first.
-	samples []int64
-	// The next compaction is due once due has elapsed after since, the time of the last compaction
-	// or of NewCompactionSchedule.
-	due   time.Duration
-	since time.Duration
-	// done is the revision of the last finished compaction, asked that of the one in progress.
-	done, asked int64
+	// due is the time before which Periodic mode does not compact again.
+	due time.Duration
 }
 
-// NewCompactionSchedule returns a schedule that starts at now with the given head revision. retention must be a
-// nonzero result of ParseRetention.
-func NewCompactionSchedule(
-	mode CompactionMode, retention int64, now time.Duration, revision int64,
-) *CompactionSchedule {
-	c := &CompactionSchedule{mode: mode, retention: retention, since: now}
-	if mode == Periodic {
-		c.due = time.Duration(retention)
-		c.sample(revision)
-	}
-	return c
+// History describes the revisions that a node has.
+type History struct {
+	Head, Compacted int64
+	// Reached returns a revision that the store had certainly reached that long ago.
+	Reached func(ago time.Duration) int64
 }
+
+func (c *CompactionSchedule) period() time.Duration { return min(time.Duration(c.Retention), periodMax) }
 
 // Interval returns how often to call Tick.
 func (c *CompactionSchedule) Interval() time.Duration {
-	if c.mode == Revision {
+	if c.Mode == Revision {
 		return revisionInterval
 	}
 	// The lower limit keeps a tiny retention from making the caller spin.
-	return max(min(time.Duration(c.retention), periodMax)/samplesPerPeriod, time.Millisecond)
+	return max(c.period()/ticksPerPeriod, time.Millisecond)
 }
 
-// Tick takes the current time and head revision, and returns the revision to compact at if a
-// compaction is due and this node is the leader. If the compaction succeeds, the caller must call
-// Done before the next Tick.
-func (c *CompactionSchedule) Tick(now time.Duration, leader bool, revision int64) (at int64, compact bool) {
-	at, compact = c.decide(now, revision)
-	if c.mode == Periodic {
-		c.sample(revision)
+// Tick returns the revision to compact at, if a compaction is due. If that succeeds, the caller must call Done.
+func (c *CompactionSchedule) Tick(now time.Duration, h History) (at int64, compact bool) {
+	switch {
+	case c.Mode == Revision:
+		at = h.Head - c.Retention
+	case now >= c.due:
+		at = h.Reached(time.Duration(c.Retention))
 	}
-	if !leader || !compact {
-		return 0, false
-	}
-	c.asked = at
-	return at, true
-}
-
-func (c *CompactionSchedule) decide(now time.Duration, revision int64) (at int64, compact bool) {
-	if c.mode == Revision {
-		at = revision - c.retention
-		return at, at > 0 && at != c.done
-	}
-	at = c.samples[0]
-	return at, now-c.since >= c.due && at != c.done
+	return at, at > max(h.Compacted, 1) // nothing precedes revision 1
 }
 
 // Done records that the compaction requested by Tick was completed, by this node or another.
-func (c *CompactionSchedule) Done(now time.Duration) {
-	c.done, c.since = c.asked, now
-	c.due = min(time.Duration(c.retention), periodMax)
-}
-
-// sample appends a revision and keeps the samples of one retention period, including both ends.
-func (c *CompactionSchedule) sample(revision int64) {
-	c.samples = append(c.samples, revision)
-	if keep := int(c.retention/int64(c.Interval())) + 1; len(c.samples) > keep {
-		c.samples = c.samples[len(c.samples)-keep:]
-	}
-}
+func (c *CompactionSchedule) Done(now time.Duration) { c.due = now + c.period() }

@@ -15,6 +15,7 @@ import (
 // TestTranscripts drives a schedule over a clock that only the transcript moves:
 //
 //	new mode=periodic|revision retention=TEXT revision=N
+//	restart
 //	run until=DURATION per-tick=N [leader=false] [fails]
 //	    ticks until that time since the start; the newest revision grows by N before each
 func TestTranscripts(t *testing.T) {
@@ -23,7 +24,11 @@ func TestTranscripts(t *testing.T) {
 			c        *background.CompactionSchedule
 			now      time.Duration
 			revision int64
+			// past has the head at each tick, and compacted the revision of the last compaction.
+			past      map[time.Duration]int64
+			compacted int64
 		)
+		reached := func(ago time.Duration) int64 { return max(past[now-ago], 1) }
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			switch d.Cmd {
 			case "new":
@@ -33,9 +38,12 @@ func TestTranscripts(t *testing.T) {
 				d.ScanArgs(t, "revision", &revision)
 				retention, err := background.ParseRetention(background.CompactionMode(mode), text)
 				require.NoError(t, err)
-				now = 0
-				c = background.NewCompactionSchedule(background.CompactionMode(mode), retention, now, revision)
+				now, past, compacted = 0, map[time.Duration]int64{}, 0
+				c = &background.CompactionSchedule{Mode: background.CompactionMode(mode), Retention: retention}
 				return fmt.Sprintf("a tick every %v\n", c.Interval())
+			case "restart":
+				c = &background.CompactionSchedule{Mode: c.Mode, Retention: c.Retention}
+				return ""
 			case "run":
 				var text string
 				var perTick int64
@@ -49,12 +57,17 @@ func TestTranscripts(t *testing.T) {
 				for now < until {
 					now += c.Interval()
 					revision += perTick
-					at, ok := c.Tick(now, leader, revision)
+					past[now] = revision
+					if !leader {
+						continue
+					}
+					at, ok := c.Tick(now, background.History{Head: revision, Compacted: compacted, Reached: reached})
 					if !ok {
 						continue
 					}
 					fmt.Fprintf(&out, "%v revision %d: compact %d\n", now, revision, at)
 					if !d.HasArg("fails") {
+						compacted = at
 						c.Done(now)
 					}
 				}

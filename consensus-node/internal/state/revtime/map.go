@@ -9,8 +9,11 @@ import (
 )
 
 const (
-	// spansMax limits the Map to three days of continuous writes. The oldest spans are dropped.
+	// spansMax limits the Map to three days of continuous writes. Of older spans it keeps one for each hour.
 	spansMax = 1 << 18
+	// hourlyMax limits those to seven years.
+	hourlyMax = 1 << 16
+	hourMs    = 3600 * secondMs
 	// dropsMax limits the rows that one entry deletes. Later entries delete the rest.
 	dropsMax = 1024
 	// rowPrefix begins the key of a span's row in schema.OwnMeta. Releases since 0.4 leave keys that begin with
@@ -72,8 +75,9 @@ func parseSpan(key, value []byte) (span, bool) {
 
 // Map holds the times of a member's revisions. The zero Map is empty.
 type Map struct {
-	older  []span // in revision order; only appended to, because Views share the array
-	newest span   // zero if the Map is empty
+	// hourly and older are in revision order. They are only appended to, because Views share the arrays.
+	hourly, older []span
+	newest        span // zero if the Map is empty
 }
 
 // Load reads the Map of a database. rows calls its argument for each row of a bucket, in key order, and Load returns
@@ -120,16 +124,29 @@ func (m *Map) Reached(revision int64, at Stamp, batch *dbformat.Batch) {
 	}
 }
 
-// Trim drops spans that end before the compact revision or exceed the limit, and appends their deletion to the batch.
+// Trim drops spans that end before the compact revision or exceed the limits, and appends their deletion to the batch.
 func (m *Map) Trim(compact int64, batch *dbformat.Batch) {
 	for range dropsMax {
+		if len(m.hourly) > 0 && (m.hourly[0].last < compact || len(m.hourly) > hourlyMax) {
+			batch.Remove(schema.OwnMeta, m.hourly[0].key())
+			m.hourly = m.hourly[1:]
+			continue
+		}
 		if len(m.older) == 0 || m.older[0].last >= compact && len(m.older) < spansMax {
 			return
 		}
-		batch.Remove(schema.OwnMeta, m.older[0].key())
+		s := m.older[0]
 		m.older = m.older[1:]
+		firstOfHour := len(m.hourly) == 0 || m.hourly[len(m.hourly)-1].firstMs/hourMs != s.firstMs/hourMs
+		if s.last >= compact && firstOfHour {
+			m.hourly = append(m.hourly, s)
+		} else {
+			batch.Remove(schema.OwnMeta, s.key())
+		}
 	}
 }
 
 // View returns the Map as it is, for a reader whose clock reads now.
-func (m *Map) View(now Stamp) View { return View{older: m.older, newest: m.newest, now: now} }
+func (m *Map) View(now Stamp) View {
+	return View{hourly: m.hourly, older: m.older, newest: m.newest, now: now}
+}

@@ -132,10 +132,38 @@ func TestTheMapIsBounded(t *testing.T) {
 		m.Add(revision, revision, Stamp{UnixMs: revision * secondMs}, &batch)
 		m.Trim(-1, &batch)
 	}
-	require.Equal(t, spansMax, m.View(Stamp{}).len())
+	require.Equal(t, spansMax+1, m.View(Stamp{}).len(), "one of the first hour is kept")
 	batch.Rows = nil
 	m.Trim(spansMax, &batch)
 	require.Len(t, batch.Rows, dropsMax)
+}
+
+// Automatic compaction needs the revision of a week ago, if that is its retention.
+func TestOldRevisionsAreKnownToAnHour(t *testing.T) {
+	const hour = 3600 // seconds, each of which has one revision
+	const last = spansMax + 3*hour
+	m, d := &Map{}, database{}
+	for revision := int64(2); revision <= last; revision++ {
+		d.apply(func(b *dbformat.Batch) {
+			m.Add(revision, revision, Stamp{UnixMs: revision * secondMs}, b)
+			m.Trim(-1, b)
+		})
+	}
+	check := func(m *Map) {
+		t.Helper()
+		for _, second := range []int64{hour + 100, 2*hour + 100, last - spansMax} {
+			lowest, highest, _ := m.View(Stamp{UnixMs: last * secondMs}).RevisionAt(second*secondMs, last)
+			require.True(t, lowest <= second && second <= highest && highest-lowest < hour,
+				"%d to %d at %d", lowest, highest, second)
+		}
+	}
+	check(m)
+	loaded, rows := d.load(t), len(d)
+	d.apply(func(b *dbformat.Batch) { loaded.Trim(-1, b) })
+	check(loaded)
+	require.Len(t, d, rows)
+	d.apply(func(b *dbformat.Batch) { loaded.Trim(last-spansMax+1, b) })
+	require.Len(t, d, spansMax, "a compaction drops them too")
 }
 
 func TestClock(t *testing.T) {

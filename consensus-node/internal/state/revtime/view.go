@@ -8,9 +8,9 @@ import (
 
 // View answers questions about a Map at one moment.
 type View struct {
-	older  []span
-	newest span
-	now    Stamp
+	hourly, older []span
+	newest        span
+	now           Stamp
 }
 
 // NowMs returns the reader's wall clock in Unix milliseconds.
@@ -20,14 +20,17 @@ func (v View) len() int {
 	if v.newest == (span{}) {
 		return 0
 	}
-	return len(v.older) + 1
+	return len(v.hourly) + len(v.older) + 1
 }
 
 func (v View) span(i int) span {
-	if i == len(v.older) {
-		return v.newest
+	switch {
+	case i < len(v.hourly):
+		return v.hourly[i]
+	case i < len(v.hourly)+len(v.older):
+		return v.older[i-len(v.hourly)]
 	}
-	return v.older[i]
+	return v.newest
 }
 
 // doubt returns by how much the span's times may be too late (a negative number) and too early.
