@@ -26,40 +26,41 @@ func KeyPrefix[K string | []byte](key K, depth int) K {
 	return key[:end]
 }
 
-// FirstRange returns the range of a key-value request, or the first range of a transaction. The results
+// MainRange returns the range under which logs, statistics and traces list a key-value request. For a transaction that
+// is its first write, or else its first read, or else its first comparison; see [Operations] for response. The results
 // alias request. It looks at no other request, because those of the Auth service contain passwords.
-func FirstRange(method consensusv1.Method, request []byte) (key, end []byte) {
+func MainRange(method consensusv1.Method, request, response []byte) (key, end []byte) {
 	switch method {
 	case consensusv1.Method_METHOD_RANGE, consensusv1.Method_METHOD_RANGE_STREAM, consensusv1.Method_METHOD_DELETE_RANGE:
 		return field(request, 1), field(request, 2)
 	case consensusv1.Method_METHOD_PUT:
 		return field(request, 1), nil
 	case consensusv1.Method_METHOD_TXN:
-		return firstOfTxn(request)
+		return mainRangeOfTxn(request, response)
 	default:
 		return nil, nil
 	}
 }
 
-// firstOfTxn returns the first range in an encoded transaction. The literals are protobuf field numbers of
-// TxnRequest, Compare and RequestOp.
-func firstOfTxn(txn []byte) (key, end []byte) {
-	for len(txn) > 0 { // once per level of nesting
-		if compare := field(txn, 1); compare != nil {
-			return field(compare, 3), field(compare, 64)
+func mainRangeOfTxn(txn, response []byte) (key, end []byte) {
+	for method, request := range Operations(txn, response) {
+		if method != consensusv1.Method_METHOD_RANGE {
+			return MainRange(method, request, nil)
 		}
-		op := field(txn, 2)
-		if op == nil {
-			op = field(txn, 3)
+		if key == nil {
+			key, end = MainRange(method, request, nil)
 		}
-		for i, method := range []consensusv1.Method{consensusv1.Method_METHOD_RANGE, consensusv1.Method_METHOD_PUT, consensusv1.Method_METHOD_DELETE_RANGE} {
-			if request := field(op, protowire.Number(i+1)); request != nil {
-				return FirstRange(method, request)
-			}
-		}
-		txn = field(op, 4)
 	}
-	return nil, nil
+	if key == nil {
+		return ComparedRange(field(txn, txnCompare))
+	}
+	return key, end
+}
+
+// ComparedRange returns the range of an encoded Compare.
+func ComparedRange(compare []byte) (key, end []byte) {
+	const keyField, rangeEndField = 3, 64
+	return field(compare, keyField), field(compare, rangeEndField)
 }
 
 // field returns the first length-delimited field with the given number that is not empty, or nil.

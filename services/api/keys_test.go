@@ -26,7 +26,7 @@ func TestPrefix(t *testing.T) {
 	require.Equal(t, []byte("/a/"), api.KeyPrefix([]byte("/a/b/c"), 1))
 }
 
-func TestFirst(t *testing.T) {
+func TestMainRange(t *testing.T) {
 	k, e := []byte("k"), []byte("e")
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: k, Value: []byte("v")}}}
 	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Failure: []*pb.RequestOp{put}}}}
@@ -44,11 +44,48 @@ func TestFirst(t *testing.T) {
 	} {
 		data, err := proto.Marshal(c.request)
 		require.NoError(t, err)
-		key, end := api.FirstRange(c.method, data)
+		key, end := api.MainRange(c.method, data, nil)
 		require.Equal(t, [][]byte{c.key, c.end}, [][]byte{key, end}, "%v", c.request)
 		for cut := range data {
-			key, _ := api.FirstRange(c.method, data[:cut])
+			key, _ := api.MainRange(c.method, data[:cut], nil)
 			require.Contains(t, [][]byte{nil, k}, key, "a truncated request")
 		}
+	}
+}
+
+func TestATransactionCountsUnderWhatItWroteOrRead(t *testing.T) {
+	type ops = []*pb.RequestOp
+	get := func(key string) *pb.RequestOp {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte(key)}}}
+	}
+	put := func(key string) *pb.RequestOp {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
+	}
+	txn := func(success, failure ops) *pb.TxnRequest {
+		return &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("lock")}}, Success: success, Failure: failure}
+	}
+	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: txn(ops{put("then")}, ops{put("else")})}}
+	succeeded, failed := &pb.TxnResponse{Succeeded: true}, &pb.TxnResponse{}
+	nestedFailed := &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{
+		{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: failed}},
+	}}
+	for i, c := range []struct {
+		request  *pb.TxnRequest
+		response *pb.TxnResponse
+		want     string
+	}{
+		{txn(ops{get("read"), put("first"), put("second")}, nil), succeeded, "first"},
+		{txn(ops{get("first"), get("second")}, ops{put("else")}), succeeded, "first"},
+		{txn(ops{put("then")}, ops{get("else")}), failed, "else"},
+		{txn(ops{put("then")}, nil), failed, "lock"},
+		{txn(ops{put("then")}, ops{put("else")}), nil, "then"},
+		{txn(ops{nested}, nil), nestedFailed, "else"},
+	} {
+		request, err := proto.Marshal(c.request)
+		require.NoError(t, err)
+		response, err := proto.Marshal(c.response)
+		require.NoError(t, err)
+		key, _ := api.MainRange(consensusv1.Method_METHOD_TXN, request, response)
+		require.Equal(t, c.want, string(key), "case %d", i)
 	}
 }

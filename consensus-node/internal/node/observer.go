@@ -4,6 +4,9 @@ import (
 	"context"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
@@ -41,19 +44,23 @@ func (n *Node) attach(machine *apply.Machine) {
 	if n.cfg.Observer == (unobserved{}) {
 		return // avoid reading the clock
 	}
-	machine.Applied = func(c *journalv1.Command, op apply.Op, failed bool) {
+	machine.Applied = func(c *journalv1.Command, op apply.Op, out apply.Outcome) {
 		now := time.Now()
 		took := now.Sub(n.commandBegan)
-		n.cfg.Observer.Command(op, failed, took)
+		n.cfg.Observer.Command(op, out.Err != nil, took)
 		if n.commandBegan = now; n.cfg.Slow.Slow(took) {
-			n.logSlow(c, op, took)
+			n.logSlow(c, op, out, took)
 		}
 	}
 }
 
-func (n *Node) logSlow(c *journalv1.Command, op apply.Op, took time.Duration) {
+func (n *Node) logSlow(c *journalv1.Command, op apply.Op, out apply.Outcome, took time.Duration) {
 	method, request := keyRequest(c)
-	write := n.cfg.Slow.Reserve(took, op.String(), method, request)
+	var response []byte
+	if txn, _ := out.Response.(*pb.TxnResponse); txn != nil { // nil unless a caller waits at this node
+		response, _ = proto.Marshal(&pb.TxnResponse{Succeeded: txn.GetSucceeded()}) // it has no text
+	}
+	write := n.cfg.Slow.Reserve(took, op.String(), method, request, response)
 	if write == nil {
 		return
 	}

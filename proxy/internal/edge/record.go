@@ -192,8 +192,16 @@ func (r *record) polls() bool {
 	if r.op.method.ID != consensusv1.Method_METHOD_RANGE {
 		return r.op.polled
 	}
-	key, end := api.FirstRange(r.op.method.ID, r.x.call.Request)
+	key, end := api.MainRange(r.op.method.ID, r.x.call.Request, nil)
 	return string(key) == usage.LowestKey && len(end) == 0
+}
+
+// response returns the encoded response of a call that has ended with err, or nil if there is none.
+func (r *record) response(err error) []byte {
+	if err != nil {
+		return nil
+	}
+	return r.x.reply.Data
 }
 
 // spanContext returns the context of the call's span, or else of its caller's. It is invalid if there is neither.

@@ -109,7 +109,7 @@ func (rr *recorder) report(r *record, ended stage.Time, sample *usage.Sample, er
 func (rr *recorder) keep(r *record, out *report, took time.Duration, slow bool, err error) {
 	if slow && r.op.unary {
 		method, request := r.loggedRequest()
-		out.line = rr.config.Slow.Reserve(took, "/"+r.op.name, method, request)
+		out.line = rr.config.Slow.Reserve(took, "/"+r.op.name, method, request, r.response(err))
 		out.attrs = r.logAttrs(err)
 	}
 	if rr.kept == nil || r.op.endless && r.Err() != nil && !r.Logged.Load() {
@@ -191,18 +191,14 @@ func (rr *recorder) describe(r *record, span trace.Span, err error) {
 	attrs := slices.Concat(telemetry.RPCAttributes(r.op.name), shown.Decoded(r.decoded.request),
 		shown.Decoded(r.decoded.response))
 	if method := x.call.Method; method != 0 {
-		attrs = append(attrs, shown.Request(method, x.call.Request)...)
+		attrs = append(attrs, shown.Request(method, x.call.Request, r.response(err))...)
 		if err == nil && r.op.unary {
 			attrs = append(attrs, spans.Response(method, x.reply.Data, r.responseBytes, x.reply.Revision)...)
 		}
 	}
 	if x.call.Method == consensusv1.Method_METHOD_TXN {
-		var response []byte
-		if err == nil {
-			response = x.reply.Data
-		}
 		received := trace.WithTimestamp(spans.Writer{Now: r.now}.Date(r.received))
-		shown.List(span, "write", spans.WrittenKeys(x.call.Request, response), received)
+		shown.List(span, "write", spans.WrittenKeys(x.call.Request, r.response(err)), received)
 	}
 	var login pb.AuthenticateRequest // only an accepted name is certain not to be a mistyped password
 	loggedIn := x.call.Method == consensusv1.Method_METHOD_AUTHENTICATE && err == nil

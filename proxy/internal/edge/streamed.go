@@ -70,7 +70,7 @@ func (e *Edge) serveStreamed(stream grpc.ServerStream, id consensusv1.Method, de
 		e.audit(ctx, &entry)
 	}()
 	if own, ok := stream.(*counted); ok {
-		own.key, _ = rangeOf(call)
+		own.key, _ = rangeOf(call, nil)
 	}
 	if err := describe(ctx, call); err != nil {
 		return err

@@ -18,9 +18,9 @@ import (
 const keyBytesMax = 512
 
 // rangeOf returns copies of the start of the call's key and range end, so that a sample does not retain the
-// request.
-func rangeOf(call *calls.Call) (key, end []byte) {
-	key, end = api.FirstRange(call.Method, call.Request)
+// request. response may be nil.
+func rangeOf(call *calls.Call, response []byte) (key, end []byte) {
+	key, end = api.MainRange(call.Method, call.Request, response)
 	return slices.Clone(key[:min(len(key), keyBytesMax)]), slices.Clone(end[:min(len(end), keyBytesMax)])
 }
 
@@ -46,7 +46,7 @@ func (rr *recorder) sampleCall(r *record, took time.Duration, err error) *usage.
 	sample := &usage.Sample{
 		Client: client, Bytes: bytes, Weight: weight, Method: r.op.method.Name, Took: took, Code: status.Code(err),
 	}
-	sample.Key, sample.RangeEnd = rangeOf(&x.call)
+	sample.Key, sample.RangeEnd = rangeOf(&x.call, r.response(err))
 	return sample
 }
 

@@ -46,15 +46,15 @@ func (l *SlowLog) Slow(took time.Duration) bool { return l != nil && took > l.th
 func (l *SlowLog) Write(
 	ctx context.Context, took time.Duration, name string, method consensusv1.Method, request []byte, attrs ...any,
 ) {
-	if write := l.Reserve(took, name, method, request); write != nil {
+	if write := l.Reserve(took, name, method, request, nil); write != nil {
 		write(ctx, attrs...)
 	}
 }
 
 // Reserve is Write in two steps. It returns the function that logs the line, or nil if the rate limit
-// skips the request. It does not retain request.
+// skips the request. response, which may be nil, says which branch of a transaction ran. It retains neither message.
 func (l *SlowLog) Reserve(
-	took time.Duration, name string, method consensusv1.Method, request []byte,
+	took time.Duration, name string, method consensusv1.Method, request, response []byte,
 ) func(ctx context.Context, attrs ...any) {
 	if !l.limiter.Allow() {
 		l.skipped.Add(1)
@@ -66,7 +66,7 @@ func (l *SlowLog) Reserve(
 		"expected-duration", expected, // etcd's spelling, which log parsers read
 		"request_bytes", len(request),
 	}
-	key, end := api.FirstRange(method, request)
+	key, end := api.MainRange(method, request, response)
 	if len(key) > 0 {
 		line = append(line, "key", string(key[:min(len(key), keyBytesMax)]))
 	}

@@ -202,6 +202,30 @@ func slowLeaderDisk(t *testing.T, r *rig) {
 		[]string{listed.GetLongestStage(), listed.GetTraceId()})
 }
 
+func TestATransactionIsAttributedToTheBranchThatRan(t *testing.T) {
+	eachShape(t, []string{rarely, "--warning-unary-request-duration=20ms"}, func(t *testing.T, r *rig) {
+		slowDisks(slowSync, r.leader, r.followers[0], r.followers[1])
+		_, err := r.client.Txn(bounded(t)).If(clientv3.Compare(clientv3.Version("/lock"), ">", 0)).
+			Then(clientv3.OpPut("/skipped/7", "")).
+			Else(clientv3.OpGet("/lock"), clientv3.OpPut("/orders/7", "")).Commit()
+		require.NoError(t, err)
+		only(t, having(r.collector.all(), "holdfast.key", "/orders/7"))
+		require.Regexp(t, `"slow request".*KV/Txn.*"key":"/orders/7"`, r.Output(t))
+
+		load, err := statusv1.NewUsageClient(r.client.ActiveConnection()).Load(bounded(t), &statusv1.LoadRequest{})
+		require.NoError(t, err)
+		var listed []string
+		for _, s := range load.GetLoad().GetSlowest() {
+			listed = append(listed, string(s.GetKey()))
+		}
+		for _, prefix := range load.GetLoad().GetPrefixes() {
+			listed = append(listed, string(prefix.GetPrefix()))
+		}
+		require.Subset(t, listed, []string{"/orders/7", "/orders/"})
+		require.NotContains(t, listed, "/lock")
+	})
+}
+
 // The entry is durable everywhere after one sync, but the former leader applies it only after its next.
 func slowLeaderHandsOver(t *testing.T, r *rig) {
 	next, err := r.client.Status(bounded(t), harness.MemberURL(r.Cluster, r.followers[1]))

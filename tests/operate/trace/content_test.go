@@ -74,8 +74,9 @@ func TestSpansDescribeTheirCalls(t *testing.T) {
 		has(t, byKey(`put\xff`), "user.name", "root", "client.address", "127.0.0.1", ".revision", put.Header.Revision,
 			".lease.id", lease.ID, ".response.bytes", proto.Size((*pb.PutResponse)(put)))
 		has(t, byKey("p"), ".range_end", "q", ".request.limit", 5, ".request.bytes", 8, ".response.count", 1)
-		has(t, byKey("if"), ".txn.compare.count", 1, ".txn.success.count", 2, ".txn.success.key", "then",
-			".txn.success.lease", lease.ID, ".txn.failure.type", "DeleteRange", ".txn.succeeded", false, ".txn.read_only", false)
+		has(t, byKey("else"), ".txn.compare.count", 1, ".txn.compare.key", "if", ".txn.success.count", 2,
+			".txn.success.key", "then", ".txn.success.lease", lease.ID, ".txn.failure.type", "DeleteRange",
+			".txn.succeeded", false, ".txn.read_only", false)
 		has(t, byKey("watch"), "rpc.method", "Watch", ".request.revision", 2, "user.name", "root")
 		has(t, byKey("empty"), "rpc.response.status_code", "INVALID_ARGUMENT")
 		has(t, byKey("denied"), "rpc.response.status_code", "PERMISSION_DENIED", "user.name", "guest")
@@ -107,10 +108,10 @@ func TestATransactionIsFoundByTheKeysThatItWrote(t *testing.T) {
 		).Commit()
 		require.NoError(t, err)
 		spans := named(r.collector.all(), "etcdserverpb.KV/Txn")
-		for _, key := range []string{"compared", "put", "first", "then", "else"} {
+		for _, key := range []string{"put", "first", "then", "else"} {
 			require.Len(t, search(spans, "holdfast.key", key), 1, key)
 		}
-		for _, key := range []string{"skipped", "read", "not else", "not then"} {
+		for _, key := range []string{"compared", "skipped", "read", "not else", "not then"} {
 			require.Empty(t, search(spans, "holdfast.key", key), key)
 		}
 	})

@@ -63,7 +63,8 @@ func (a *arrival) answerRead(call *consensusv1.Call, answer *consensusv1.Answer)
 
 func (a *arrival) logSlow(now stage.Time, call *consensusv1.Call, answer *consensusv1.Answer) {
 	b, p, method := a.dispatcher.backend, a.progress, call.GetMethod()
-	if write := b.Slow.Reserve(now.Sub(p.Began), api.MethodByID(method).Name, method, call.GetRequest()); write != nil {
+	name := api.MethodByID(method).Name
+	if write := b.Slow.Reserve(now.Sub(p.Began), name, method, call.GetRequest(), answer.GetResponse()); write != nil {
 		longest, took := p.stages(b, now).Longest()
 		member, _ := b.Node.Members().Get(longest.Member)
 		attrs := stage.LogAttrs(longest.Name, cmp.Or(member.Name, b.Name), took)

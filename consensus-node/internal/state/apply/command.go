@@ -61,7 +61,7 @@ func (s *step) command(c *journalv1.Command) (Outcome, error) {
 		return Outcome{}, err
 	}
 	if s.m.Applied != nil {
-		s.m.Applied(c, opOf(c), out.Err != nil)
+		s.m.Applied(c, opOf(c), out)
 	}
 	out.ID = c.GetId()
 	return out, nil

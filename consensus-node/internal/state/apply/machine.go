@@ -40,7 +40,7 @@ type Machine struct {
 	// that every command has a waiter. Batches do not depend on it.
 	Waits func(id uint64) bool
 	// Applied, if set, is called on Apply's goroutine after each command.
-	Applied func(c *journalv1.Command, op Op, failed bool)
+	Applied func(c *journalv1.Command, op Op, out Outcome)
 
 	kv      *mvcc.State
 	leases  *lease.Table

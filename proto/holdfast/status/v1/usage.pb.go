@@ -520,7 +520,7 @@ type SlowRequest struct {
 	AgeMs      uint64 `protobuf:"varint,1,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	DurationUs uint64 `protobuf:"varint,2,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"`
 	Method     string `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`
-	// The first key of the request, cut at 256 bytes.
+	// The key that the request wrote or read first, cut at 256 bytes.
 	Key    []byte  `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	Client *Client `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`
 	// Name of the gRPC code.

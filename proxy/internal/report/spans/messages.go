@@ -84,9 +84,9 @@ func (k Keys) keyRange(key, end []byte) []attribute.KeyValue {
 	return append(k.Attribute(keyName, key), k.Attribute(rangeEnd, end)...)
 }
 
-// Request returns the attributes of an encoded request, which may be malformed.
-func (k Keys) Request(method consensusv1.Method, request []byte) []attribute.KeyValue {
-	attrs := append(k.keyRange(api.FirstRange(method, request)), peek(request, requestFields[method]...)...)
+// Request returns the attributes of an encoded request, which may be malformed. response may be nil.
+func (k Keys) Request(method consensusv1.Method, request, response []byte) []attribute.KeyValue {
+	attrs := append(k.keyRange(api.MainRange(method, request, response)), peek(request, requestFields[method]...)...)
 	if method == consensusv1.Method_METHOD_TXN {
 		attrs = append(attrs, k.txn(request)...)
 	}
@@ -105,7 +105,7 @@ func Response(method consensusv1.Method, response []byte, size int, revision int
 	return append(attrs, peek(response, responseFields[method]...)...)
 }
 
-// txn returns the shape of a transaction: the length of each list, and the first operation of each branch.
+// txn returns the shape of a transaction: the length and the first element of each list.
 func (k Keys) txn(request []byte) []attribute.KeyValue {
 	// The index is the field number.
 	lists := [...]string{1: "holdfast.txn.compare", 2: "holdfast.txn.success", 3: "holdfast.txn.failure"}
@@ -114,7 +114,12 @@ func (k Keys) txn(request []byte) []attribute.KeyValue {
 	wire.EachBytes(request, func(list protowire.Number, element []byte) bool {
 		if int(list) < len(lists) {
 			counts[list]++
-			if list > 1 && counts[list] == 1 {
+			switch {
+			case counts[list] > 1:
+			case list == 1:
+				key, _ := api.ComparedRange(element)
+				attrs = append(attrs, k.Attribute(lists[list]+".key", key)...)
+			default:
 				attrs = append(attrs, k.operation(lists[list], element)...)
 			}
 		}
@@ -126,22 +131,16 @@ func (k Keys) txn(request []byte) []attribute.KeyValue {
 	return attrs
 }
 
-// operations maps the field numbers of a RequestOp to their methods.
-var operations = map[protowire.Number]consensusv1.Method{
-	1: consensusv1.Method_METHOD_RANGE, 2: consensusv1.Method_METHOD_PUT,
-	3: consensusv1.Method_METHOD_DELETE_RANGE, 4: consensusv1.Method_METHOD_TXN,
-}
-
-func (k Keys) operation(branch string, op []byte) (attrs []attribute.KeyValue) {
-	wire.EachBytes(op, func(kind protowire.Number, request []byte) bool {
-		method := operations[kind]
-		key, _ := api.FirstRange(method, request)
-		attrs = append(k.Attribute(branch+".key", key), attribute.String(branch+".type", api.MethodByID(method).Name))
-		if method == consensusv1.Method_METHOD_PUT {
-			attrs = append(attrs, peek(request, field{3, branch + ".lease", false})...)
-		}
-		return false
-	})
+func (k Keys) operation(branch string, op []byte) []attribute.KeyValue {
+	method, request := api.Operation(op)
+	if method == consensusv1.Method_METHOD_UNSPECIFIED {
+		return nil
+	}
+	key, _ := api.MainRange(method, request, nil)
+	attrs := append(k.Attribute(branch+".key", key), attribute.String(branch+".type", api.MethodByID(method).Name))
+	if method == consensusv1.Method_METHOD_PUT {
+		attrs = append(attrs, peek(request, field{3, branch + ".lease", false})...)
+	}
 	return attrs
 }
 

@@ -20,7 +20,7 @@ func FuzzAttributesAreValidText(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
 		for m := range api.Methods() {
-			for _, a := range append(Keys{"full"}.Request(m.ID, message), Response(m.ID, message, 0, 0)...) {
+			for _, a := range append(Keys{"full"}.Request(m.ID, message, message), Response(m.ID, message, 0, 0)...) {
 				require.True(t, utf8.ValidString(a.Value.AsString()), a.Key)
 			}
 		}
