@@ -19,18 +19,26 @@ func declareDiscovery(f *pflag.FlagSet) {
 	f.Bool("insecure-discovery", true, "If false, use only SRV records for TLS, and certificates for their domain.")
 }
 
-// discover replaces the endpoints with those in the SRV records of --discovery-srv, if that is set. Unlike etcdctl,
-// it never falls back to other endpoints, which may be another cluster's.
-func (c *Flags) discover(ctx context.Context, f *pflag.FlagSet) error {
+// discover replaces the endpoints with those in the SRV records of --discovery-srv, if that is set.
+func (c *Flags) discover(ctx context.Context, f *pflag.FlagSet) (err error) {
 	domain, _ := f.GetString("discovery-srv") // empty for a command with two clusters, which lacks these flags
-	suffix, _ := f.GetString("discovery-srv-name")
-	insecure, _ := f.GetBool("insecure-discovery")
 	if domain == "" {
 		return nil
 	}
+	if insecure, _ := f.GetBool("insecure-discovery"); !insecure {
+		c.serverName = domain
+	}
+	c.Endpoints, err = Discover(ctx, f)
+	return err
+}
+
+// Discover returns the endpoints in the SRV records that etcdctl's discovery flags select. If there are none it returns
+// an error, where etcdctl falls back to other endpoints, which may be another cluster's.
+func Discover(ctx context.Context, f *pflag.FlagSet) (endpoints []string, _ error) {
+	domain, _ := f.GetString("discovery-srv")
+	suffix, _ := f.GetString("discovery-srv-name")
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	c.Endpoints = nil
 	cause := errors.New("it has no records")
 	lookUp := func(scheme, service string) {
 		service = strings.TrimSuffix(service+"-"+suffix, "-")
@@ -40,18 +48,16 @@ func (c *Flags) discover(ctx context.Context, f *pflag.FlagSet) error {
 		}
 		for _, r := range records {
 			address := net.JoinHostPort(strings.TrimSuffix(r.Target, "."), strconv.Itoa(int(r.Port)))
-			c.Endpoints = append(c.Endpoints, scheme+"://"+address)
+			endpoints = append(endpoints, scheme+"://"+address)
 		}
 	}
 	lookUp("https", "etcd-client-ssl")
-	if insecure {
+	if insecure, _ := f.GetBool("insecure-discovery"); insecure {
 		lookUp("http", "etcd-client")
-	} else {
-		c.serverName = domain
 	}
-	if len(c.Endpoints) == 0 {
-		return fmt.Errorf("found no endpoint for --discovery-srv or ETCDCTL_DISCOVERY_SRV %q: %w; "+
+	if len(endpoints) == 0 {
+		return nil, fmt.Errorf("found no endpoint for --discovery-srv or ETCDCTL_DISCOVERY_SRV %q: %w; "+
 			"name the cluster with --endpoints", domain, cause)
 	}
-	return nil
+	return endpoints, nil
 }

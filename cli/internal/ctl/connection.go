@@ -10,7 +10,6 @@ import (
 	"github.com/bgentry/speakeasy"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/client/pkg/v3/srv"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -57,9 +56,8 @@ func (c *connection) parse(f *pflag.FlagSet, src config.Source, words ...string)
 		spec.Auth.Username, spec.Auth.Password, found = strings.Cut(text("user"), ":")
 		c.askPassword = !found
 	}
-	domain := text("discovery-srv")
-	if domain != "" && discover(spec, domain, text("discovery-srv-name"), on("insecure-discovery")) != nil {
-		return false
+	if !on("insecure-discovery") { // useDiscovery has looked up the endpoints
+		spec.Secure.ServerName = text("discovery-srv")
 	}
 	client, err := clientv3.NewClientConfig(spec, zap.NewNop())
 	if err != nil || len(spec.Endpoints) == 0 {
@@ -89,24 +87,6 @@ func applyVariables(f *pflag.FlagSet, env []string) bool {
 		}
 	})
 	return valid
-}
-
-// discover replaces the endpoints with those in the domain's SRV records, if it has any.
-func discover(spec *clientv3.ConfigSpec, domain, service string, insecure bool) error {
-	records, err := srv.GetClient("etcd-client", domain, service)
-	if err != nil {
-		return err
-	}
-	if !insecure {
-		spec.Secure.ServerName = domain
-		records.Endpoints = slices.DeleteFunc(records.Endpoints, func(url string) bool {
-			return strings.HasPrefix(url, "http://")
-		})
-	}
-	if len(records.Endpoints) > 0 {
-		spec.Endpoints = records.Endpoints
-	}
-	return nil
 }
 
 // completeLogin asks for a missing password, and adds it to etcdctl's arguments so that it does not ask again.

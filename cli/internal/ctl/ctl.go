@@ -1,7 +1,7 @@
 // Package ctl implements `holdfast ctl`, which is etcdctl, linked from its own Go package. Only `defrag`
 // without a --command-timeout has an implementation of its own. `alarm disarm` refuses to lift a fence,
-// and `endpoint hashkv --cluster` first checks that it would reach each member. It also adds --password-file, and
-// keeps secrets out of the output.
+// and `endpoint hashkv --cluster` first checks that it would reach each member. It also adds --password-file,
+// applies --discovery-srv to every command, and keeps secrets out of the output.
 //
 // etcdctl assumes that it owns the process: it reads os.Args and the environment, uses the standard
 // streams, and exits. Only the holdfast program may import this package.
@@ -54,8 +54,12 @@ func run(ctx context.Context, in command.Input) error {
 		completeGlobalFlags(src.Args, stdout)
 		return ctlv3.Start()
 	}
-	err := cmp.Or(dropCredentials(src.Args), checkCommand(src.Args), exportVariables(src.Env), hideSecrets())
+	err := cmp.Or(dropCredentials(src.Args), checkCommand(src.Args), exportVariables(src.Env), hideSecrets(),
+		explainComparisons())
 	if err != nil {
+		return err
+	}
+	if src, err = useDiscovery(ctx, src); err != nil {
 		return err
 	}
 	root.PersistentFlags().AddFlag(newFlags().Lookup("password-file")) // for the help

@@ -24,7 +24,7 @@ func (e *fakeEndpoint) MemberList(context.Context, *pb.MemberListRequest) (*pb.M
 }
 
 func (e *fakeEndpoint) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
-	return &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: e.id}}, nil
+	return &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: e.id}, DbSize: 1}, nil
 }
 
 func (e *fakeEndpoint) serve(t *testing.T) (address string) {

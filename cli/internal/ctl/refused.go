@@ -28,11 +28,10 @@ func noteRefused(ctx context.Context, src config.Source, stderr io.Writer) {
 	}
 }
 
-// endpoints returns the addresses that etcdctl uses, or nil if it looks them up in DNS.
+// endpoints returns the addresses that etcdctl uses, or nil if its flags are invalid.
 func endpoints(src config.Source) []string {
 	flags := newLenientFlags()
-	if flags.Parse(src.Args) != nil || valueOf(flags.GetString)("discovery-srv") != "" ||
-		command.Getenv(src.Env, "ETCDCTL_DISCOVERY_SRV") != "" {
+	if flags.Parse(src.Args) != nil {
 		return nil
 	}
 	if listed := command.Getenv(src.Env, "ETCDCTL_ENDPOINTS"); listed != "" && !flags.Changed("endpoints") {

@@ -15,6 +15,4 @@ func TestEndpoints(t *testing.T) {
 	require.Equal(t, []string{"127.0.0.1:2379"}, of("", "get", "k"))
 	require.Equal(t, []string{"a:1", "b:1"}, of("", "get", "--prefix", "--endpoints=a:1,b:1", "k"))
 	require.Equal(t, []string{"a:1"}, of("ETCDCTL_ENDPOINTS=a:1", "put", "--", "k", "--endpoints=b:1"))
-	require.Nil(t, of("", "-d", "example.com", "get", "k"))
-	require.Nil(t, of("ETCDCTL_DISCOVERY_SRV=example.com", "get", "k"))
 }
