@@ -115,7 +115,7 @@ func (n *Network) ListenMetrics(ctx context.Context, urls *config.URLs) ([]net.L
 type binder func(ctx context.Context, addresses ...string) ([]net.Listener, error)
 
 func (n *Network) listen(ctx context.Context, urls *config.URLs, bind binder, r *role, checkAddress bool) (all []net.Listener, _ error) {
-	distinct, optional := urls.Strings(), map[string]bool(nil)
+	distinct, optional := mergeWildcards(urls.Strings()), map[string]bool(nil)
 	if !checkAddress { // as in etcd, only client URLs can share an address
 		distinct, optional = mergeSchemes(distinct)
 	}
@@ -136,7 +136,7 @@ func (n *Network) listen(ctx context.Context, urls *config.URLs, bind binder, r 
 			all[len(all)-1], err = r.secure(bound[0], url, urls, checkAddress)
 		}
 		if err != nil {
-			return nil, errors.Join(err, n.closeLast(len(all)))
+			return nil, errors.Join(n.explainOverlap(address, err), n.closeLast(len(all)))
 		}
 		if secure, ok := all[len(all)-1].(*tlsListener); ok && optional[url] {
 			all[len(all)-1] = optionalTLS{secure}

@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -59,6 +60,8 @@ type cluster struct {
 	members  members
 	logs     map[string]*os.File // they stay open until the process exits
 	warnings warnings
+	// defaultHost returns the address of the default route.
+	defaultHost func() (string, error)
 
 	embedded *embed.Server
 	runner   *runner.Runner
@@ -143,12 +146,19 @@ func (c *cluster) plan(ctx context.Context) error {
 
 func (c *cluster) dataDir(name string) string { return filepath.Join(c.Dir, name) }
 
+// advertised returns a member's client URL. With --listen-all it has the address of the default route, as for any
+// member on 0.0.0.0, because a client on another host that follows the member list would reach itself at loopback.
+func (c *cluster) advertised(m member) string {
+	listen := config.NewURLs(config.Listen, httpURL(c.ports.ip, m.Client))
+	return cmp.Or(config.RoutedURL(listen, c.defaultHost), httpURL(loopback, m.Client))
+}
+
 // nodeFlags returns the flags of a member's consensus node.
 func (c *cluster) nodeFlags(m member) []string {
 	return []string{
 		"--name=" + m.Name,
 		"--data-dir=" + c.dataDir(m.Name),
-		"--advertise-client-urls=" + httpURL(loopback, m.Client),
+		"--advertise-client-urls=" + c.advertised(m),
 		"--listen-peer-urls=" + httpURL(loopback, m.Peer),
 		"--initial-advertise-peer-urls=" + httpURL(loopback, m.Peer),
 		"--initial-cluster=" + c.members.list(func(m member) string { return m.Name + "=" + httpURL(loopback, m.Peer) }),

@@ -132,7 +132,7 @@ func (o *options) given(f *pflag.FlagSet, name string) bool {
 
 // ownFlag matches the flags that place a member, which dev sets itself. Others could lead it to real data.
 var ownFlag = regexp.MustCompile(`^--?(name|(data|wal)-dir|config-file|listen-(client|peer|console)-urls|` +
-	`(initial-)?advertise-\w+-urls|initial-cluster(-\w+)?|discovery(-[\w-]+)?)(=|$)`)
+	`initial-advertise-peer-urls|initial-cluster(-\w+)?|discovery(-[\w-]+)?)(=|$)`)
 
 func checkMemberFlags(flags []string) error {
 	for _, flag := range flags {

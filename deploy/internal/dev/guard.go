@@ -9,6 +9,8 @@ import (
 	"os/signal"
 	"syscall"
 
+	"go.etcd.io/etcd/pkg/v3/netutil"
+
 	"github.com/holdfastdb/holdfast/services/base/failure"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
@@ -44,7 +46,9 @@ func runGuard(ctx context.Context, out io.Writer) error {
 		}
 	}()
 
-	c := &cluster{order: o, out: out, warnings: warnings{out: out, seen: map[string]bool{}}}
+	c := &cluster{
+		order: o, out: out, warnings: warnings{out: out, seen: map[string]bool{}}, defaultHost: netutil.GetDefaultHost,
+	}
 	err := c.run(ctx, func() error { return reports.Encode(report{Members: c.members}) })
 	if ctx.Err() != nil {
 		err = nil
