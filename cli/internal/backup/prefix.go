@@ -45,6 +45,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 		_, err = plan.AddRestore(ctx, then, restore)
 		return err
 	})
+	replayer.Close()
 	if err != nil {
 		return err
 	}

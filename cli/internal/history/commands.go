@@ -164,6 +164,7 @@ func (o *options) open(ctx context.Context, c connect.Console, needsCluster bool
 		if err != nil {
 			return err
 		}
+		defer replayer.Close()
 		s.backup = &replay.Source{Replayer: replayer, Timeline: o.timeline, TempDir: o.tempDir}
 	case o.set.Changed("timeline"), o.set.Changed("encryption-key-file"):
 		return command.BadInput("--timeline and --encryption-key-file need --from")

@@ -2,11 +2,13 @@ package undo
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
 func TestAnUndoFromABackupKeepsASecondDeletion(t *testing.T) {
@@ -37,4 +39,30 @@ func TestAnUndoFromABackupKeepsASecondDeletion(t *testing.T) {
 		from.run(success, "undo", "--prefix=/app/", "--since", deleted-1)
 		require.Len(t, s.contents(), 4)
 	})
+}
+
+func TestAnUndoUnpacksASnapshotAtMostTwice(t *testing.T) {
+	for name, mistake := range map[string]func(store){
+		"put":      func(s store) { s.put("/app/0001", "wrong") },
+		"deletion": func(s store) { s.deletePrefix("/app/") },
+	} {
+		sim.Run(t, name, func(t *testing.T) {
+			s, bucket := standalone(t), t.TempDir()
+			s.fill("/app/", 3, 1)
+			s.backUp(bucket, func() {
+				s.put("/app/0001", "right")
+				mistake(s)
+				s.put("/other", "1")
+				s.put("/other", "2")
+			})
+			check := func() {
+				output := s.with("--from", bucket).run(success, "undo", "last", "--prefix=/app/", "--dry-run")
+				require.Regexp(t, "(revert|restore) +/app/0001", output)
+				require.Contains(t, []int{1, 2}, strings.Count(output, "reading the snapshot"), output)
+			}
+			check()
+			s.compact(s.revision())
+			check()
+		})
+	}
 }

@@ -103,8 +103,19 @@ func publish(file *os.File, to string) error {
 	return bucket.SyncDir(filepath.Dir(to))
 }
 
-// build fills file with the target's database. If a snapshot is damaged it tries the one before.
+// build fills file with the target's database.
 func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, error) {
+	return r.buildIn(ctx, t, func(base archive.Snapshot) (*os.File, follow.State, error) {
+		state, err := r.fetch(ctx, base, file)
+		return file, state, err
+	})
+}
+
+// opener returns a file with a snapshot's database, and the snapshot's state.
+type opener func(archive.Snapshot) (*os.File, follow.State, error)
+
+// buildIn replays the target onto the last file that open returns. If a snapshot is damaged it tries the one before.
+func (r *Replayer) buildIn(ctx context.Context, t Target, open opener) (Result, error) {
 	all, err := r.Archive.Timelines(ctx)
 	if err != nil {
 		return Result{}, err
@@ -129,7 +140,11 @@ func (r *Replayer) build(ctx context.Context, t Target, file *os.File) (Result, 
 			r.Logger.WarnContext(ctx, "trying another snapshot", "snapshot", base.Name(), "error", err)
 		}
 		var result Result
-		if result, err = r.buildFrom(ctx, t, timeline, base, file); err == nil {
+		var file *os.File
+		if file, result.State, err = open(base); err == nil {
+			result, err = r.buildFrom(ctx, t, timeline, base, file, result.State)
+		}
+		if err == nil {
 			result.Keys, err = countKeys(file, result.Revision)
 			return result, cmp.Or(err, endErr)
 		}
@@ -171,11 +186,10 @@ func (r *Replayer) fetch(ctx context.Context, s archive.Snapshot, file *os.File)
 	return state, nil
 }
 
-func (r *Replayer) buildFrom(ctx context.Context, t Target, timeline archive.Timeline, base archive.Snapshot, file *os.File) (_ Result, err error) {
-	state, err := r.fetch(ctx, base, file)
-	if err != nil {
-		return Result{}, err
-	}
+// buildFrom replays the target onto a file that has a snapshot with the given state.
+func (r *Replayer) buildFrom(
+	ctx context.Context, t Target, timeline archive.Timeline, base archive.Snapshot, file *os.File, state follow.State,
+) (_ Result, err error) {
 	db, err := openDatabase(file)
 	if err != nil {
 		return Result{}, err

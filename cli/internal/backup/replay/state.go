@@ -4,14 +4,15 @@ import (
 	"context"
 	"iter"
 	"maps"
+	"os"
 	"slices"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
@@ -26,22 +27,33 @@ type State struct {
 
 // View restores the target to a file in tempDir, and calls use with a range of its keys. It keeps those keys in
 // memory, but not their values. An empty tempDir means the system's directory.
+//
+// It keeps the file for later calls, until Close, so calls must not be concurrent. use may call View.
 func (r *Replayer) View(ctx context.Context, t Target, keys api.Range, tempDir string, use func(*State) error) error {
-	file, err := host.CreateScratch(tempDir)
+	var copied *unpacked
+	release := func() {
+		if copied != nil {
+			copied.inUse = false
+		}
+	}
+	defer release()
+	result, err := r.buildIn(ctx, t, func(base archive.Snapshot) (_ *os.File, _ follow.State, err error) {
+		release()
+		if copied, err = r.unpack(ctx, base, tempDir); err != nil {
+			return nil, follow.State{}, err
+		}
+		return copied.file, copied.state, nil
+	})
 	if err != nil {
 		return err
 	}
-	defer file.Close()
-	s := &State{asked: history.When{Time: t.Time}, index: map[string][]byte{}}
-	if s.Result, err = r.build(ctx, t, file); err != nil {
-		return err
-	}
-	return follow.ViewDatabase(file, func(tx *bbolt.Tx) error {
+	s := &State{Result: result, asked: history.When{Time: t.Time}, index: map[string][]byte{}}
+	return follow.ViewDatabase(copied.file, func(tx *bbolt.Tx) error {
 		s.rows = follow.RevisionsOf(tx)
 		err := s.rows.ForEach(func(row, value []byte) error {
 			event, err := s.rows.Event(row, value)
 			switch key := event.GetKv().GetKey(); {
-			case !history.Contains(keys, key):
+			case !history.Contains(keys, key), event.GetKv().GetModRevision() > result.Revision:
 			case event.GetType() == mvccpb.Event_DELETE:
 				delete(s.index, string(key))
 			default:

@@ -19,6 +19,8 @@ type Replayer struct {
 	Archive  *archive.Archive
 	Logger   *slog.Logger
 	Reporter *progress.Reporter
+
+	unpacked []*unpacked // see View
 }
 
 // Target is a point in the history. Without a revision or time it is the end of the backup.
