@@ -115,7 +115,6 @@ services:
       - --cert=/tls/client.crt
       - --key=/tls/client.key
       - --to=/data/backup
-      - --temp-dir=/data
       - --listen-metrics-urls=http://0.0.0.0:9100
     volumes: ["secure-backup:/data", "${HOLDFAST_CERTS_DIR:-./certs}/root:/tls:ro,z"]
 

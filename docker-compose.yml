@@ -272,9 +272,8 @@ services:
       - run
       - --endpoints=http://haproxy:2379
       - --to=/data/backup
-      - --temp-dir=/data
       - --listen-metrics-urls=http://0.0.0.0:9100
-    environment: {GOMEMLIMIT: 448MiB}
+    environment: {GOMEMLIMIT: 448MiB, TMPDIR: /data}
     healthcheck:
       <<: *ours-health
       test: ["CMD", "/health", "http://127.0.0.1:9100/health"]

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"syscall"
 
+	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
@@ -78,17 +78,9 @@ func (o *options) interrupted(s os.Signal) error {
 
 // makeDir creates the temporary directory and returns its absolute path.
 func makeDir() (string, error) {
-	dir, err := os.MkdirTemp(tempParent(), dirPrefix)
+	dir, err := os.MkdirTemp(host.TempDir(), dirPrefix)
 	if err != nil {
 		return "", fmt.Errorf("cannot create the data directory; set TMPDIR to a writable directory: %w", err)
 	}
 	return filepath.Abs(dir)
-}
-
-// tempParent returns TMPDIR or /tmp. Holdfast's image has neither, but a writable working directory.
-func tempParent() string {
-	if _, err := os.Stat(os.TempDir()); errors.Is(err, fs.ErrNotExist) && os.Getenv("TMPDIR") == "" {
-		return "."
-	}
-	return os.TempDir()
 }

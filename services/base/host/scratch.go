@@ -11,10 +11,22 @@ import (
 // This file creates temporary files that have no name. The system frees such a file when its
 // process ends, however that happens, so keys and decrypted backups never stay behind on disk.
 
-// CreateScratch returns a new file in dir, or in the system's temporary directory if dir is empty. Closing
+// TempDir returns TMPDIR or /tmp. Holdfast's images have neither, so there it returns the working directory, which
+// is their volume.
+func TempDir() string { return tempDir(os.TempDir()) }
+
+func tempDir(system string) string {
+	if _, err := os.Stat(system); errors.Is(err, os.ErrNotExist) && os.Getenv("TMPDIR") == "" {
+		return "."
+	}
+	return system
+}
+
+// CreateScratch returns a new file in dir, or in [TempDir] if dir is empty. Closing
 // the file frees it. Its Name cannot be opened; see [DuplicateScratch].
 func CreateScratch(dir string) (*os.File, error) {
-	if file, err := createUnnamed(cmp.Or(dir, os.TempDir())); err == nil {
+	dir = cmp.Or(dir, TempDir())
+	if file, err := createUnnamed(dir); err == nil {
 		return file, nil
 	}
 	// On other systems and file systems the file has a name for a moment, while it is empty.
