@@ -69,7 +69,46 @@ func declareRestore(f *pflag.FlagSet) command.Run {
 	f.Int64Var(&r.quotaBytes, "quota-backend-bytes", 0, "Quota of the new cluster. The restore is refused if the database would exceed it (0: not checked).")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
 	command.Mark(f, command.LocalPath, "data-dir", "wal-dir")
-	return func(ctx context.Context, in command.Input) error { return r.run(ctx, in.Args[0], in.Stderr) }
+	file := f.String("config-file", "", "Configuration `file` of the member, which supplies the flags that are not given.")
+	return func(ctx context.Context, in command.Input) error {
+		if f.Changed("config-file") {
+			if err := r.readConfig(in, *file); err != nil {
+				return err
+			}
+		}
+		return r.run(ctx, in.Args[0], in.Stderr)
+	}
+}
+
+// readConfig completes the flags that describe the member from its configuration file.
+func (r *restoreFlags) readConfig(in command.Input, file string) error {
+	if file == "" {
+		return command.BadInput("--config-file is empty")
+	}
+	member, err := in.ReadServerConfig(file)
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{
+		"name", "data-dir", "wal-dir", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls",
+		"quota-backend-bytes",
+	} {
+		if member.Changed(name) && !in.Flags.Changed(name) {
+			if err := in.Flags.Set(name, member.Lookup(name).Value.String()); err != nil {
+				return err
+			}
+		}
+	}
+	if !in.Flags.Changed("initial-cluster") {
+		r.cluster = "" // as for the server, the member is then the only one
+	}
+	discovers := func(flag string) bool { return member.Changed(flag) && member.Lookup(flag).Value.String() != "" }
+	unlisted := r.cluster == "" || r.cluster == bootstrap.DefaultCluster
+	if unlisted && (discovers("discovery-srv") || discovers("discovery-endpoints")) {
+		return command.BadInput("%s does not list the members, so each would become a cluster of its own: "+
+			"add --initial-cluster", file)
+	}
+	return nil
 }
 
 // sourceFlags are the flags for a member's database in place of a snapshot.

@@ -41,6 +41,10 @@ type setting struct {
 // run runs a command that has Declare.
 func (c *call) run(ctx context.Context, src config.Source) error {
 	c.Flags, c.own = newFlagSet(), newFlagSet()
+	c.ReadServerConfig = func(file string) (*pflag.FlagSet, error) {
+		_, err := c.program.Settings.Parse(config.Source{Args: []string{"--config-file=" + file}, ReadFile: src.ReadFile})
+		return c.program.Settings.Flags(), err
+	}
 	run := c.command.Declare(c.Flags)
 	c.own.AddFlagSet(c.Flags)
 	if c.command.WrapsEtcdctl && IsCompletion(src.Args) {

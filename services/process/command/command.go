@@ -81,8 +81,11 @@ type Input struct {
 	// Env is the environment, in which the ETCDCTL_ variables also have the values of their HOLDFAST_ equivalents.
 	Env []string
 	// TLS has the server's TLS settings. It is nil except for RunWithSettings.
-	TLS            *config.TLS
-	Stdout, Stderr io.Writer
+	TLS *config.TLS
+	// ReadServerConfig returns the server's flags with the values in its configuration file. Those that the file sets
+	// are Changed. It is nil for RunWithSettings.
+	ReadServerConfig func(file string) (*pflag.FlagSet, error)
+	Stdout, Stderr   io.Writer
 }
 
 // use returns the name, followed by any positional argument, as in "restore FILE".
