@@ -42,7 +42,8 @@ func useDiscovery(ctx context.Context, src config.Source) (config.Source, error)
 // connects reports whether the arguments name a command that uses a cluster.
 func connects(args []string) bool {
 	cmd, _, err := root.Find(args)
-	return err == nil && cmd.Runnable() && !slices.Contains([]string{"help", "version", "completion", "options"}, cmd.Name())
+	local := []string{"help", "version", "completion", "options"}
+	return err == nil && cmd.Runnable() && !slices.Contains(local, cmd.Name())
 }
 
 // fixFlag gives a global flag that is not among the arguments a value that its variable cannot change.

@@ -69,7 +69,8 @@ func declareRestore(f *pflag.FlagSet) command.Run {
 	f.Int64Var(&r.quotaBytes, "quota-backend-bytes", 0, "Quota of the new cluster. The restore is refused if the database would exceed it (0: not checked).")
 	f.Uint64Var(&r.mapBytes, "initial-memory-map-size", 0, "Address space in bytes to map for the new database (default: as needed).")
 	command.Mark(f, command.LocalPath, "data-dir", "wal-dir")
-	file := f.String("config-file", "", "Configuration `file` of the member, which supplies the flags that are not given.")
+	file := f.String("config-file", "",
+		"Configuration `file` of the member, which supplies the flags that are not given.")
 	return func(ctx context.Context, in command.Input) error {
 		if f.Changed("config-file") {
 			if err := r.readConfig(in, *file); err != nil {

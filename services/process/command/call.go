@@ -42,7 +42,8 @@ type setting struct {
 func (c *call) run(ctx context.Context, src config.Source) error {
 	c.Flags, c.own = newFlagSet(), newFlagSet()
 	c.ReadServerConfig = func(file string) (*pflag.FlagSet, error) {
-		_, err := c.program.Settings.Parse(config.Source{Args: []string{"--config-file=" + file}, ReadFile: src.ReadFile})
+		onlyFile := config.Source{Args: []string{"--config-file=" + file}, ReadFile: src.ReadFile}
+		_, err := c.program.Settings.Parse(onlyFile)
 		return c.program.Settings.Flags(), err
 	}
 	run := c.command.Declare(c.Flags)

@@ -17,7 +17,8 @@ func (e *engine) backsUp(t *testing.T, client *clientv3.Client) {
 	e.must(t, slices.Concat(e.compose, []string{"up", "--detach", "--no-deps", "--no-recreate", "--no-build", "backup"})...)
 	container := e.containers(t, "backup")[0]
 	restore := func(flags ...string) {
-		command := append([]string{"docker", "exec", container, "/service", "backup", "restore", "--from=/data/backup"}, flags...)
+		command := append([]string{"docker", "exec", container, "/service", "backup", "restore", "--from=/data/backup"},
+			flags...)
 		require.EventuallyWithT(t, func(collect *assert.CollectT) {
 			_, err := e.run(t.Context(), command...)
 			require.NoError(collect, err)
