@@ -37,6 +37,7 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 	cluster := client.History(c.Logger, r.timeout)
 	plan := history.NewPlan(cluster, options)
 	defer plan.Close()
+	defer replayer.Close()
 	var result replay.Result
 	err = replayer.View(ctx, r.target, history.Prefix(r.prefix), *r.tempDir, func(then *replay.State) (err error) {
 		result = then.Result
@@ -45,7 +46,6 @@ func (r *restoreFlags) putBack(ctx context.Context, c connect.Console, replayer 
 		_, err = plan.AddRestore(ctx, then, restore)
 		return err
 	})
-	replayer.Close()
 	if err != nil {
 		return err
 	}
