@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ const (
 	million    = 1_000_000
 	txnPuts    = 100 // puts per transaction; the limit is 128
 	rangeLimit = keys
+	listedKeys = million / 2
+	pageKeys   = 500 // the default of Kubernetes' clients
 )
 
 // fillMany writes the given number of 256-byte values in transactions, spread across over keys.
@@ -105,6 +108,38 @@ func streamMillion(conn *grpc.ClientConn, _ *rand.Rand) call {
 	}
 }
 
+// listInPages reads listedKeys keys in pages, all at the revision of the first, as Kubernetes does.
+func listInPages(conn *grpc.ClientConn, _ *rand.Rand) call {
+	kv := pb.NewKVClient(conn)
+	return func(ctx context.Context) error {
+		request := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: pageKeys}
+		for left := int64(listedKeys); left > 0; left -= pageKeys {
+			page, err := kv.Range(ctx, request)
+			if err != nil {
+				return err
+			}
+			if len(page.Kvs) != pageKeys || page.Count != left {
+				return fmt.Errorf("a page has %d keys and a count of %d, with %d left", len(page.Kvs), page.Count, left)
+			}
+			request.Key = append(page.Kvs[pageKeys-1].Key, 0)
+			request.Revision = cmp.Or(request.Revision, page.Header.GetRevision())
+		}
+		return nil
+	}
+}
+
+// countListed counts listedKeys keys.
+func countListed(conn *grpc.ClientConn, _ *rand.Rand) call {
+	kv, all := pb.NewKVClient(conn), []byte{0}
+	return func(ctx context.Context) error {
+		resp, err := kv.Range(ctx, &pb.RangeRequest{Key: all, RangeEnd: all, CountOnly: true})
+		if err == nil && resp.Count != listedKeys {
+			err = fmt.Errorf("a count of %d keys instead of %d", resp.Count, listedKeys)
+		}
+		return err
+	}
+}
+
 // retrying wraps an operation to retry on "too many requests", which etcd returns while it
 // defragments, and on timeouts if t.pauses is set. The operation's latency includes the retries.
 func (t *target) retrying(operation func(*grpc.ClientConn, *rand.Rand) call) func(*grpc.ClientConn, *rand.Rand) call {
@@ -135,6 +170,15 @@ func millionRows() []row {
 		{
 			name: "rangestream-million", about: "a million keys of 256 bytes as one stream, one client; rss is the peak during the read",
 			clients: 1, connections: 1, prepare: fillMany(million, million), load: closedLoop(streamMillion), steps: whole, freshPeak: true,
+		},
+		{
+			name: "list-pages", about: "500,000 keys of 256 bytes in pages of 500, one client; an operation is a list",
+			clients: 1, connections: 1, prepare: fillMany(listedKeys, listedKeys), load: closedLoop(listInPages),
+			steps: whole,
+		},
+		{
+			name: "list-count", about: "counts of 500,000 keys, one client",
+			clients: 1, connections: 1, prepare: fillMany(listedKeys, listedKeys), load: closedLoop(countListed),
 		},
 		{
 			name: "memory-million", clients: 1, connections: loadClients, prepare: fillMany(million, million), load: idle, steps: restart,
