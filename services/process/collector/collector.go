@@ -16,14 +16,18 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
-// Minimum heap growth between two collections, as a percentage of the live heap and in bytes.
+// Minimum heap growth between two collections: in bytes, as a percentage of the live heap, and as a
+// percentage of the memory that a collection scans. Objects without pointers, such as the key index,
+// are not scanned, so they add little to the cost of a collection.
 const (
-	percentMin  = 33
-	headroomMin = 8 << 20
+	headroomMin       = 8 << 20
+	livePercentMin    = 10
+	scannedPercentMin = 33
 )
 
-// Pace adjusts the heap headroom for the lifetime of the process. The headroom is at least 8 MiB
-// and a third of the live heap, and at most the larger of headroomMax bytes and the live heap. Call it once.
+// Pace adjusts the heap headroom for the lifetime of the process. The headroom is at least 8 MiB, a
+// tenth of the live heap and a third of the scanned memory. It is at most the larger of headroomMax
+// bytes and the live heap. Call it once.
 //
 // Unless GOMEMLIMIT is set, Pace derives the runtime's memory limit from that of the process's cgroup. It lowers
 // headroomMax to an eighth of the limit. If GOGC is set, it leaves the headroom alone.
@@ -54,6 +58,7 @@ type pacer struct {
 type sample struct {
 	at          time.Time
 	live        uint64  // bytes that survived the last collection
+	scanned     uint64  // bytes that a collection scans for pointers
 	gcS, otherS float64 // cumulative CPU seconds of garbage collection and of user code
 }
 
@@ -63,7 +68,7 @@ type sentinel struct{ _ *sentinel }
 func (p *pacer) next() {
 	runtime.AddCleanup(&sentinel{}, func(p *pacer) {
 		now := p.sample()
-		if p.after(now.at.Sub(p.last.at), now.live, now.gcS-p.last.gcS, now.otherS-p.last.otherS) {
+		if p.after(now.at.Sub(p.last.at), now.live, now.scanned, now.gcS-p.last.gcS, now.otherS-p.last.otherS) {
 			p.last = now
 		}
 		p.adjust(now.live)
@@ -73,9 +78,12 @@ func (p *pacer) next() {
 
 func (p *pacer) sample() sample {
 	const live, gc, other = "/gc/heap/live:bytes", "/cpu/classes/gc/total:cpu-seconds", "/cpu/classes/user:cpu-seconds"
-	samples := []metrics.Sample{{Name: live}, {Name: gc}, {Name: other}}
+	samples := []metrics.Sample{{Name: live}, {Name: gc}, {Name: other}, {Name: "/gc/scan/total:bytes"}}
 	metrics.Read(samples)
-	return sample{at: time.Now(), live: samples[0].Value.Uint64(), gcS: samples[1].Value.Float64(), otherS: samples[2].Value.Float64()}
+	return sample{
+		at: time.Now(), live: samples[0].Value.Uint64(), scanned: samples[3].Value.Uint64(),
+		gcS: samples[1].Value.Float64(), otherS: samples[2].Value.Float64(),
+	}
 }
 
 // adjust updates GOGC only if it is off by more than an eighth, because each update briefly stops
@@ -102,9 +110,9 @@ const (
 type budget struct{ headroom, headroomMax uint64 }
 
 // after updates the headroom from the CPU seconds that garbage collection (gcS) and user code
-// (otherS) took during passed, and from the live heap in bytes. It reports whether the interval was
-// long enough to evaluate.
-func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) bool {
+// (otherS) took during passed, and from the live and scanned bytes. It reports whether the interval
+// was long enough to evaluate.
+func (b *budget) after(passed time.Duration, live, scanned uint64, gcS, otherS float64) bool {
 	allowed := (gcS + otherS) / shareOfTime
 	switch {
 	case passed < long && gcS+otherS < cpuSecondsPerStep:
@@ -114,7 +122,8 @@ func (b *budget) after(passed time.Duration, live uint64, gcS, otherS float64) b
 	case gcS > allowed:
 		b.headroom = b.headroom / 4 * 5
 	}
-	b.headroom = max(min(b.headroom, max(b.headroomMax, live)), headroomMin, live*percentMin/100)
+	least := max(headroomMin, live*livePercentMin/100, min(scanned, live)*scannedPercentMin/100)
+	b.headroom = max(min(b.headroom, max(b.headroomMax, live)), least)
 	return true
 }
 

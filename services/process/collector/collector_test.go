@@ -23,9 +23,9 @@ func TestPercent(t *testing.T) {
 // While collections cost much the room grows to its bound, and while they cost little it shrinks to the least.
 func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
 	b := budget{headroom: headroomMin, headroomMax: 100 * mib}
-	live := uint64(10 * mib)
+	live, scanned := uint64(10*mib), uint64(10*mib)
 	after := func(passed time.Duration, gcS, otherS float64) int {
-		require.True(t, b.after(passed, live, gcS, otherS))
+		require.True(t, b.after(passed, live, scanned, gcS, otherS))
 		return int(b.headroom)
 	}
 	dear := func() int { return after(time.Second, 0.040, 0.160) }
@@ -38,7 +38,7 @@ func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
 	require.Equal(t, 100*mib, dear())
 	require.Equal(t, 80*mib, cheap())
 	require.Equal(t, 80*mib, after(time.Second, 0.024, 0.176), "in between it stays")
-	require.False(t, b.after(time.Second, live, 0.010, 0.040), "too little to judge by")
+	require.False(t, b.after(time.Second, live, scanned, 0.010, 0.040), "too little to judge by")
 	require.Equal(t, 64*mib, after(long, 0.010, 0.010), "a few collections in a long time may cost what they like")
 	require.Equal(t, 80*mib, after(long, 1, 4), "if it is not much")
 	for range 12 {
@@ -47,7 +47,9 @@ func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
 	require.Equal(t, headroomMin, cheap())
 	require.Equal(t, headroomMin, after(long, 0, 0))
 	live = 400 * mib
-	require.Equal(t, 132*mib, cheap(), "a third of what is in use")
+	require.Equal(t, 40*mib, cheap(), "a tenth of what is in use")
+	scanned = live
+	require.Equal(t, 132*mib, cheap(), "a third of what is scanned")
 	for range 4 {
 		dear()
 	}
