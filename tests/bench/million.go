@@ -121,7 +121,7 @@ func listInPages(conn *grpc.ClientConn, _ *rand.Rand) call {
 			if len(page.Kvs) != pageKeys || page.Count != left {
 				return fmt.Errorf("a page has %d keys and a count of %d, with %d left", len(page.Kvs), page.Count, left)
 			}
-			request.Key = append(page.Kvs[pageKeys-1].Key, 0)
+			request.Key = fmt.Appendf(nil, "%s\x00", page.Kvs[pageKeys-1].Key)
 			request.Revision = cmp.Or(request.Revision, page.Header.GetRevision())
 		}
 		return nil

@@ -168,7 +168,7 @@ func (m *mirrored) verify(t *testing.T, random *rand.Rand) {
 // requireShape checks that no node is overfull, and returns the depth, which all leaves must share.
 func requireShape(t *testing.T, tr *tree, n *node) (depth int) {
 	t.Helper()
-	require.False(t, n.keys.len() > tr.width)
+	require.LessOrEqual(t, n.keys.len(), tr.width)
 	for i, child := range n.children {
 		below := 1 + requireShape(t, tr, child)
 		require.True(t, i == 0 || below == depth)
