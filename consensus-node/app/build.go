@@ -344,7 +344,7 @@ func (n *Node) buildAPI() {
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,
 		AutoMembership: n.cfg.auto.Enabled,
 		QuotaBytes:     n.space.QuotaBytes, ActiveSince: n.transport.ActiveSince,
-		Warnings: n.warnings, ClockOffset: n.transport.ClockOffset,
+		Warnings: n.warnings, ClockOffset: n.transport.ClockOffset, Starting: n.deps.Starting,
 		RunID: rand.Uint64(), Events: &n.eventLog, Disk: n.volume, Syncs: &n.syncs, Started: time.Now(),
 	}
 	n.server = api.New(api.Config{

@@ -60,6 +60,8 @@ type Dependencies struct {
 	// SpeakAlways makes this node publish everything that it applies. Otherwise only the leader
 	// publishes, which suits a bus that all nodes share.
 	SpeakAlways bool
+	// Starting, if set, reports whether the proxy in this process has yet to serve clients.
+	Starting func() bool
 	// Network dials the other members; nil means the defaults.
 	Network *network.Network
 	// Memory is the budget of the process. It may be nil.

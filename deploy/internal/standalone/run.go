@@ -127,7 +127,7 @@ func (a *assembly) buildNode(ctx context.Context) error {
 	}
 	a.node, err = consensus.Open(a.settings.node, consensus.Dependencies{ //nolint:contextcheck // cleanup after a failure must not be canceled
 		Logger: component(a.Logger, consensus.Program), Tracers: tracers, Metrics: a.Metrics, Bus: changes, Buffers: a.buffers, SpeakAlways: true,
-		Network: a.Network, Audit: a.Audit, Memory: a.Memory,
+		Network: a.Network, Audit: a.Audit, Memory: a.Memory, Starting: a.starting,
 	})
 	if err != nil {
 		return err
@@ -231,6 +231,16 @@ func (a *assembly) dial(address string) (cluster.Conn, error) {
 	node := a.settings.node
 	model := timing.OfMilliseconds(node.HeartbeatMs, node.ElectionMs)
 	return a.Network.DialWithProof(grpcclient.Config{Payloads: a.buffers, Timing: model}, address)
+}
+
+// starting reports whether the proxy still refuses clients. The node calls it only once all parts are built.
+func (a *assembly) starting() bool {
+	select {
+	case <-a.proxy.Ready():
+		return false
+	default:
+		return true
+	}
 }
 
 // announceReady logs and calls a.ready once every service is ready.

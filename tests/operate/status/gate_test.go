@@ -133,3 +133,20 @@ func TestAWrongClusterSecretIsTheHeadline(t *testing.T) {
 		awaitVerdict(t, c.Endpoints()[0], 1, `\Afailed: The proxy .* does not have the cluster secret of n2, n3$`)
 	})
 }
+
+func TestARestartedMemberThatRefusesClientsFails(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		options, network := harness.Relayed(t)
+		options.Args = []string{framework.SecretFlag(t)} // or s3 would seem down, because it cannot deliver its token
+		c := framework.StandaloneCluster(t, options)
+		c.Kill(t, "s3", syscall.SIGTERM)
+		c.Wait(t, "s3")
+		heal := network.Inject(relay.Fault{From: "s3", To: "s1", Mode: relay.Refused})
+		healOther := network.Inject(relay.Fault{From: "s3", To: "s2", Mode: relay.Refused})
+		c.Launch(t, "s3")
+		awaitVerdict(t, c.ClientURL("s1"), 1, `\Afailed: Not serving clients yet: s3$`)
+		heal()
+		healOther()
+		awaitVerdict(t, c.ClientURL("s1"), 0, works)
+	})
+}

@@ -46,6 +46,8 @@ type Service struct {
 	Disk        *space.Monitor
 	Syncs       *Syncs
 	Started     time.Time
+	// Starting returns DescribeResponse.Starting. It may be nil.
+	Starting func() bool
 	// RunID is the value of DescribeResponse.Run.
 	RunID uint64
 
@@ -84,6 +86,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	response.UptimeMs, response.Disk = new(uint64(time.Since(s.Started).Milliseconds())), s.disk()
 	response.Growth.AutoCompaction, response.Compression = s.AutoCompaction, s.compression()
 	response.Standby = s.Backend.Node.Standby()
+	response.Starting = s.Starting != nil && s.Starting()
 	s.describeTiming(response, view.Members.Members())
 	if at := s.Backend.Store.Verified(); !at.IsZero() {
 		response.VerifiedAgeMs = new(uint64(time.Since(at).Milliseconds()))

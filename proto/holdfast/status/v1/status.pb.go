@@ -1040,7 +1040,8 @@ type DescribeResponse struct {
 	// The node's --heartbeat-interval and --election-timeout.
 	HeartbeatMs uint32 `protobuf:"varint,17,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ElectionMs  uint32 `protobuf:"varint,18,opt,name=election_ms,json=electionMs,proto3" json:"election_ms,omitempty"`
-	// The fastest recent round trip to each connected member, in microseconds, by member ID.
+	// The fastest recent round trip to each connected member, in microseconds, by member ID. It is 0 until it has been
+	// measured. `holdfast status` counts a member without an entry as disconnected.
 	RoundTripUs map[uint64]uint64 `protobuf:"bytes,19,rep,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// What the node has seen since its start, oldest first, if it was requested.
 	Events []*Event `protobuf:"bytes,20,rep,name=events,proto3" json:"events,omitempty"`
@@ -1060,7 +1061,9 @@ type DescribeResponse struct {
 	// Set while the cluster is a standby.
 	Standby *Standby `protobuf:"bytes,70,opt,name=standby,proto3" json:"standby,omitempty"`
 	// The causes of the errors in the member's Status.
-	Causes        *v1.Causes `protobuf:"bytes,71,opt,name=causes,proto3" json:"causes,omitempty"`
+	Causes *v1.Causes `protobuf:"bytes,71,opt,name=causes,proto3" json:"causes,omitempty"`
+	// The member is a standalone one that has not served clients since its start.
+	Starting      bool `protobuf:"varint,72,opt,name=starting,proto3" json:"starting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1282,6 +1285,13 @@ func (x *DescribeResponse) GetCauses() *v1.Causes {
 		return x.Causes
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetStarting() bool {
+	if x != nil {
+		return x.Starting
+	}
+	return false
 }
 
 // Standby describes how well a standby follows its primary.
@@ -1898,7 +1908,7 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"\x0elease_sequence\x18\x03 \x01(\x04R\rleaseSequence\x12\"\n" +
 	"\n" +
 	"all_leases\x18\x05 \x01(\aH\x00R\tallLeases\x88\x01\x01B\r\n" +
-	"\v_all_leasesJ\x04\b\x04\x10\x05\"\x8c\v\n" +
+	"\v_all_leasesJ\x04\b\x04\x10\x05\"\xa8\v\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x16\n" +
 	"\x06alarms\x18\x02 \x03(\x05R\x06alarms\x12<\n" +
@@ -1931,7 +1941,8 @@ const file_holdfast_status_v1_status_proto_rawDesc = "" +
 	"no_history\x182 \x01(\bR\tnoHistory\x12;\n" +
 	"\x06memory\x18< \x01(\v2#.holdfast.consensus.v1.MemoryBudgetR\x06memory\x125\n" +
 	"\astandby\x18F \x01(\v2\x1b.holdfast.status.v1.StandbyR\astandby\x125\n" +
-	"\x06causes\x18G \x01(\v2\x1d.holdfast.consensus.v1.CausesR\x06causes\x1a>\n" +
+	"\x06causes\x18G \x01(\v2\x1d.holdfast.consensus.v1.CausesR\x06causes\x12\x1a\n" +
+	"\bstarting\x18H \x01(\bR\bstarting\x1a>\n" +
 	"\x10RoundTripUsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +

@@ -220,6 +220,9 @@ func memberRows(members []member) []verdict.Instance {
 			if m.current != nil && !*m.current {
 				problems = append(problems, "it does not keep up with the leader, so other members serve its reads")
 			}
+			if m.description.GetStarting() {
+				problems = append(problems, "it does not serve clients yet")
+			}
 			if m.stalled {
 				problems = append(problems, verdict.Stalled)
 			}

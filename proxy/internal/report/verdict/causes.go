@@ -49,7 +49,8 @@ func (c cluster) causes(rows []*statusv1.Instance) []*statusv1.Finding {
 	if slices.ContainsFunc(voters, func(m Instance) bool { return m.Causes.GetWritesStalled() }) {
 		margin = nil // voters whose disks hang still answer, so the count would be wrong
 	}
-	return append(findings, c.missingLinks(), margin, slow.areSlow(), troubled.areUnhealthy(len(rows)), gone.areGone())
+	findings = append(findings, c.stillStarting(), c.missingLinks(), margin)
+	return append(findings, slow.areSlow(), troubled.areUnhealthy(len(rows)), gone.areGone())
 }
 
 func withHealth(rows []*statusv1.Instance, health statusv1.Health) (c cluster) {
@@ -74,6 +75,16 @@ func (c cluster) without(others cluster) cluster {
 func (c cluster) areDown(processes int) *statusv1.Finding {
 	return c.list(failed, "Restart what has stopped. If a process is running, check its log and the network to it.",
 		fmt.Sprintf("%d of %d Holdfast processes down", len(c), processes))
+}
+
+// stillStarting returns a finding for the voters that refuse clients although the cluster works, or nil. To their
+// clients they are still down.
+func (c cluster) stillStarting() *statusv1.Finding {
+	if c.noLeader() != nil {
+		return nil
+	}
+	starting := c.voters().where(func(m Instance) bool { return m.Description.GetStarting() })
+	return starting.list(failed, "Wait. If this lasts, check the member's log.", "Not serving clients yet")
 }
 
 func (c cluster) areGone() *statusv1.Finding {

@@ -106,6 +106,9 @@ func TestFindings(t *testing.T) {
 		{"followers without a link", func(c cluster) {
 			delete(c[n2].Description.GetRoundTripUs(), 3)
 		}, works + "FAILED Voters cannot connect: n2 to n3\nDEGRADED 3 of 3 voters; .*one failure can stop writes\n$"},
+		{"a restarted member", func(c cluster) {
+			c[n3].Description.Starting = true
+		}, works + "FAILED Not serving clients yet: n3\n"},
 		{"a node with another secret", func(c cluster) {
 			c.kill(n3)
 			c[n3].Refuses = true
