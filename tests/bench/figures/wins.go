@@ -108,7 +108,8 @@ func renderWins(wins []win) string {
 		var items strings.Builder
 		for _, section := range sections {
 			anchor := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(section), ""), " ", "-")
-			fmt.Fprintf(&items, "- [%s](%s#%s): %s\n", section, performancePage, anchor, worstOfEach(bySection[section]))
+			measures := worstOfEach(bySection[section])
+			fmt.Fprintf(&items, "- [%s](%s#%s): %s\n", section, performancePage, anchor, measures)
 		}
 		if len(sections) > 0 {
 			lists = append(lists, form+":\n\n"+items.String())
