@@ -22,7 +22,7 @@ const nestingMax = 16
 // Operation returns the method and the request of an encoded RequestOp, or nothing if it is empty or malformed.
 func Operation(op []byte) (consensusv1.Method, []byte) {
 	for f := range protofield.All(op) { //nolint:errcheck // a malformed field ends the loop
-		switch f.Number {
+		switch f.Number { //nolint:exhaustive // the constants of protowire are limits, not fields
 		case opRange:
 			return consensusv1.Method_METHOD_RANGE, f.Bytes
 		case opPut:

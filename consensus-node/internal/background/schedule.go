@@ -73,7 +73,9 @@ type History struct {
 	Reached func(ago time.Duration) int64
 }
 
-func (c *CompactionSchedule) period() time.Duration { return min(time.Duration(c.Retention), periodMax) }
+func (c *CompactionSchedule) period() time.Duration {
+	return min(time.Duration(c.Retention), periodMax)
+}
 
 // Interval returns how often to call Tick.
 func (c *CompactionSchedule) Interval() time.Duration {
