@@ -27,6 +27,11 @@ const (
 	txnBytesMax = 512 << 10
 )
 
+// ErrNotAtomic is returned for a move with DeleteExtra that cannot be made whole in one transaction. Nothing has
+// been written then. Such a move must never stop halfway, because a second run would take the keys that
+// the first has moved for extra ones, and delete them.
+var ErrNotAtomic = errors.New("a move that deletes extra keys must move all keys in one transaction")
+
 // ApplyOptions are the settings of [Plan.Apply].
 type ApplyOptions struct {
 	// Skipped is called for each write that is not made, with the reason as its action.
@@ -74,7 +79,11 @@ func (p *Plan) Apply(ctx context.Context, options ApplyOptions) (Outcome, error)
 		return Outcome{}, fmt.Errorf("%w the revision and the prefix", ErrNoMatch)
 	}
 	w := &writer{cluster: p.cluster, options: options, opsMax: txnOpsMax, task: silent{}, planned: p.Counts.Writes()}
-	if p.label.GetReverts() != 0 || p.label.GetReturnsTo() != 0 {
+	w.transfer = p.transfer
+	if w.transfer.atomic() && p.writeBytes > wholeBytesMax {
+		return Outcome{}, ErrNotAtomic
+	}
+	if p.label.GetReverts() != 0 || p.label.GetReturnsTo() != 0 || p.transfer != nil {
 		w.label = p.label
 		w.label.Progress.SkippedLeased = p.Counts[SkipLeased] > 0
 	}
@@ -118,8 +127,9 @@ type writer struct {
 	planned int64
 	// opsMax is the most writes that the cluster may accept in a transaction.
 	opsMax int
-	// label is nil unless the plan is an undo.
-	label *historyv1.UndoLabel
+	// label is nil unless the plan is an undo or a transfer.
+	label    *historyv1.UndoLabel
+	transfer *Transfer
 	// checked is set while the cluster is known to be the one that the plan has read.
 	checked bool
 }
@@ -127,9 +137,12 @@ type writer struct {
 // send makes one transaction. It reports whether it was sent more than once, in which case an earlier
 // attempt may have taken effect.
 func (w *writer) send(ctx context.Context, batch []Step) (_ *pb.TxnResponse, repeated bool, _ error) {
-	txn := transaction(batch)
+	txn, more := transaction(batch), w.outcome.Handled()+int64(len(batch)) < w.planned
+	if w.transfer != nil && w.outcome.Last == 0 && !more {
+		slices.Reverse(txn.GetSuccess()) // this is the whole change, so it must not resemble an undo
+	}
 	if w.label != nil {
-		w.label.Progress.More = w.outcome.Handled()+int64(len(batch)) < w.planned
+		w.label.Progress.More = more
 		if !w.cluster.holdfast { // the endpoint may be etcd's grpc-proxy in front of Holdfast
 			txn.Failure = []*pb.RequestOp{api.UndoLabelOp(batch[0].Key, w.label)}
 		}
@@ -175,6 +188,11 @@ func (w *writer) write(ctx context.Context, batch []Step) error {
 			return nil
 		case err == nil:
 			batch, err = w.dropChanged(ctx, batch, repeated)
+			if err == nil && len(batch) > 0 && w.transfer.atomic() {
+				return ErrNotAtomic
+			}
+		case exceedsLimit(err) && w.transfer.atomic():
+			return ErrNotAtomic
 		case errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) && grants < grantsMax:
 			err, grants = w.grant(ctx, batch), grants+1
 		case exceedsLimit(err) && len(batch) > txnOpsMax:
@@ -209,8 +227,14 @@ func (w *writer) writeInParts(ctx context.Context, batch []Step, size int) error
 // it safe to repeat. The keys are in descending order; see [Part.ResemblesUndo].
 func transaction(batch []Step) *pb.TxnRequest {
 	txn := &pb.TxnRequest{}
-	descending := func(a, b Step) int { return bytes.Compare(b.Key, a.Key) }
-	for _, step := range slices.SortedFunc(slices.Values(batch), descending) {
+	writes := slices.Clone(batch)
+	for _, step := range batch {
+		if step.From != nil {
+			writes = append(writes, Step{Action: Delete, Key: step.From, ModRevision: step.FromRevision})
+		}
+	}
+	slices.SortFunc(writes, func(a, b Step) int { return bytes.Compare(b.Key, a.Key) })
+	for _, step := range writes {
 		txn.Compare = append(txn.Compare, &pb.Compare{
 			Key: step.Key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: step.ModRevision},
 		})
@@ -236,15 +260,25 @@ func (w *writer) dropChanged(ctx context.Context, batch []Step, repeated bool) (
 	keys := make([][]byte, len(batch))
 	for i, step := range batch {
 		keys[i] = step.Key
+		if step.From != nil {
+			keys = append(keys, step.From)
+		}
 	}
 	now, err := w.cluster.Get(ctx, keys, 0)
 	if err != nil {
 		return nil, err
 	}
+	sources := now[len(batch):]
 	for i, step := range batch {
+		var source *mvccpb.KeyValue
+		if step.From != nil {
+			source, sources = sources[0], sources[1:]
+		}
 		switch {
-		case now[i].GetModRevision() == step.ModRevision:
+		case now[i].GetModRevision() == step.ModRevision && source.GetModRevision() == step.FromRevision:
 			rest = append(rest, step)
+		case source != nil:
+			w.skip(step, SkipConcurrent)
 		case step.holds(now[i]) && repeated: // usually by an attempt whose response was lost
 			w.wrote(now[i].GetModRevision(), step)
 		case step.holds(now[i]):

@@ -11,7 +11,7 @@ import (
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
 )
 
-// Change summarizes what one revision, or all revisions of an undo, did to the keys of a query.
+// Change summarizes what one revision, or all revisions of a plan, did to the keys of a query.
 type Change struct {
 	Revision int64
 	Time     Stamp
@@ -21,11 +21,17 @@ type Change struct {
 	Key []byte
 	// ValueBytes is the total size of the values that were written.
 	ValueBytes int64
-	// Undo is set if the change is an undo. Revision is then the last of its revisions.
+	// Undo is set if the change has a label: it is an undo, or a [Transfer]. [IsUndo] tells which.
+	// Revision is then the last of its revisions.
 	Undo *historyv1.Undo
 	// UndoKnown is set if the source would know that the change is an undo.
 	UndoKnown bool
+	// resumed is set if the change consists of several runs of a transfer, which may have written a key twice.
+	resumed bool
 }
+
+// IsUndo reports whether a label, which may be nil, is that of an undo. That of a [Transfer] names no revision.
+func IsUndo(label *historyv1.Undo) bool { return label.GetReverts() != 0 || label.GetReturnsTo() != 0 }
 
 // Revisions returns the change's revisions, oldest first.
 func (c Change) Revisions() []int64 {

@@ -122,7 +122,7 @@ func (l *laterWrites) readUndos(ctx context.Context, c *Cluster, keys api.Range,
 			return err
 		}
 		for _, revision := range change.Undo.GetRevisions() {
-			l.undos[revision] = true
+			l.undos[revision] = IsUndo(change.Undo)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/api"
 )
 
-// Action is what an undo does with a key.
+// Action is what a plan does with a key.
 type Action uint8
 
 // The actions. The first three are writes.
@@ -63,15 +63,20 @@ type Step struct {
 	Lease, LeaseTTL int64
 	// ModRevision is that of the key when the plan was made, or 0 if it did not exist.
 	ModRevision int64
+	// From is set for a put that moves a key. The same transaction deletes From, which had the mod
+	// revision FromRevision.
+	From         []byte
+	FromRevision int64
 }
 
 // bytes estimates the memory that a step needs in a transaction, which is more than its share of the request.
 func (s Step) bytes() int {
 	const overheadBytes = 256
-	return 2*len(s.Key) + len(s.Value) + overheadBytes
+	return 2*len(s.Key) + 2*len(s.From) + len(s.Value) + overheadBytes
 }
 
-// Plan is a list of steps that return keys of a cluster to an earlier state. Making it changes nothing.
+// Plan is a list of steps that give keys of a cluster an earlier state, or that of a [Transfer]. Making it
+// changes nothing.
 type Plan struct {
 	Counts Counts
 	// Leased is the number of writes that attach a lease, and Held that of writes to keys that have one now.
@@ -82,7 +87,9 @@ type Plan struct {
 	cluster *Cluster
 	options Options
 	label   *historyv1.UndoLabel
-	spool   spool
+	// transfer is nil unless the plan is one.
+	transfer *Transfer
+	spool    spool
 	// compared counts the keys, and writeBytes sums Step.bytes over the writes.
 	compared, writeBytes int64
 	task                 Task
@@ -214,6 +221,9 @@ func (p *Plan) add(action Action, d Difference, then State) error {
 		return nil
 	}
 	step := Step{Action: action, Key: d.Key(), ModRevision: d.Now.GetModRevision()}
+	if p.transfer != nil && p.transfer.Move && d.Then != nil {
+		step.From, step.FromRevision = p.transfer.source(step.Key), d.Then.GetModRevision()
+	}
 	if action.Writes() {
 		step.Value, step.Lease, step.LeaseTTL = d.Then.GetValue(), d.Then.GetLease(), then.LeaseTTL(d.Then.GetLease())
 		if p.writeBytes += int64(step.bytes()); step.Lease != 0 {
@@ -225,7 +235,7 @@ func (p *Plan) add(action Action, d Difference, then State) error {
 		if p.Counts.Writes() == 1 {
 			p.Prefix = bytes.Clone(step.Key)
 		}
-		for !bytes.HasPrefix(step.Key, p.Prefix) {
+		for !bytes.HasPrefix(step.Key, p.Prefix) || step.From != nil && !bytes.HasPrefix(step.From, p.Prefix) {
 			p.Prefix = p.Prefix[:len(p.Prefix)-1]
 		}
 	}

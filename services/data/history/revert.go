@@ -31,7 +31,11 @@ func Find(ctx context.Context, source Source, ranges []api.Range, revision int64
 			} else if err != nil {
 				return nil, err
 			} else {
-				parts = append(parts, Part{keys, change})
+				part, err := Part{keys, change}.withEarlierRuns(ctx, source)
+				if err != nil {
+					return nil, err
+				}
+				parts = append(parts, part)
 			}
 			break
 		}
@@ -65,8 +69,8 @@ func (p Part) Events(ctx context.Context, source Source) iter.Seq2[*mvccpb.Event
 	return Sequence(func(emit func(*mvccpb.Event) bool) error {
 		c, revisions := p.Change, p.Change.Revisions()
 		// etcd lets a transaction both put and delete a key, if the deletion is nested or has no upper
-		// limit. Only then must the events wait in memory.
-		mayRepeat := c.Undo == nil && c.Deleted > 0 && c.Deleted < c.Keys()
+		// limit. Only if a key may repeat must the events wait in memory.
+		mayRepeat := c.resumed || c.Undo == nil && c.Deleted > 0 && c.Deleted < c.Keys()
 		var held []*mvccpb.Event
 		last := map[string]*mvccpb.Event{}
 		var received int64
@@ -106,7 +110,7 @@ func (p *Plan) AddRevert(ctx context.Context, source Source, part Part) error {
 	defer p.endProgress()
 	change := part.Change
 	if change.Undo.GetIncomplete() {
-		return fmt.Errorf("revision %d belongs to an undo whose other revisions are compacted or unknown, "+
+		return fmt.Errorf("revision %d belongs to a change whose other revisions are compacted or unknown, "+
 			`so it cannot be taken back whole: use "holdfast undo --prefix" with --since`, change.Revision)
 	}
 	p.label.Reverts = max(p.label.GetReverts(), change.Revision)

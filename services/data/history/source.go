@@ -2,7 +2,7 @@
 //
 // The past comes from a [Source]: a running [Cluster], Holdfast or etcd, or a backup. [Compare] finds the
 // differences between two of its states. A [Plan] holds the writes that remove such differences, and
-// [Plan.Apply] makes them.
+// [Plan.Apply] makes them. A plan can also be a [Transfer], whose values come from a file or from other keys.
 //
 // # Guarantees
 //

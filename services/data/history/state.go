@@ -132,3 +132,16 @@ func (c *Cluster) Get(ctx context.Context, keys [][]byte, revision int64) ([]*mv
 func exceedsLimit(err error) bool {
 	return errors.Is(err, rpctypes.ErrGRPCTooManyOps) || errors.Is(err, rpctypes.ErrGRPCRequestTooLarge)
 }
+
+// Count returns the number of keys in a state of a cluster. It returns -1 for a backup, which would have to read them.
+func Count(ctx context.Context, state State) (int64, error) {
+	s, ok := state.(*clusterState)
+	if !ok {
+		return -1, nil
+	}
+	request := &pb.RangeRequest{
+		Key: []byte(s.keys.Key), RangeEnd: []byte(s.keys.End), Revision: s.point.Revision, CountOnly: true,
+	}
+	response, err := s.cluster.call(ctx, "count keys", pb.NewKVClient(s.cluster.Conn).Range, request)
+	return response.GetCount(), s.explain(ctx, err)
+}

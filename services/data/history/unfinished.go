@@ -1,10 +1,14 @@
 package history
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/services/api"
 )
@@ -38,11 +42,11 @@ func (c *Cluster) Unfinished(
 				return Change{}, 0, err
 			}
 			latest = max(latest, change.Revision)
-			if change.Undo != nil && change.Revision > undo.Revision {
+			if IsUndo(change.Undo) && change.Revision > undo.Revision {
 				undo = change
 			}
 			seen++
-			if change.Undo != nil || seen == recent {
+			if IsUndo(change.Undo) || seen == recent {
 				break
 			}
 		}
@@ -53,4 +57,54 @@ func (c *Cluster) Unfinished(
 		return Change{}, latest, nil
 	}
 	return undo, latest, nil
+}
+
+// withEarlierRuns returns a part that also has the interrupted runs which a [Transfer] has continued. It looks for
+// them among the recent changes of the part's keys, back to the first one with another label.
+func (p Part) withEarlierRuns(ctx context.Context, source Source) (Part, error) {
+	if p.Change.Undo == nil || IsUndo(p.Change.Undo) {
+		return p, nil
+	}
+	const recent = 1000
+	seen := 0
+	q := Query{Keys: p.Keys, Until: p.Change.Revisions()[0] - 1, Limit: recent}
+	for earlier, err := range source.Changes(ctx, q) {
+		if _, cut := errors.AsType[*CutError](err); err != nil && !cut {
+			return p, err
+		}
+		if earlier.Undo != nil {
+			if !p.Change.continues(earlier) {
+				break
+			}
+			p.Change = p.Change.join(earlier)
+		}
+		seen++
+		if seen == recent {
+			break
+		}
+	}
+	return p, nil
+}
+
+// continues reports whether an earlier change is an unfinished run of the same transfer.
+func (c Change) continues(earlier Change) bool {
+	progress := earlier.Undo.GetProgress()
+	return !IsUndo(earlier.Undo) && progress.GetMore() &&
+		progress.GetSelection() == c.Undo.GetProgress().GetSelection()
+}
+
+// join returns the sum of the change and an earlier one. Both must have labels.
+func (c Change) join(earlier Change) Change {
+	c.resumed = true
+	c.Created += earlier.Created
+	c.Updated += earlier.Updated
+	c.Deleted += earlier.Deleted
+	c.ValueBytes += earlier.ValueBytes
+	for !bytes.HasPrefix(earlier.Key, c.Key) {
+		c.Key = c.Key[:len(c.Key)-1]
+	}
+	c.Undo = proto.CloneOf(c.Undo)
+	c.Undo.Revisions = slices.Concat(earlier.Revisions(), c.Revisions())
+	c.Undo.Incomplete = c.Undo.GetIncomplete() || earlier.Undo.GetIncomplete()
+	return c
 }

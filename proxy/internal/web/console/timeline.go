@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
+	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 const changesPerPage = 20
@@ -44,7 +45,7 @@ type undoSummary struct {
 func summaryOf(c *historyv1.Change) summary {
 	at := c.GetTime()
 	var undo *undoSummary
-	if u := c.GetUndo(); u != nil {
+	if u := c.GetUndo(); history.IsUndo(u) {
 		undo = &undoSummary{Reverts: u.GetReverts(), ReturnsTo: u.GetReturnsTo(), Incomplete: u.GetIncomplete()}
 	}
 	return summary{

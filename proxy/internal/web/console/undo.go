@@ -105,7 +105,7 @@ func (c console) undo(w http.ResponseWriter, r *http.Request) {
 func (u *undoer) run(ctx context.Context, past *history.Cluster, ranges []api.Range, revision int64) error {
 	parts, err := history.Find(ctx, past, ranges, revision)
 	for _, part := range parts {
-		u.ofUndo = part.Change.Undo != nil
+		u.ofUndo = history.IsUndo(part.Change.Undo)
 		if err := u.plan.AddRevert(ctx, past, part); err != nil {
 			return err
 		}
