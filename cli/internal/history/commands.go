@@ -1,8 +1,8 @@
-// Package history implements `holdfast history`, `holdfast diff` and `holdfast undo`
-// with services/data/history.
+// Package history implements the commands history, diff, undo, export, import, copy and move with
+// services/data/history.
 //
-// Keys and values are untrusted. They reach the output only through showKey, shellPrefix and the renderers of
-// values, which let no control character through.
+// Keys and values are untrusted. They reach the output only through showKey, shellPrefix, package keyfile and the
+// renderers of values, which let no control character through.
 package history
 
 import (
@@ -27,7 +27,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 
-// Commands returns the three commands.
+// Commands returns the commands.
 func Commands() []command.Command {
 	return []command.Command{
 		connect.Command(declareHistory, command.Command{
@@ -42,6 +42,17 @@ func Commands() []command.Command {
 			Name: "undo", Argument: "REVISION", Details: undoDetails + whenDetails,
 			Summary: "Revert one revision, or return a prefix to an earlier revision or time.",
 		}),
+		connect.Command(declareExport, command.Command{
+			Name: "export", Usage: "--prefix PREFIX [flags]", Details: exportDetails + whenDetails,
+			NoArguments: "takes only flags: pass --prefix, and redirect the output to a file",
+			Summary:     "Print the keys of a prefix as YAML or JSON.",
+		}),
+		connect.Command(declareImport, command.Command{
+			Name: "import", Argument: "FILE", Required: `the file, or "-" for standard input`, Details: importDetails,
+			Summary: "Write the keys of a file that differ from the cluster's.",
+		}),
+		copyOrMove("copy", "Copy a key or prefix.", copyDetails),
+		copyOrMove("move", "Rename a key or prefix.", moveDetails),
 	}
 }
 
@@ -55,25 +66,34 @@ const defaultTimeout = 30 * time.Second
 
 // options are the flags that the commands share.
 type options struct {
-	set                    *pflag.FlagSet
-	connection             *connect.Flags
-	from                   *backup.Location
-	timeline               uint32
-	timeout                time.Duration
-	prefix, since, tempDir string
+	set             *pflag.FlagSet
+	connection      *connect.Flags
+	from            *backup.Location
+	timeline        uint32
+	timeout         time.Duration
+	prefix, tempDir string
 }
 
-func declareOptions(f *pflag.FlagSet, sinceUsage string) *options {
-	o := &options{set: f, connection: connect.Declare(f, "", "127.0.0.1:2379"), from: backup.DeclareLocation(f, "from")}
+// declareCluster declares the options of a command that needs no past.
+func declareCluster(f *pflag.FlagSet) *options {
+	o := &options{set: f, connection: connect.Declare(f, "", "127.0.0.1:2379")}
+	f.StringVar(&o.tempDir, "temp-dir", "", "Existing `directory` for temporary files. Defaults to TMPDIR or /tmp.")
+	command.Mark(f, command.LocalPath, "temp-dir")
+	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout,
+		"Time to wait for each response of the cluster, including retries.")
+	return o
+}
+
+// declareOptions declares all options, and the flag that names a point in the past.
+func declareOptions(f *pflag.FlagSet, when, whenUsage string) *options {
+	o := declareCluster(f)
+	o.from = backup.DeclareLocation(f, "from")
 	f.Lookup("from").Usage = "Read the past from this `backup`, a directory or s3:// URL, instead of from the cluster. It has what the cluster has compacted."
 	f.StringVar(&o.prefix, "prefix", "",
 		"Select the keys that start with this `prefix`. KEY --prefix does the same.")
 	command.OnlyWith(f, "encryption-key-file", "from")
-	f.StringVar(&o.since, "since", "", sinceUsage)
+	f.String(when, "", whenUsage)
 	f.Uint32Var(&o.timeline, "timeline", 0, "With --from, the timeline to read, as numbered by backup list.")
-	f.StringVar(&o.tempDir, "temp-dir", "", "Existing `directory` for temporary files. Defaults to TMPDIR or /tmp.")
-	command.Mark(f, command.LocalPath, "temp-dir")
-	f.DurationVar(&o.timeout, "command-timeout", defaultTimeout, "Time to wait for each response of the cluster, including retries.")
 	return o
 }
 
@@ -108,7 +128,7 @@ func (o *options) when(flag string) (history.When, error) {
 func parseWhen(flag, text string, now time.Time) (history.When, error) {
 	switch strings.ToLower(text) {
 	case "now":
-		if flag == "until" {
+		if flag != "since" {
 			return history.When{}, nil
 		}
 		text = "1ms"

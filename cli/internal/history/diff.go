@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/services/data/history"
@@ -31,12 +32,14 @@ type diffCommand struct {
 	*options
 
 	showSecrets bool
+	format      *connect.Format
 }
 
 func declareDiff(f *pflag.FlagSet) connect.Action {
-	d := &diffCommand{options: declareOptions(f, "Compare the state at `WHEN`. Required.")}
+	d := &diffCommand{options: declareOptions(f, "since", "Compare the state at `WHEN`. Required.")}
 	f.String("until", "", "Compare it with the state at `WHEN` instead of the current one.")
 	f.BoolVar(&d.showSecrets, "show-secrets", false, "Show the contents of Kubernetes Secrets.")
+	d.format = connect.DeclareFormat(f, "simple", "Output format. json has the keys and values in base64.")
 	return d.run
 }
 
@@ -80,15 +83,55 @@ func (d *diffCommand) run(ctx context.Context, c connect.Console) error {
 func (d *diffCommand) write(ctx context.Context, c connect.Console, then, now history.State,
 ) (found bool, result error) {
 	out := bufio.NewWriter(c.Stdout)
-	patch := patchWriter{out: out, colour: c.Colour, showSecrets: d.showSecrets, then: then.Point().Revision, now: now.Point().Revision}
+	since, until := then.Point().Revision, now.Point().Revision
+	write := patchWriter{out: out, colour: c.Colour, showSecrets: d.showSecrets, then: since, now: until}.write
+	list := &jsonList{out: out, name: "keys"}
+	if d.format.IsJSON() {
+		write = func(difference history.Difference) error { return list.add(d.forJSON(difference)) }
+	}
 	for difference, err := range history.Compare(then.Scan(ctx), now.Scan(ctx)) {
 		found = true
 		if err == nil && !difference.None() {
-			result, err = errDiffers, patch.write(difference)
+			result, err = errDiffers, write(difference)
 		}
 		if err != nil {
 			return found, cmp.Or(err, out.Flush())
 		}
 	}
+	if d.format.IsJSON() {
+		list.end(fmt.Sprintf(`"since_revision":%d,"until_revision":%d`, since, until))
+	}
 	return found, cmp.Or(out.Flush(), result)
+}
+
+// jsonDifference is a key in the output. Then or Now is null if the key does not exist in that state.
+type jsonDifference struct {
+	Key  []byte     `json:"key"`
+	Then *jsonValue `json:"then"`
+	Now  *jsonValue `json:"now"`
+}
+
+type jsonValue struct {
+	// Value is null for a Secret that is hidden.
+	Value []byte `json:"value"`
+	// Lease is in hexadecimal, as ctl takes it, because many JSON readers round large numbers.
+	Lease string `json:"lease,omitempty"`
+}
+
+func (d *diffCommand) forJSON(difference history.Difference) jsonDifference {
+	hidden := !d.showSecrets && (isSecret(difference.Then) || isSecret(difference.Now))
+	side := func(kv *mvccpb.KeyValue) *jsonValue {
+		if kv == nil {
+			return nil
+		}
+		v := &jsonValue{}
+		if !hidden {
+			v.Value = append([]byte{}, kv.GetValue()...)
+		}
+		if kv.GetLease() != 0 {
+			v.Lease = fmt.Sprintf("%x", kv.GetLease())
+		}
+		return v
+	}
+	return jsonDifference{Key: difference.Key(), Then: side(difference.Then), Now: side(difference.Now)}
 }

@@ -16,21 +16,28 @@ import (
 )
 
 const historyDetails = `Lists the changes of a key, of a prefix or of all keys, newest first.
-Each revision or undo is one line, however many keys it changed. Deleted keys are included.
+Each revision, undo, import, copy or move is one line, however many keys it changed. Deleted keys are included.
 
   holdfast history /app/config
-  holdfast history --prefix /app/ --since 10m`
+  holdfast history --prefix /app/ --since 10m
+  holdfast history --prefix /app/ --follow --deletions`
 
 type historyCommand struct {
 	*options
 
-	limit  int
-	format *config.Choice
+	limit             int
+	format            *config.Choice
+	follow, deletions bool
 }
 
 func declareHistory(f *pflag.FlagSet) connect.Action {
 	const defaultLimit = 20
-	h := &historyCommand{options: declareOptions(f, "List only the changes after `WHEN`."), format: config.NewChoice("table", "json")}
+	h := &historyCommand{format: config.NewChoice("table", "json")}
+	h.options = declareOptions(f, "since", "List only the changes after `WHEN`.")
+	f.BoolVarP(&h.follow, "follow", "f", false,
+		"Print each new revision as it is written, until you interrupt the command or --limit is given and reached.")
+	f.BoolVar(&h.deletions, "deletions", false, "List only the changes that deleted a key.")
+	command.Mark(f, command.Harmless, "follow", "deletions")
 	f.String("until", "", "List only the changes up to and including `WHEN`. This selects the next page.")
 	f.IntVar(&h.limit, "limit", defaultLimit, "Number of revisions on a page; 0 lists all.")
 	f.VarP(h.format, "write-out", "w", "Output format. json has the keys in base64.")
@@ -45,10 +52,12 @@ func (h *historyCommand) run(ctx context.Context, c connect.Console) error {
 		return err
 	} else if h.limit < 0 {
 		return command.BadInput("--limit is %d: must not be negative", h.limit)
+	} else if h.follow && (h.set.Changed("until") || h.set.Changed("from")) {
+		return command.BadInput("--follow waits for the cluster's new changes, so it takes neither --until nor --from")
 	}
 	return h.open(ctx, c, false, func(s session) (err error) {
 		q := history.Query{Keys: keys}
-		if h.limit > 0 {
+		if h.limit > 0 && !h.deletions {
 			q.Limit = max(h.limit+1, h.limit) // one more shows whether there is another page
 		}
 		if q.Since, err = s.listAfter(ctx, since, q); err != nil {
@@ -60,6 +69,9 @@ func (h *historyCommand) run(ctx context.Context, c connect.Console) error {
 			return errUntilBeforeSince
 		}
 		s.explainRevision(ctx, since, keys)
+		if h.follow {
+			return h.followChanges(ctx, s, q)
+		}
 		source, err := s.source(ctx, until)
 		if err != nil {
 			return err
@@ -126,6 +138,8 @@ func (s session) revisionAt(ctx context.Context, at history.When, q history.Quer
 	return revision, err
 }
 
+func (h *historyCommand) selects(c history.Change) bool { return !h.deletions || c.Deleted > 0 }
+
 func (h *historyCommand) list(ctx context.Context, s session, source history.Source, q history.Query) error {
 	var end pageEnd
 	if t, ok := source.(history.Timeline); ok && q.Until == 0 {
@@ -138,7 +152,7 @@ func (h *historyCommand) list(ctx context.Context, s session, source history.Sou
 	out := bufio.NewWriter(s.Stdout)
 	var page listing = &table{out: out, prefix: h.prefix}
 	if h.format.String() == "json" {
-		page = &jsonListing{out: out, prefix: h.prefix}
+		page = &jsonListing{list: jsonList{out: out, name: "changes"}, prefix: h.prefix}
 	}
 	for change, err := range source.Changes(ctx, q) {
 		if cut, ok := errors.AsType[*history.CutError](err); ok {
@@ -146,6 +160,9 @@ func (h *historyCommand) list(ctx context.Context, s session, source history.Sou
 			break
 		} else if err != nil {
 			return cmp.Or(err, out.Flush())
+		}
+		if !h.selects(change) {
+			continue
 		}
 		if end.listed == h.limit && h.limit > 0 {
 			end.next = change.Revision

@@ -42,22 +42,23 @@ func (u *undoCommand) choose(
 func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history.Source, parts []history.Part) error {
 	last := history.Newest(parts)
 	switch {
-	case last.Undo != nil && u.yes:
+	case history.IsUndo(last.Undo) && u.yes:
 		return fmt.Errorf("nothing was changed: the last change is already an %s; "+
 			`only if that undo was a mistake, take it back with %d in place of "last"`, undoName(last), last.Revision)
-	case last.Undo != nil:
+	case history.IsUndo(last.Undo):
 		p.heading = append(p.heading,
 			"Warning: that change is itself an undo. Taking it back repeats what it has undone.")
 		return nil
-	case p.plan.Counts.Writes() == 0:
+	case last.Undo != nil, p.plan.Counts.Writes() == 0:
 		return nil
 	}
 	for _, part := range parts {
 		if resembles, err := part.ResemblesUndo(ctx, source); err != nil {
 			return err
 		} else if resembles {
-			return fmt.Errorf("nothing was changed: the last revision, %d, looks like an undo or a part of one; "+
-				`check "holdfast history" and pass the revision that you mean`, last.Revision)
+			return fmt.Errorf("nothing was changed: the last revision, %d, looks like an undo, "+
+				`or like a part of a larger change; check "holdfast history" and pass the revision that you mean`,
+				last.Revision)
 		}
 	}
 	return u.checkUnlabelled(ctx, p, source, parts)

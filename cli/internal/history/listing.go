@@ -2,7 +2,6 @@ package history
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -88,46 +87,33 @@ type jsonChange struct {
 	First    int64  `json:"first_revision"`
 }
 
-// jsonListing writes one object, with a line for each change.
-type jsonListing struct {
-	out     *bufio.Writer
-	prefix  string
-	started bool
-}
-
-const jsonStart = `{"changes":[`
-
-func (j *jsonListing) add(c history.Change) error {
+func changeForJSON(c history.Change, prefix string) jsonChange {
 	format := func(t time.Time) string {
 		if t.IsZero() {
 			return ""
 		}
 		return replay.FormatTime(t.Add(time.Millisecond - 1)) // rounded up, so that it includes the change
 	}
-	line, err := json.Marshal(jsonChange{
+	return jsonChange{
 		Revision: c.Revision, Time: format(c.Time.At), Earliest: format(c.Time.Earliest), Latest: format(c.Time.Latest),
 		Created: c.Created, Updated: c.Updated, Deleted: c.Deleted, Key: append([]byte{}, c.Key...),
-		Bytes: c.ValueBytes, Summary: describe(c, j.prefix) + undoNote(c),
-		Undo: c.Undo != nil, First: c.Revisions()[0],
-	})
-	if err != nil {
-		return err
+		Bytes: c.ValueBytes, Summary: describe(c, prefix) + undoNote(c),
+		Undo: history.IsUndo(c.Undo), First: c.Revisions()[0],
 	}
-	before := ","
-	if !j.started {
-		before, j.started = jsonStart, true
-	}
-	_, err = fmt.Fprintf(j.out, "%s\n%s", before, line)
-	return err
 }
 
+// jsonListing writes one object, with a line for each change.
+type jsonListing struct {
+	list   jsonList
+	prefix string
+}
+
+func (j *jsonListing) add(c history.Change) error { return j.list.add(changeForJSON(c, j.prefix)) }
+
 func (j *jsonListing) finish(end pageEnd) {
-	if !j.started {
-		fmt.Fprint(j.out, jsonStart)
-	}
 	var oldest int64
 	if end.cut != nil {
 		oldest = end.cut.Oldest
 	}
-	fmt.Fprintf(j.out, "\n],\"next_revision\":%d,\"compact_revision\":%d}\n", end.next, oldest)
+	j.list.end(fmt.Sprintf(`"next_revision":%d,"compact_revision":%d`, end.next, oldest))
 }

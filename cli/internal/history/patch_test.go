@@ -51,6 +51,9 @@ func TestSecretsAreHiddenUnlessAskedFor(t *testing.T) {
 			assert.NotContains(t, patch, "hunter2")
 		}
 		assert.Contains(t, patchOf(t, patchWriter{showSecrets: true}, secret, ""), "hunter2")
+		deleted := history.Difference{Then: &mvccpb.KeyValue{Value: []byte(secret)}}
+		assert.Nil(t, (&diffCommand{}).forJSON(deleted).Then.Value)
+		assert.Equal(t, secret, string((&diffCommand{showSecrets: true}).forJSON(deleted).Then.Value))
 	}
 }
 

@@ -15,7 +15,7 @@ func undoOfRevision42() *proposal {
 	c := &history.Cluster{}
 	return &proposal{
 		cluster: c, plan: &history.Plan{Counts: history.Counts{history.Recreate: 5}},
-		repeat: "with revision 42", needs: 41,
+		name: "undo", repeat: "with revision 42", needs: 41,
 	}
 }
 

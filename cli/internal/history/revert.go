@@ -51,7 +51,7 @@ func (u *undoCommand) planRevert(ctx context.Context, p *proposal, revision int6
 // was interrupted. It ignores errors, because the plan does not depend on it.
 func (p *proposal) noteOtherRuns(ctx context.Context, part history.Part) {
 	undo := part.Change.Undo
-	if undo == nil {
+	if !history.IsUndo(undo) {
 		return
 	}
 	const recent = 200

@@ -76,15 +76,18 @@ func describe(c history.Change, prefix string) string {
 	return enumerate(terms...)
 }
 
-// undoName returns a phrase such as "undo of revision 7" for a change that is an undo.
+// undoName returns a phrase such as "undo of revision 7" for a change that has a label.
 func undoName(c history.Change) string {
-	if c.Undo.GetReverts() != 0 {
+	switch {
+	case c.Undo.GetReverts() != 0:
 		return fmt.Sprint("undo of revision ", c.Undo.GetReverts())
+	case c.Undo.GetReturnsTo() != 0:
+		return fmt.Sprint("undo back to revision ", c.Undo.GetReturnsTo())
 	}
-	return fmt.Sprint("undo back to revision ", c.Undo.GetReturnsTo())
+	return "import, copy or move"
 }
 
-// undoNote returns what follows the description of a change if it is an undo.
+// undoNote returns what follows the description of a change if it has a label.
 func undoNote(c history.Change) string {
 	switch first := c.Revisions()[0]; {
 	case c.Undo == nil:

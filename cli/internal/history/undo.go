@@ -17,7 +17,7 @@ import (
 
 const undoDetails = `Reverts one revision, or returns a key or prefix to an earlier state, with ordinary new writes. It shows what it
 will do and asks first. Exits with 4 if it skipped keys, which it lists. It skips keys with a lease,
-such as locks, unless you pass --include-leased.
+such as locks, unless you pass --include-leased. It knows only keys, not users, roles or members.
 
   holdfast undo 42                            Revert revision 42, except for keys that have another value by now
   holdfast undo last --prefix /app/           Revert the newest revision that changed a key under /app/
@@ -26,26 +26,13 @@ such as locks, unless you pass --include-leased.
 
 type undoCommand struct {
 	*options
-
-	dryRun, yes, includeLeased bool
+	*writeFlags
 }
 
 func declareUndo(f *pflag.FlagSet) connect.Action {
-	u := &undoCommand{options: declareOptions(f, "Return --prefix to its state at `WHEN`.")}
-	f.BoolVar(&u.dryRun, "dry-run", false, "List every key that would be changed or skipped, and change nothing.")
-	f.BoolVarP(&u.yes, "yes", "y", false, "Do not ask for confirmation.")
-	f.BoolVar(&u.includeLeased, "include-leased", false,
-		"Also change keys that have or had a lease. That can break locks, elections and registrations.")
-	command.Mark(f, command.Harmless, "dry-run")
+	u := &undoCommand{declareOptions(f, "since", "Return --prefix to its state at `WHEN`."), declareWrites(f)}
 	command.NotKeys(f, `^(last|\d+)$`)
 	return u.run
-}
-
-func (u *undoCommand) leases() history.Leases {
-	if u.includeLeased {
-		return history.IncludeLeases
-	}
-	return history.SkipLeases
 }
 
 // check validates the flags. It returns the revision to revert, which is 0 for the last one and with --since.
@@ -87,9 +74,7 @@ func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
 		return err
 	}
 	return u.open(ctx, c, true, func(s session) error {
-		s.client.Announce(c.Stderr, u.dryRun)
-		options := history.Options{Leases: u.leases(), TempDir: u.tempDir, Progress: c.Reporter.StartKeys}
-		p := &proposal{session: s, plan: history.NewPlan(s.cluster, options)}
+		p := u.propose(s, "undo", u.tempDir)
 		defer p.plan.Close()
 		if u.set.Changed("since") {
 			err = u.planRestore(ctx, p, keys, since)
@@ -101,7 +86,7 @@ func (u *undoCommand) run(ctx context.Context, c connect.Console) error {
 		} else if err != nil {
 			return err
 		}
-		return p.execute(ctx, u.dryRun, u.yes)
+		return p.execute(ctx)
 	})
 }
 

@@ -17,9 +17,6 @@ import (
 const examples = `  holdfast                                 Run one member for clients on localhost:2379
   holdfast ctl put greeting hello          Write a key; ctl has all commands of etcdctl
   holdfast status                          See whether the cluster works, and what to do if not
-  holdfast status --events                 See what has happened to it
-  holdfast top                             See who causes the load
-  holdfast history --prefix /app/          See what has changed
   holdfast undo last --prefix /app/        Take back the last change
   holdfast backup run --to /mnt/backup     Back up every change
   holdfast COMMAND --help                  See a command's flags; those of a member follow below

@@ -115,7 +115,7 @@ func variable(prefix, flag string) string {
 // samples returns two values that the flag accepts.
 func samples(t *testing.T, flag *pflag.Flag) (first, second string) {
 	t.Helper()
-	values := strings.Fields("true false 7 8 7s 8s json table http://127.0.0.1:1 http://127.0.0.1:2")
+	values := strings.Fields("true false 7 8 7s 8s json table simple yaml http://127.0.0.1:1 http://127.0.0.1:2")
 	values = slices.DeleteFunc(values, func(value string) bool { return flag.Value.Set(value) != nil })
 	require.GreaterOrEqual(t, len(values), 2, "add values for --%s", flag.Name)
 	return values[0], values[1]

@@ -45,6 +45,7 @@ func worksByRevision(t *testing.T, s store, knowsTimes bool) {
 	aSecondUndoChangesNothing(t, s)
 	stepsBackwards(t, s)
 	noticesAMistypedKey(t, s)
+	keysAsFiles(t, s, knowsTimes)
 	if !knowsTimes {
 		findsTheLastChange(t, s)
 		require.Contains(t, s.run(failed, "undo", "--prefix=/app/", "--since=10m", "--yes"), "does not record times")
@@ -226,4 +227,5 @@ func respectsPermissions(t *testing.T, c *framework.Cluster, s store) {
 	delete(want, "/theirs/a")
 	want["/read/a"] = "1"
 	require.Equal(t, want, s.contents())
+	transfersRespectPermissions(t, app)
 }

@@ -67,3 +67,23 @@ func TestWritesAndACompactionWhileTheUndoAsks(t *testing.T) {
 	require.Contains(t, shown, "Changed 598 keys in revisions")
 	require.Equal(t, want, s.contents())
 }
+
+func TestWritesWhileAMoveAsks(t *testing.T) {
+	t.Parallel()
+	s := standalone(t)
+	s.fill("/old/", 4, 1)
+	shown := s.onTerminal(skipped, func() string {
+		s.do(clientv3.OpPut("/old/0000", "during"), clientv3.OpPut("/new/0001", "during"))
+		s.do(clientv3.OpDelete("/old/0002"))
+		return "y"
+	}, "move", "/old/", "/new/")
+	require.Equal(t, 3, strings.Count(shown, "(a client wrote it during the move)"), shown)
+	want := map[string]string{"/old/0000": "during", "/old/0001": "1", "/new/0001": "during", "/new/0003": "3"}
+	require.Equal(t, want, s.contents())
+
+	s.onTerminal(failed, func() string {
+		s.put("/old/0001", "1")
+		return "y"
+	}, "move", "/old/", "/new/", "--delete-extra")
+	require.Equal(t, want, s.contents(), "such a move is never made in part")
+}

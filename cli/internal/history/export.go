@@ -1,0 +1,99 @@
+package history
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/cli/internal/keyfile"
+	"github.com/holdfastdb/holdfast/cli/internal/progress"
+	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/process/command"
+)
+
+const exportDetails = `Prints the keys of a prefix at one revision, as a sorted mapping that "holdfast import" reads.
+It skips keys with a lease, such as locks, unless you pass --include-leased. Exits with 4 if it skipped keys.
+
+  holdfast export --prefix /app/ > app.yaml
+  holdfast export --prefix /app/ --at 14:05 -w json > app.json`
+
+type exportCommand struct {
+	*options
+
+	includeLeased bool
+	format        *connect.Format
+}
+
+func declareExport(f *pflag.FlagSet) connect.Action {
+	e := &exportCommand{options: declareOptions(f, "at", "Export the state at `WHEN` instead of the current one.")}
+	f.BoolVar(&e.includeLeased, "include-leased", false, "Also export keys that have a lease, without that lease.")
+	e.format = connect.DeclareFormat(f, "yaml", "Output format.")
+	return e.run
+}
+
+func (e *exportCommand) run(ctx context.Context, c connect.Console) error {
+	at, err := e.when("at")
+	if err != nil {
+		return err
+	} else if !e.set.Changed("prefix") {
+		return command.BadInput(`--prefix is required; --prefix "" exports all keys`)
+	}
+	return e.open(ctx, c, false, func(s session) error {
+		keys := history.Prefix(e.prefix)
+		s.explainRevision(ctx, at, keys)
+		return s.view(ctx, at, keys, func(_ history.Source, state history.State) error {
+			return e.export(ctx, c, state)
+		})
+	})
+}
+
+func (e *exportCommand) export(ctx context.Context, c connect.Console, state history.State) error {
+	file := keyfile.NewWriter(c.Stdout, e.format.IsJSON())
+	leased, err := e.write(ctx, c, state, file)
+	if err != nil {
+		file.Abort()
+		return err
+	}
+	for _, key := range leased {
+		fmt.Fprintf(c.Stderr, "  skip     %s (it has a lease)\n", key)
+	}
+	fmt.Fprintf(c.Stderr, "Exported %s under %s at revision %d.\n",
+		count(file.Keys, "key"), showKey([]byte(e.prefix)), state.Point().Revision)
+	if file.Bytes > keyfile.BytesMax {
+		fmt.Fprintf(c.Stderr, "Warning: \"holdfast import\" will refuse it, because %v.\n", keyfile.ErrTooLarge)
+	}
+	if len(leased) > 0 {
+		return command.Partial("the export skipped %s with a lease; --include-leased exports those too",
+			count(int64(len(leased)), "key"))
+	}
+	return nil
+}
+
+// write completes the file, and returns the names of the keys that it has skipped.
+func (e *exportCommand) write(ctx context.Context, c connect.Console, state history.State, file *keyfile.Writer,
+) (leased []string, _ error) {
+	const quietKeys = 5000 // fewer are exported too quickly for a progress bar
+	reporter := c.Reporter
+	total, err := history.Count(ctx, state)
+	if err != nil {
+		return nil, err
+	} else if total >= 0 && total < quietKeys || progress.IsTerminal(c.Stdout) {
+		reporter = nil
+	}
+	task := reporter.StartKeys("exporting", max(total, 0))
+	defer task.End()
+	for kv, err := range state.Scan(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		task.Add(1)
+		if kv.GetLease() != 0 && !e.includeLeased {
+			leased = append(leased, showKey(kv.GetKey()))
+		} else if err := file.Add(kv.GetKey(), kv.GetValue()); err != nil {
+			return nil, err
+		}
+	}
+	return leased, file.Finish()
+}

@@ -1,0 +1,191 @@
+package keyfile
+
+import (
+	"bytes"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/holdfastdb/holdfast/services/testutil"
+)
+
+func read(t *testing.T, text string) map[string]string {
+	t.Helper()
+	file, err := Read(strings.NewReader(text), "")
+	require.NoError(t, err, text)
+	contents, previous := map[string]string{}, ""
+	for kv := range file.Keys() {
+		require.Greater(t, string(kv.GetKey()), previous)
+		previous = string(kv.GetKey())
+		contents[previous] = string(kv.GetValue())
+	}
+	return contents
+}
+
+func write(t *testing.T, contents map[string]string, asJSON bool) string {
+	t.Helper()
+	var text strings.Builder
+	w := NewWriter(&text, asJSON)
+	for _, key := range slices.Sorted(maps.Keys(contents)) {
+		require.NoError(t, w.Add([]byte(key), []byte(contents[key])))
+	}
+	require.NoError(t, w.Finish())
+	return text.String()
+}
+
+// randomBytes mixes the syntax of both formats with arbitrary bytes.
+func randomBytes(random *rand.Rand) string {
+	pieces := slices.Concat(
+		strings.Fields(`a b no null ~ 010 1.10 2026-01-31 --- ... << = : - ? # | > ' " \ { } [ ] , & * ! % @ é 😀`),
+		[]string{" ", " ", "\n", "\n", "\n", "\t", "\r", "\r\n", "\u0085", "\u00a0", "\u2028", "\u2029", "\ufeff"},
+		[]string{"\ufffd", "\uffff", binaryMark, "header", "kvs", strings.Repeat("long ", 250)},
+	)
+	var b strings.Builder
+	for range random.IntN(7) {
+		if random.IntN(40) == 0 {
+			b.WriteByte(byte(random.Uint32()))
+		} else {
+			b.WriteString(pieces[random.IntN(len(pieces))])
+		}
+	}
+	return b.String()
+}
+
+func TestAnyBytesSurviveAFile(t *testing.T) {
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
+	for range 1500 {
+		contents := map[string]string{}
+		for range random.IntN(6) {
+			contents[randomBytes(random)] = randomBytes(random)
+		}
+		delete(contents, "")
+		for _, asJSON := range []bool{false, true} {
+			text := write(t, contents, asJSON)
+			require.Equal(t, contents, read(t, text), text)
+			require.Equal(t, contents, read(t, "\ufeff"+strings.ReplaceAll(text, "\n", "\r\n")), text)
+		}
+	}
+}
+
+func TestAFileIsReadable(t *testing.T) {
+	contents := map[string]string{
+		"/binary": "\x00\xff", "/empty": "", "/json": `{"a": 1}`, "/lines": "one\n  two\n", "/no": "no",
+		"/port": "8080", "/text": "café au lait", "/\xff": "!!binary AA==",
+	}
+	require.Equal(t, `/binary: !!binary AP8=
+/empty: ''
+/json: '{"a": 1}'
+/lines: |
+  one
+    two
+/no: "no"
+/port: "8080"
+/text: café au lait
+!!binary L/8=: '!!binary AA=='
+`, write(t, contents, false))
+	delete(contents, "/json")
+	require.JSONEq(t, `{"/binary": "!!binary AP8=", "/empty": "", "/lines": "one\n  two\n", "/no": "no",
+		"/port": "8080", "/text": "café au lait", "!!binary L/8=": "!!binary ISFiaW5hcnkgQUE9PQ=="}`,
+		write(t, contents, true))
+}
+
+func TestAValueIsItsCharacters(t *testing.T) {
+	for typed := range strings.FieldsSeq("no True 010 0x1F 1.10 1e3 1_000 .inf 12:30 2026-01-31 null ~ <<") {
+		assert.Equal(t, map[string]string{typed: typed}, read(t, typed+": "+typed))
+	}
+	for typed := range strings.FieldsSeq("true null 1.10 1e3 12345678901234567890123") {
+		assert.Equal(t, map[string]string{"k": typed}, read(t, `{"k": `+typed+`}`))
+	}
+}
+
+func TestTheFormsOfAFile(t *testing.T) {
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("a: 1\r\nb:\r\n")
+	require.NoError(t, err)
+	for _, text := range []string{
+		utf16,
+		"# comment\n---\nb: '' # comment\n\na: !!str 1\n---\n",
+		"{a: !!binary 'M Q==', b: }",
+		`{"header":{"cluster_id":14841639068965178418,"revision":3},` +
+			`"kvs":[{"key":"YQ==","version":1,"value":"MQ=="},{"key":"Yg==","version":1}],"count":2}`,
+		`{"count":2,"header":{"revision":3},"kvs":[{"key":"YQ==","value":"MQ=="},{"key":"Yg=="}]}`,
+		"[\n\t" + `{"key": "b", "flags": 0, "value": ""}, {"key": "a", "flags": 7, "value": "MQ=="}]`,
+	} {
+		assert.Equal(t, map[string]string{"a": "1", "b": ""}, read(t, text), text)
+	}
+	for _, text := range []string{"{}", "[]\n", `{"header":{"revision":3}}`} {
+		assert.Empty(t, read(t, text), text)
+	}
+	assert.Equal(t, map[string]string{"a": "1", "b": "1"}, read(t, "a: &one 1\nb: *one"))
+}
+
+func TestABadFileIsRefusedWithItsLine(t *testing.T) {
+	const header = `{"header":{"revision":3},` + "\n"
+	for text, want := range map[string]string{
+		"":                                     "the file is empty",
+		"\ufeff# comment\n---\n":               "the file is empty",
+		"/a: 1\n/b: 2\n'/a': 1":                `line 3: the key "/a" is repeated from line 1`,
+		"/a: 1\n!!binary L2E=: 1":              `line 2: the key "/a" is repeated from line 1`,
+		"/a: 1\n/b:\n  c: 2":                   "line 2: the value is nested",
+		"/a: 1\n/b: [1, 2]":                    "line 2: the value is nested",
+		"/a: 1\nb: 2":                          `line 2: the key "b" is outside the prefix "/"`,
+		"/a: 1\n'': 2":                         "line 2: the key is empty",
+		"/a: 1\n/b: c: d\n":                    "line 2: invalid YAML",
+		"/a: 1\n/b: 'open\n/c: 3\n":            "line 2: invalid YAML",
+		"/a: 1\n/b=2\n/c: 3\n":                 "line 2: invalid YAML",
+		"/a: 1\n/b: 2\n- /c\n":                 "line 3: invalid YAML",
+		"/a: 1\n/b: *secret\n":                 "line 2: invalid YAML",
+		"/a: 1\n/b: caf\xe9 au lait\n":         "line 2: invalid trailing UTF-8",
+		"/a: 1\n/b: !important\n":              "line 2: YAML would drop",
+		"/a: 1\n/b: &secret\n":                 "line 2: YAML would drop",
+		"/a: 1\n/b: #fff\n/c: 3":               "line 2: the value is only a comment",
+		"/a: 1\n/b: !!binary '%'":              "line 2: illegal base64",
+		"/a: 1\n---\n/b: 2":                    "line 3: a second YAML document",
+		"/a\n1\n":                              "line 1: expected a mapping",
+		"{\"/a\": 1,\n\"/a\": 1}":              `line 2: the key "/a" is repeated from line 1`,
+		"{\"/a\": 1,\n\"/b\": {}}":             "line 2: the value is nested",
+		"{\"/a\": 1,\n\"header\": {}}":         "line 2: the value is nested",
+		"{\"/a\": 1,\n\"/b\" 2}":               "line 2: invalid JSON",
+		"{\"/a\": 1,\n\"/b\": 2":               "line 2: invalid JSON",
+		"{\"/a\": 1}\n{\"/b\": 2}":             "line 2: a second JSON value",
+		header + `"more":true}`:                "line 2: etcdctl has left out keys",
+		header + `"count":5}`:                  "line 2: etcdctl has left out keys",
+		header + `"kvs":[{"key":"L2E="}]}`:     "line 2: no key has a value",
+		"[\n" + `{"key":"L2E=","version":1}]`:  `line 2: "/0/version" is not as in`,
+		"[\n" + `{"key":"/a","value":"text!"}`: `line 2: "/0/value" is not as in`,
+	} {
+		_, err := Read(strings.NewReader(text), "/")
+		assert.ErrorContains(t, err, want, text)
+	}
+}
+
+func TestAnIncompleteFileIsRefused(t *testing.T) {
+	for _, asJSON := range []bool{false, true} {
+		for _, values := range [][]string{nil, {"plain"}, {"two\nlines\n"}} {
+			var text bytes.Buffer
+			w := NewWriter(&text, asJSON)
+			for _, value := range values {
+				require.NoError(t, w.Add([]byte("/a"), []byte(value)))
+			}
+			w.Abort()
+			_, err := Read(&text, "")
+			require.Error(t, err)
+		}
+	}
+	_, err := Read(io.MultiReader(strings.NewReader("/a: 1\n"), iotest.ErrReader(io.ErrClosedPipe)), "")
+	require.ErrorIs(t, err, io.ErrClosedPipe)
+}
+
+func TestAStreamEndsAtTheLimit(t *testing.T) {
+	_, err := io.ReadAll(&input{reader: strings.NewReader("1"), size: BytesMax - 1})
+	require.NoError(t, err)
+	_, err = io.ReadAll(&input{reader: strings.NewReader("12"), size: BytesMax - 1})
+	require.ErrorIs(t, err, ErrTooLarge)
+}

@@ -1,0 +1,80 @@
+package keyfile
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"io"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Writer writes a file one entry at a time. The caller must end it with Finish or Abort.
+type Writer struct {
+	// Keys and Bytes count what has been added.
+	Keys, Bytes int64
+
+	out    *bufio.Writer
+	asJSON bool
+}
+
+// NewWriter returns a Writer of YAML or of JSON.
+func NewWriter(w io.Writer, asJSON bool) *Writer {
+	const bufferBytes = 64 << 10
+	return &Writer{out: bufio.NewWriterSize(w, bufferBytes), asJSON: asJSON}
+}
+
+// Add writes an entry. The caller passes the keys in ascending order.
+func (w *Writer) Add(key, value []byte) error {
+	text, err := w.encode(w.out.AvailableBuffer(), key, value)
+	if err != nil {
+		return err
+	}
+	w.Keys++
+	w.Bytes += int64(len(text))
+	_, err = w.out.Write(text)
+	return err
+}
+
+func (w *Writer) encode(out, key, value []byte) ([]byte, error) {
+	if !w.asJSON {
+		return appendYAML(out, key, value)
+	}
+	before := ",\n  "
+	if w.Keys == 0 {
+		before = "{\n  "
+	}
+	out, keyErr := appendJSON(append(out, before...), key)
+	out, valueErr := appendJSON(append(out, ": "...), value)
+	return out, cmp.Or(keyErr, valueErr)
+}
+
+// Finish completes the file.
+func (w *Writer) Finish() error {
+	switch {
+	case w.Keys == 0:
+		return w.end("{}\n")
+	case w.asJSON:
+		return w.end("\n}\n")
+	}
+	return w.end("")
+}
+
+// Abort leaves a file that Read refuses. The first entries of a YAML mapping would otherwise pass for a whole file.
+func (w *Writer) Abort() {
+	if w.Keys > 0 {
+		_ = w.end("\n] The export has failed here, so this file is incomplete.\n") // the caller has an error already
+	}
+}
+
+func (w *Writer) end(text string) error {
+	_, err := w.out.WriteString(text)
+	return cmp.Or(err, w.out.Flush())
+}
+
+// isText reports whether data is UTF-8 without other control characters than tabs and line endings.
+func isText(data []byte) bool {
+	return utf8.Valid(data) && !bytes.ContainsFunc(data, func(r rune) bool {
+		return unicode.IsControl(r) && r != '\t' && r != '\n' && r != '\r'
+	})
+}
