@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"net"
@@ -20,7 +19,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
-	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
@@ -35,7 +33,6 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/lease"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/report/overview"
@@ -256,9 +253,9 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	slowAfter := cmp.Or(p.config.SlowRequest, slowRequestDefault)
 	movableWatches, movableKeepAlives := p.wireSpreader(deps.Run)
 	p.watches = fanout.NewServer(fanout.Config{
-		Hubs: p.hubs, Barriers: fanout.NewBarriers(p.barrier), Limits: limits, Memory: events,
+		Hubs: p.hubs, Limits: limits, Memory: events, Known: p.knownBarrier,
+		Nearest: fanout.NewBarriers(p.nearestBarrier), Quorum: fanout.NewBarriers(p.quorumBarrier),
 		NotifyInterval: p.config.WatchNotifyInterval, Tracer: tracer, Log: p.log, Opened: movableWatches,
-		Known:  func() (wire.Header, bool) { return p.edge.KnownHeader() },
 		Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 	})
 	p.edge = edge.New(edge.Config{
@@ -304,29 +301,6 @@ func (p *Proxy) status() (lag uint64, problem error) {
 		problem = cluster.WithCauses(errors.New(condition.String()), &consensusv1.Causes{NoHub: noHub, CutOff: !noHub})
 	}
 	return p.hubs.LastLag(), problem
-}
-
-// barrier returns the revision at which a new watch starts: that of a linearizable read, or that of any member
-// if there is no quorum. It waits while the watch would miss writes for lack of a hub.
-func (p *Proxy) barrier(ctx context.Context) (watch.Barrier, error) {
-	if err := p.fresh.AwaitHub(ctx, p.topology.Timing().Request()); err != nil {
-		return watch.Barrier{}, err
-	}
-	answer, err := p.calls.DoOrLocal(ctx, calls.Barrier(routing.Barrier))
-	if err != nil {
-		return watch.Barrier{}, err
-	}
-	var barrier consensusv1.ReadBarrierResponse
-	if err := proto.Unmarshal(answer.GetResponse(), &barrier); err != nil {
-		return watch.Barrier{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
-	}
-	return watch.Barrier{
-		Header: wire.Header{
-			ClusterID: barrier.GetClusterId(), MemberID: barrier.GetMemberId(),
-			Revision: barrier.GetRevision(), Term: barrier.GetTerm(),
-		},
-		CompactRevision: barrier.GetCompactRevision(),
-	}, nil
 }
 
 // HTTP returns a handler for /health, /livez, /readyz, /version and /metrics, for use on a separate

@@ -17,7 +17,7 @@ func (p *Proxy) wireSpreader(run uint64) (watches func(fanout.Stream) func(), ke
 		return nil, nil
 	}
 	p.spreader = spread.New(spread.Config{
-		Cluster: p.topology.Client, Run: run, ConnOf: edge.MovableConn, Barrier: p.barrier, Log: p.log,
+		Cluster: p.topology.Client, Run: run, ConnOf: edge.MovableConn, Barrier: p.quorumBarrier, Log: p.log,
 		MayReturn: func(stream context.Context) bool { return p.edge.MayReturn(stream) },
 	})
 	return func(stream fanout.Stream) func() { return p.spreader.Add(spread.Watch, stream) }, p.spreader.KeepAlives

@@ -105,7 +105,6 @@ type Node struct {
 	loggedAlarms apply.Alarms
 
 	applied progress
-	recent  recentRevisions
 	// revisions and leases track the KV revision and the lease sequence for waiting readers.
 	revisions, leases progress
 	refresh           chan struct{}
@@ -289,13 +288,9 @@ func (r *round) apply(entry *raftpb.Entry) error {
 	if entry.GetIndex() <= n.machine.Index() {
 		return nil // already in the database
 	}
-	before := n.machine.Revision()
 	result, err := r.dispatch(entry)
 	if err != nil {
 		return err
-	}
-	if n.machine.Revision() > before {
-		n.recent.add(entry.GetIndex(), before)
 	}
 	n.RunningHash.add(entry.GetData(), n.machine.Revision(), &result)
 	for i := range result.Batch.Writes {

@@ -1,13 +1,11 @@
 package edge
 
 import (
-	"cmp"
 	"context"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
@@ -22,18 +20,10 @@ func (e *Edge) acknowledge(revision int64) {
 	}
 }
 
-// KnownHeader returns the header for the created response of a watch that does not wait for a read barrier. It
-// includes every revision that this proxy has acknowledged or its own node has applied. ok is false unless the
-// proxy's periodic barriers succeed and its watches get events.
-func (e *Edge) KnownHeader() (header wire.Header, ok bool) {
-	table, confirmed := e.config.Topology.Table(), e.config.Topology.Position().Revision
-	if condition, _ := e.config.Freshness.Condition(); condition != freshness.Current || confirmed == 0 {
-		return wire.Header{}, false
-	}
-	return wire.Header{
-		ClusterID: table.ClusterID, MemberID: cmp.Or(table.Node(table.Own).ID, table.Leader), Term: table.Term,
-		Revision: max(confirmed, e.acknowledged.Load(), e.config.Calls.OwnRevision()),
-	}, table.HasLeader()
+// Acknowledged returns the highest revision that the proxy has sent to a client, and the highest compaction that it
+// has acknowledged.
+func (e *Edge) Acknowledged() (revision, compactRevision int64) {
+	return e.acknowledged.Load(), e.compacted.Load()
 }
 
 // catchUpTo returns the revision that a read must include because other connections have been sent
@@ -85,10 +75,14 @@ func (e *Edge) readAtLeast(
 // member catches up before it responds.
 func (e *Edge) compact(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
 	answer, err := e.config.Calls.Do(ctx, call)
-	if table := e.config.Topology.Table(); err == nil && table.Own != "" {
+	if err != nil {
+		return nil, err
+	}
+	e.compacted.Raise(wire.CompactRevision(call.Request))
+	if table := e.config.Topology.Table(); table.Own != "" {
 		ctx, cancel := context.WithTimeout(ctx, table.Timing.Of(timing.T))
 		defer cancel()
 		_, _ = e.config.Calls.Do(ctx, calls.Barrier(routing.Control)) // the compaction has succeeded either way
 	}
-	return answer, err
+	return answer, nil
 }

@@ -81,6 +81,8 @@ type Edge struct {
 	records *recorder
 	// acknowledged is the highest revision that any client has got from a write, a linearizable read or a watch.
 	acknowledged await.Highest[int64]
+	// compacted is the highest revision of a compaction that has succeeded through this proxy.
+	compacted await.Highest[int64]
 }
 
 // New returns an Edge.

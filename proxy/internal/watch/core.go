@@ -29,11 +29,25 @@ func DefaultLimits() Limits {
 	return Limits{ResponseBytes: 64 << 10, FragmentBytes: 2 << 20, BufferBytes: 16 << 20}
 }
 
-// Barrier is the result of a read barrier that started after a create request arrived.
+// Barrier says how far the cluster's history reached at some time after a request arrived.
 type Barrier struct {
 	Header          wire.Header
 	CompactRevision int64
+	Source          Source
 }
+
+// Source says where a Barrier comes from, and so which changes it may lack.
+type Source uint8
+
+// The sources. Each covers all that the connection has seen, and all that the proxy has acknowledged.
+const (
+	// FromQuorum is a linearizable read, or the state of any member while there is no quorum.
+	FromQuorum Source = iota
+	// FromMember is the state of one member that follows the leader. It may lack the latest writes.
+	FromMember
+	// FromProxy is what a proxy knows without asking a member. It may be as old as the proxy's last periodic read.
+	FromProxy
+)
 
 // Position is the revision up to which one hub stream has delivered all events of its caught-up watches. The
 // stream raises it after those deliveries. Any Core may read it concurrently.
@@ -87,16 +101,17 @@ type Core struct {
 	// newID returns a registration ID that is unique within this process.
 	newID func() uint64
 
-	header  wire.Header // from the last read barrier
+	header  wire.Header // from the last barrier that answered a request
 	rights  *Rights
 	watches roster // sorted by ID; a map would use several times the memory
 	nextID  int64
 	// live is the number of watches that have not ended.
-	live    int
-	pending []waiting
-	// dequeued is the number of entries that have left pending.
-	dequeued int64
-	ready    []entry
+	live int
+	// pending holds the create requests that wait for a barrier, and the requests behind them.
+	pending []*pb.WatchRequest
+	// checks holds the watches that wait for a barrier from a quorum. No request waits behind them.
+	checks []check
+	ready  []entry
 	// answers is the number of entries in ready that respond to a client request. The others are
 	// events and periodic notifications.
 	answers int
@@ -137,16 +152,6 @@ type Core struct {
 	pinned  bool
 	effects Effects
 }
-
-// waiting is a client request, a withheld revision or an early watch that waits for a read barrier, or a request
-// behind one.
-type waiting struct {
-	request  *pb.WatchRequest
-	withheld *withheld
-	early    *Watch
-}
-
-func (w waiting) needsBarrier() bool { return w.request == nil || w.request.GetCreateRequest() != nil }
 
 // entry is an item in the response queue: a prepared response, a watch's events, or a progress
 // notification that is computed when it reaches the front.
@@ -225,7 +230,7 @@ func (c *Core) Take() Effects {
 // it to stop reading from a client that sends faster than it receives. Events and periodic
 // notifications do not count: a stream with many busy watches always has some queued, and its
 // requests must still be read.
-func (c *Core) Backlog() int { return len(c.pending) + c.asked + c.answers }
+func (c *Core) Backlog() int { return len(c.pending) + len(c.checks) + c.asked + c.answers }
 
 // Watches returns the number of watches that have not ended.
 func (c *Core) Watches() int { return c.live }
@@ -251,15 +256,15 @@ func (c *Core) Close() {
 		}
 		c.drop(w)
 	}
-	for _, w := range c.pending {
-		if w.withheld != nil {
-			w.withheld.events.Release()
+	for _, check := range c.checks {
+		if check.withheld != nil {
+			check.withheld.events.Release()
 		}
 	}
 	c.dropFragments()
 	c.memory.EndTurn()
 	c.watches, c.suspended = roster{}, roster{}
-	c.pending, c.ready, c.owed = nil, nil, nil
+	c.pending, c.checks, c.ready, c.owed = nil, nil, nil, nil
 	c.answers, c.bytes = 0, 0
 	c.asked, c.due, c.wanted = 0, 0, false
 }

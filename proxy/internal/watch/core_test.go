@@ -17,6 +17,7 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/api"
 )
 
 // transcript drives one Core. Each command prints the resulting effects and responses. After "hold"
@@ -92,6 +93,14 @@ func (a args) text(key string) []byte {
 	return []byte(s)
 }
 
+// barrier is from a quorum, unless the arguments have from=member or from=proxy.
+func (a args) barrier() Barrier {
+	return Barrier{
+		Header: wire.Header{ClusterID: 1, Revision: a.int("rev")}, CompactRevision: a.int("compact"),
+		Source: map[string]Source{"member": FromMember, "proxy": FromProxy}[string(a.text("from"))],
+	}
+}
+
 func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 	a := args{t, d}
 	c := tr.core
@@ -116,9 +125,10 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		if d.HasArg("noput") {
 			req.Filters = append(req.Filters, pb.WatchCreateRequest_NOPUT)
 		}
-		if !d.HasArg("known") || !c.CreateEarly(req, wire.Header{ClusterID: 1, Revision: a.int("known")}) {
-			c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: req}})
-		}
+		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: req}})
+	case "rights":
+		readable := api.Range{Key: string(a.text("key")), End: string(a.text("end"))}
+		c.SetRights(&Rights{Readable: api.MergeRanges([]api.Range{readable})})
 	case "cancel":
 		c.Request(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{
 			CancelRequest: &pb.WatchCancelRequest{WatchId: a.int("id")},
@@ -136,7 +146,9 @@ func (tr *transcript) run(t *testing.T, d *datadriven.TestData) string {
 		if d.HasArg("n") {
 			n = int(a.int("n"))
 		}
-		c.BarrierDone(n, Barrier{Header: wire.Header{ClusterID: 1, Revision: a.int("rev")}, CompactRevision: a.int("compact")})
+		c.BarrierDone(n, a.barrier())
+	case "check":
+		c.Checked(c.AwaitingCheck(), a.barrier())
 	case "deliver":
 		c.At(time.UnixMilli(a.int("ms")))
 		c.Deliver(w, reg, a.int("from"), a.int("to"), events(t, d.Input))
@@ -254,6 +266,12 @@ func (tr *transcript) output(t *testing.T, responses int) string {
 	}
 	if n := tr.core.AwaitingBarrier(); n > 0 {
 		fmt.Fprintf(&b, "  waiting for a barrier: %d\n", n)
+	}
+	if tr.core.NeedsQuorum() {
+		b.WriteString("  it needs a quorum\n")
+	}
+	if n := tr.core.AwaitingCheck(); n > 0 {
+		fmt.Fprintf(&b, "  waiting for a check: %d\n", n)
 	}
 	if tr.core.Wanted() {
 		b.WriteString("  progress wanted\n")

@@ -1,5 +1,5 @@
 // Package watch is the state machine of one client's Watch stream; it performs no I/O. A Core takes
-// client requests, read barrier results and hub deliveries as input, and produces responses for the
+// client requests, barriers and hub deliveries as input, and produces responses for the
 // client (Next) and effects for the hubs (Take).
 //
 // For each watch, events are sent in order, exactly once and without gaps, in complete revisions
@@ -13,21 +13,20 @@
 // The caller must execute the effects in order before passing further input to the Core, report
 // each hub stream's intervals in arrival order, and call Next only when it can send a response.
 //
-// # Read barrier
+// # Barriers
 //
-// A new watch starts at a read barrier (Barrier): the revision R returned by a linearizable read, or
-// by a single member if there is no quorum. The created response carries R, and start revision 0
-// means R+1. Several create requests can share a barrier. Requests that follow a create request
-// wait with it, so responses keep the order of the requests.
+// A new watch starts at a Barrier: a revision R that covers all that the connection has seen and the proxy has
+// acknowledged. The created response carries R, and start revision 0 means R+1. Several create requests can share a
+// barrier. Requests that follow a create request wait with it, so responses keep the order of the requests.
 //
-// The events of a watch with a start revision do not depend on R, and clients resume such watches one after
-// another. So an early watch (CreateEarly) gets its created response at once, with a revision that the caller
-// knows. Its compact revision, its permission and its registration still wait for a barrier. Further early
-// watches and cancellations do not wait with it, and other requests may take a barrier that overlaps with that one.
+// A barrier needs a quorum only in these cases:
 //
-// A watch with prev_kv also waits for a barrier at a revision that lacks a previous value, and then ends with
-// the barrier's compact revision. Only the first revision of a watch that starts at the compact revision is
-// sent without previous values.
+//   - The rights in force refuse a create request. The permission may be new, so the request waits (NeedsQuorum).
+//   - The client has restricted rights, or no member supplied R. The watch is created at once, but gets no events until
+//     its permission and its start revision have been checked (Checked).
+//   - A watch with prev_kv reaches a revision that lacks a previous value. It waits for the same kind of check, and
+//     then ends with the barrier's compact revision. Only the first revision of a watch that starts at the compact
+//     revision is sent without previous values.
 //
 // # Progress
 //

@@ -17,7 +17,7 @@ func (c *Core) withhold(w *Watch, events *wire.Events, at wire.Incomplete) {
 	events.Hold()
 	c.enter(w, withholding)
 	w.covered = events.Revision(at.Index) - 1
-	c.pending = append(c.pending, waiting{withheld: &withheld{at, events, w, w.reg}})
+	c.checks = append(c.checks, check{withheld: &withheld{at, events, w, w.reg}})
 	c.settled(w)
 }
 

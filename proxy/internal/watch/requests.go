@@ -26,70 +26,36 @@ func (c *Core) Request(request *pb.WatchRequest) {
 	if request.GetProgressRequest() != nil || request.GetCreateRequest().GetWatchId() != 0 {
 		c.pinned = true
 	}
-	w := waiting{request: request}
-	waits := len(c.pending) > 0 || w.needsBarrier()
-	if request.GetCancelRequest() != nil {
-		waits = !c.AnsweredAll()
-	}
-	if waits {
-		c.pending = append(c.pending, w)
+	if len(c.pending) > 0 || request.GetCreateRequest() != nil {
+		c.pending = append(c.pending, request)
 		return
 	}
 	c.handle(request, nil)
 }
 
-// CreateEarly answers a create request with a start revision before its read barrier, with the given header. The
-// watch gets no events until that barrier is done. The result is false if the caller must pass the request to Request
-// instead. That includes one that the rights refuse, because the permission may be new.
-func (c *Core) CreateEarly(request *pb.WatchCreateRequest, header wire.Header) bool {
-	if request.GetStartRevision() <= 0 || !c.AnsweredAll() || !c.permits(rangeOf(request)) {
-		return false
-	}
-	c.pinned = c.pinned || request.GetWatchId() != 0
-	c.header = header
-	if w := c.create(request, header); w != nil {
-		w.catchesUp = true
-		c.pending = append(c.pending, waiting{early: w})
-	}
-	return true
-}
-
-// AnsweredAll reports whether only early watches wait for a barrier. They never queue behind anything else.
-func (c *Core) AnsweredAll() bool {
-	return len(c.pending) == 0 || c.pending[len(c.pending)-1].early != nil
-}
-
-// AwaitingBarrier returns the number of requests and watches waiting for a read barrier. A barrier started
-// after this call is valid for all of them.
+// AwaitingBarrier returns the number of requests that wait for BarrierDone. A barrier started after this call is
+// valid for all of them.
 func (c *Core) AwaitingBarrier() int { return len(c.pending) }
 
-// Dequeued returns the number of requests and watches that have stopped waiting so far.
-func (c *Core) Dequeued() int64 { return c.dequeued }
+// NeedsQuorum reports whether the first request that waits needs a barrier from a quorum. The rights in force
+// refuse that request, but its permission may be new.
+func (c *Core) NeedsQuorum() bool {
+	return len(c.pending) > 0 && !c.permits(rangeOf(c.pending[0].GetCreateRequest()))
+}
 
-// BarrierDone processes the first n that wait with the result of a read barrier.
+// BarrierDone processes the first n requests that wait, and those that only waited for their turn behind them. It
+// stops at a request that needs a quorum, unless the barrier is from one.
 func (c *Core) BarrierDone(n int, barrier Barrier) {
-	barrier.Header.Revision = max(barrier.Header.Revision, c.header.Revision) // barriers may overlap
+	barrier.Header.Revision = max(barrier.Header.Revision, c.header.Revision) // another member may be behind
 	c.header = barrier.Header
-	served := c.pending[:min(n, len(c.pending))]
-	for _, w := range served {
-		switch {
-		case w.withheld != nil:
-			c.resolve(w.withheld, barrier.CompactRevision)
-		case w.early != nil:
-			c.begin(w.early, &barrier)
-		default:
-			c.handle(w.request, &barrier)
+	for ; len(c.pending) > 0; n-- {
+		request := c.pending[0]
+		if request.GetCreateRequest() != nil && (n <= 0 || barrier.Source != FromQuorum && c.NeedsQuorum()) {
+			return
 		}
-	}
-	clear(served)
-	c.pending = dropFirst(c.pending, len(served))
-	c.dequeued += int64(len(served))
-	// Process the requests that only waited for their turn.
-	for len(c.pending) > 0 && !c.pending[0].needsBarrier() {
-		c.handle(c.pending[0].request, nil)
-		c.pending[0] = waiting{}
+		c.pending[0] = nil
 		c.pending = dropFirst(c.pending, 1)
-		c.dequeued++
+		c.handle(request, &barrier)
 	}
 }
 
@@ -97,8 +63,8 @@ func (c *Core) BarrierDone(n int, barrier Barrier) {
 func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 	switch union := request.GetRequestUnion().(type) {
 	case *pb.WatchRequest_CreateRequest:
-		if w := c.create(union.CreateRequest, barrier.Header); w != nil {
-			c.begin(w, barrier)
+		if union.CreateRequest != nil {
+			c.create(union.CreateRequest, barrier)
 		}
 	case *pb.WatchRequest_CancelRequest:
 		if union.CancelRequest != nil {
@@ -111,26 +77,29 @@ func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 	}
 }
 
-// create answers a create request, and returns the new watch, or nil if it refuses the request.
-func (c *Core) create(request *pb.WatchCreateRequest, header wire.Header) *Watch {
-	w, at, reason := c.admit(request, header.Revision)
+// create answers a create request. The watch begins at once, unless a quorum must first check it.
+func (c *Core) create(request *pb.WatchCreateRequest, barrier *Barrier) {
+	w, at, reason := c.admit(request, barrier.Header.Revision)
 	if reason != "" {
 		c.control(wire.WatchHead{
-			Header: header, WatchID: invalidID, Created: true, Canceled: true, CancelReason: reason,
+			Header: barrier.Header, WatchID: invalidID, Created: true, Canceled: true, CancelReason: reason,
 		})
-		return nil
+		return
 	}
 	c.watches.insert(at, w)
 	c.live++
 	c.answer(entry{creates: w})
-	return w
+	if barrier.Source == FromQuorum || barrier.Source == FromMember && c.rights == nil {
+		c.begin(w, barrier)
+		return
+	}
+	fromNow := request.GetStartRevision() == 0
+	w.catchesUp = !fromNow
+	c.checks = append(c.checks, check{created: w, fromNow: fromNow})
 }
 
 // begin registers a new watch with a hub, or ends it if its start revision is compacted.
 func (c *Core) begin(w *Watch, barrier *Barrier) {
-	if w.state == canceled { // an early watch
-		return
-	}
 	w.sentRevision = max(w.sentRevision, barrier.Header.Revision)
 	w.startsAtCompaction, w.catchesUp = w.start == barrier.CompactRevision, w.start <= barrier.Header.Revision
 	if w.start < barrier.CompactRevision { // a watch may start at the compact revision itself

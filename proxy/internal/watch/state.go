@@ -10,7 +10,7 @@ import (
 type state uint8
 
 const (
-	starting    state = iota // waits for its first read barrier
+	starting    state = iota // is created, and waits in Core.checks
 	registered               // has a registration at a hub
 	withholding              // waits for a read barrier at a revision that lacks a previous value
 	suspended                // waits in Core.suspended, for the client to read or for memory

@@ -168,8 +168,8 @@ func TestABarrierDoesNotResolveALaterWithheldRevision(t *testing.T) {
 	require.True(t, s.Yield(now.Add(yieldAfter)))
 	require.True(t, s.Resume())
 	withhold()
-	s.BarrierDone(1, Barrier{})
+	s.Checked(1, Barrier{})
 	require.Empty(t, s.Take().Register)
-	s.BarrierDone(1, Barrier{})
+	s.Checked(1, Barrier{})
 	require.Len(t, s.Take().Register, 1)
 }

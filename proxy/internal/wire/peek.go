@@ -9,6 +9,7 @@ import (
 // Field numbers of the etcdserverpb request fields that affect how a call is routed.
 const (
 	alarmAction            protowire.Number = 1
+	compactRevision        protowire.Number = 1
 	compactPhysical        protowire.Number = 2
 	rangeEnd               protowire.Number = 2
 	rangeSerializable      protowire.Number = 7
@@ -44,6 +45,9 @@ func AlarmChanges(request []byte) bool { return peekBool(request, alarmAction) }
 // CompactPhysical reports whether an encoded etcdserverpb.CompactionRequest waits until the history
 // is removed from disk.
 func CompactPhysical(request []byte) bool { return peekBool(request, compactPhysical) }
+
+// CompactRevision returns the revision of an encoded etcdserverpb.CompactionRequest.
+func CompactRevision(request []byte) int64 { return int64(PeekVarint(request, compactRevision)) }
 
 // TxnSerializable reports whether any member may serve an encoded etcdserverpb.TxnRequest. As in
 // etcd, every operation in both branches must be a serializable range. The scan stops at the first

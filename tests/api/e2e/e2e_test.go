@@ -58,8 +58,8 @@ const notifyInterval = time.Second
 
 // The runtimes take turns: together their large values can stall a slow disk for longer than a request may take.
 func TestSuite(t *testing.T) {
-	cases := slices.Concat(kvCases(), txnCases(), errorCases(), halfCloseCases(), watchCases(), watchResumeCases(),
-		watchStreamCases(), watchEdgeCases(), leaseCases(), memberCases(), streamCases(), etcdctlCases(), alarmCases())
+	cases := slices.Concat(kvCases(), txnCases(), errorCases(), halfCloseCases(), allWatchCases(),
+		leaseCases(), memberCases(), streamCases(), etcdctlCases(), alarmCases())
 	for _, runtime := range framework.Runtimes() {
 		if *runtimeFlag != "" && *runtimeFlag != runtime.Name {
 			continue
@@ -68,6 +68,21 @@ func TestSuite(t *testing.T) {
 			startSystem(t, runtime).run(t, cases)
 		})
 	}
+}
+
+// allWatchCases returns the cases of watches, whose clients use one endpoint. A new watch and a progress request
+// need not cover the writes that another has acknowledged.
+func allWatchCases() []testCase {
+	cases := slices.Concat(watchCases(), watchResumeCases(), watchStreamCases(), watchEdgeCases())
+	for i, one := range cases {
+		cases[i].run = func(t *testing.T, s *system) {
+			t.Helper()
+			pinned := *s
+			pinned.client = s.ClientAt(t, s.Endpoints()[0])
+			one.run(t, &pinned)
+		}
+	}
+	return cases
 }
 
 func startSystem(t *testing.T, runtime framework.Runtime) *system {

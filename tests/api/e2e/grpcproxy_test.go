@@ -26,7 +26,7 @@ var brokenByGRPCProxy = map[string]string{
 // the watches and keepalives of its clients.
 func TestThroughGRPCProxy(t *testing.T) {
 	t.Parallel()
-	cases := slices.Concat(watchCases(), watchResumeCases(), watchStreamCases(), watchEdgeCases(), leaseCases())
+	cases := slices.Concat(allWatchCases(), leaseCases())
 	cases = slices.DeleteFunc(cases, func(one testCase) bool { return brokenByGRPCProxy[one.name] != "" })
 	for _, runtime := range []framework.Runtime{
 		{Name: "etcd", Oracle: true, Start: framework.Etcd},
@@ -38,7 +38,7 @@ func TestThroughGRPCProxy(t *testing.T) {
 		}
 		t.Run(runtime.Name, func(t *testing.T) {
 			s := startSystem(t, runtime)
-			s.front = harness.GRPCProxy(t, s.Cluster)
+			s.front = harness.GRPCProxyAt(t, s.Cluster.Endpoints()[0])
 			s.client = s.ClientAt(t, s.front)
 			s.run(t, cases)
 		})

@@ -151,15 +151,10 @@ func watchFilters(t *testing.T, s *system) {
 }
 
 func watchFromTheFuture(t *testing.T, s *system) {
-	// The header has the writes of the same connection. grpc-proxy may use another connection for each call.
-	s = &system{Cluster: s.Cluster, client: s.ClientAt(t, s.Endpoints()[0]), oracle: s.oracle, front: s.front}
 	k := key(t, "k")
 	now := put(t, s, k, "0")
 	watch, r := created(t, s, k, clientv3.WithRev(now+3))
-	if s.front == "" || len(s.Cluster.Endpoints()) == 1 {
-		require.Equal(t, now, r.Header.Revision)
-	}
-	require.LessOrEqual(t, r.Header.Revision, now)
+	require.Equal(t, now, r.Header.Revision)
 	for i := range 4 {
 		put(t, s, k, fmt.Sprint(i+1))
 	}
@@ -205,7 +200,7 @@ func watchProgress(t *testing.T, s *system) {
 }
 
 // A progress request is answered with a revision below which nothing follows.
-// One request is enough for every watch to hear of what was acknowledged before it, for one that was just created too.
+// One request is enough for every watch to hear of what its endpoint has acknowledged, even a new watch.
 func watchAsksForProgress(t *testing.T, s *system) {
 	ctx, cancel := context.WithCancel(bounded(t))
 	defer cancel()

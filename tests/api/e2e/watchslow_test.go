@@ -75,7 +75,7 @@ func TestAStoppedReaderMissesNothing(t *testing.T) {
 func TestAWatchBehindACompactionKeepsPreviousValues(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		c := framework.Split(t, framework.Options{})
-		s := &system{Cluster: c, client: c.Client(t)}
+		s := &system{Cluster: c, client: c.ClientAt(t, c.Endpoints()[0])}
 		conn, hubs := s.client.ActiveConnection(), []string{"hub1", "hub2"}
 		keys := []string{"put before", "deleted before", "put", "deleted"}
 		watches := map[string]watchStream{}

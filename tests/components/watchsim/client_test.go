@@ -47,8 +47,6 @@ type session struct {
 	compacted map[int64]bool
 	// last is the response before: behind a fragment that is not the last comes the same watch, or clientv3 loses what comes.
 	last *pb.WatchResponse
-	// seen is the highest revision in the headers so far.
-	seen int64
 }
 
 func (c *client) run(ctx context.Context) {
@@ -144,10 +142,7 @@ func (c *client) once(ctx context.Context, proxy *proxyProcess) {
 // create asks for a watch again; the caller holds client.mu.
 func (s *session) create(w *watch) {
 	s.sends <- func() *pb.WatchRequest {
-		w.asked, w.header, w.parts, w.cancelling = s.client.sim.world.head(), 0, nil, false
-		if w.next > 0 { // such a watch is created before its read barrier
-			w.asked = s.seen
-		}
+		w.asked, w.header, w.parts, w.cancelling = s.proxy.shown.Load(), 0, nil, false
 		s.creating = append(s.creating, w)
 		request := &pb.WatchCreateRequest{
 			Key: []byte(w.key), RangeEnd: []byte(w.end), StartRevision: w.next, PrevKv: w.previous, Fragment: w.fragment, ProgressNotify: w.notify,
@@ -262,7 +257,8 @@ func (s *session) took(r *pb.WatchResponse) (*watch, error) {
 		s.client.sim.saw("fragments")
 	}
 	parted := s.last.GetFragment() && s.last.GetWatchId() != r.GetWatchId()
-	s.last, s.seen = r, max(s.seen, r.GetHeader().GetRevision())
+	s.last = r
+	s.proxy.shown.Raise(r.GetHeader().GetRevision())
 	switch {
 	case parted:
 		return w, fmt.Errorf("it came between the fragments of another watch: %v", r)

@@ -6,6 +6,7 @@
 // Each watch response is checked immediately against the model's history:
 //
 //   - Every requested change arrives once, in order, complete and with its previous value.
+//   - A new watch starts no earlier than any revision that its proxy has sent to a client.
 //   - No event arrives at or below the revision of an earlier progress notification.
 //   - A watch ends as compacted only if it was behind the compact revision.
 //   - A client's stream ends only when its proxy does.

@@ -293,7 +293,8 @@ func (n *node) answer(call *consensusv1.Call) *consensusv1.Answer {
 	w := n.world
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if call.GetMethod() != consensusv1.Method_METHOD_READ_BARRIER || w.leader == 0 || n.lags && w.leader != n.id {
+	lags := n.lags && w.leader != n.id && !call.GetLocal()
+	if call.GetMethod() != consensusv1.Method_METHOD_READ_BARRIER || w.leader == 0 || lags {
 		return &consensusv1.Answer{Code: uint32(codes.Unavailable), Message: "etcdserver: no leader", NotProposed: true}
 	}
 	return &consensusv1.Answer{Revision: n.applied, Response: encode(&consensusv1.ReadBarrierResponse{

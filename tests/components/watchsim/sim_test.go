@@ -22,6 +22,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	proxyapp "github.com/holdfastdb/holdfast/proxy/app"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/testutil"
@@ -119,6 +120,8 @@ type process struct {
 type proxyProcess struct {
 	process
 	listener *pipes
+	// shown is the highest revision in the headers that its clients have received.
+	shown await.Highest[int64]
 }
 
 func newSim(t *testing.T, seed uint64) *sim {

@@ -108,7 +108,7 @@ func (s *sites) roundTrips() map[string][2]float64 {
 	want := map[string][2]float64{
 		"put": {1, 1}, "delete": {1, 1}, "grant": {1, 1}, "event": {1, 1}, "follower-event": {1.5, 1},
 		"get": {1, 1}, "list": {1, 1}, "members": {1, 1}, "update": {2, 2}, "lock": {3, 3},
-		"resume": {0, 0}, "watch": {1, 1}, "progress": {1, 1},
+		"resume": {0, 0}, "watch": {0, 0}, "progress": {0, 0},
 		"status": {0, 0}, "session": {1, 2}, "ttl": {1, 1}, "revoke": {1, 2},
 	}
 	if s.Name == "split" {
@@ -142,8 +142,8 @@ func TestRoundTripsBesideOtherClients(t *testing.T) {
 		maps.DeleteFunc(want, func(call string, _ [2]float64) bool { // these take long to prepare
 			return slices.Contains([]string{"resume", "ttl", "revoke", "event"}, call)
 		})
-		if s.Name == "split" { // its read covers the writes that a follower has applied, and the leader publishes
-			want["progress"] = [2]float64{1, 2}
+		if s.Name == "split" { // it covers the writes that a follower has applied, and the leader publishes
+			want["progress"] = [2]float64{0, 1}
 		}
 		s.checkTrips(want)
 		stop()
@@ -177,13 +177,13 @@ func TestRoundTrips(t *testing.T) {
 	})
 }
 
-// The barrier that checks a resumed watch is still on its way when the next request arrives.
+// A separate proxy's barrier that checks a resumed watch is on its way when the next request arrives.
 func TestAWatchFromNowDoesNotWaitForAResumedOne(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
 		s := startSites(t, start, 50*time.Millisecond)
 		for site, name := range s.serving {
 			client := s.client(site)
-			assert.InDelta(t, 1, s.trips(func(ctx context.Context) (time.Duration, error) {
+			assert.InDelta(t, 0, s.trips(func(ctx context.Context) (time.Duration, error) {
 				resumed := <-client.Watch(ctx, "resumed", clientv3.WithRev(1), clientv3.WithCreatedNotify())
 				time.Sleep(time.Millisecond) // simulated; the barrier has left
 				began := time.Now()
@@ -223,6 +223,7 @@ func TestResumingWatchesCostsNoRoundTripEach(t *testing.T) {
 	})
 }
 
+// A standalone follower has applied the compaction before the leader answers, and a separate proxy asks a quorum.
 func TestAResumedWatchSeesACompactionAtAnotherSite(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
 		s := startSites(t, start, 50*time.Millisecond)

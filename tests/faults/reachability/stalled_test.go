@@ -3,6 +3,7 @@ package reachability
 import (
 	"context"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -58,10 +59,11 @@ func (s *sites) joinReplica() (name string) {
 	return name
 }
 
-// acknowledged is the state that every answer must show.
+// acknowledged is the state that every answer must show. A new watch must show it only at the same endpoint.
 type acknowledged struct {
 	lease    clientv3.LeaseID
 	revision int64 // of the put of "k"
+	endpoint string
 }
 
 func acknowledge(t *testing.T, client *clientv3.Client) acknowledged {
@@ -70,7 +72,7 @@ func acknowledge(t *testing.T, client *clientv3.Client) acknowledged {
 	require.NoError(t, err)
 	put, err := client.Put(bounded(t), "k", "acknowledged")
 	require.NoError(t, err)
-	return acknowledged{lease.ID, put.Header.Revision}
+	return acknowledged{lease.ID, put.Header.Revision, client.Endpoints()[0]}
 }
 
 // localCalls returns the unary calls and the snapshot, which need no quorum with or without auth.
@@ -95,10 +97,16 @@ func (want acknowledged) localCalls(t *testing.T, client *clientv3.Client) map[s
 
 func errorOf[T any](_ T, err error) error { return err }
 
+// openedWatch is a watch from now, with the revision of its created response.
+type openedWatch struct {
+	responses clientv3.WatchChan
+	revision  int64
+}
+
 // watchCalls returns the calls that create a watch. Those from now are sent to opened. The key "past"
 // must have one event.
 func (want acknowledged) watchCalls(
-	t *testing.T, client *clientv3.Client, opened chan<- clientv3.WatchChan,
+	t *testing.T, client *clientv3.Client, opened chan<- openedWatch,
 ) map[string]func(context.Context) error {
 	return map[string]func(context.Context) error{
 		"a new watch": func(ctx context.Context) error {
@@ -106,8 +114,11 @@ func (want acknowledged) watchCalls(
 			defer context.AfterFunc(ctx, cancel)()
 			watch := client.Watch(lasting, "k", clientv3.WithCreatedNotify()) //nolint:contextcheck // it outlives ctx
 			if created := <-watch; created.Created {
-				assert.Equal(t, want.revision, created.Header.Revision)
-				opened <- watch
+				assert.LessOrEqual(t, created.Header.Revision, want.revision)
+				if client.Endpoints()[0] == want.endpoint {
+					assert.Equal(t, want.revision, created.Header.Revision)
+				}
+				opened <- openedWatch{watch, created.Header.Revision}
 			}
 			return ctx.Err()
 		},
@@ -145,7 +156,7 @@ func TestAStalledClusterServesWhatNeedsNoQuorum(t *testing.T) {
 		want := acknowledge(t, s.client(0))
 		release := s.stall(s.client(0))
 
-		opened := make(chan clientv3.WatchChan, 2*len(clients))
+		opened := make(chan openedWatch, 2*len(clients))
 		for _, limit := range []time.Duration{firstAnswerMax, answerMax} {
 			var calls sync.WaitGroup
 			for at, client := range clients {
@@ -163,12 +174,22 @@ func TestAStalledClusterServesWhatNeedsNoQuorum(t *testing.T) {
 		release()
 		close(opened)
 		for watch := range opened {
-			select {
-			case response := <-watch:
-				require.Len(t, response.Events, 1)
-				require.Equal(t, "in flight", string(response.Events[0].Kv.Value))
-			case <-time.After(timeout):
-				require.Fail(t, "a watch has missed the write that was in flight")
+			var values []string
+			for !slices.Contains(values, "in flight") {
+				select {
+				case response := <-watch.responses:
+					require.NotEmpty(t, response.Events)
+					for _, event := range response.Events {
+						values = append(values, string(event.Kv.Value))
+					}
+				case <-time.After(timeout):
+					require.Fail(t, "a watch has missed the write that was in flight")
+				}
+			}
+			if watch.revision < want.revision {
+				require.Equal(t, []string{"acknowledged", "in flight"}, values)
+			} else {
+				require.Equal(t, []string{"in flight"}, values)
 			}
 		}
 	})
@@ -193,7 +214,7 @@ func cutOffDuringAStall(t *testing.T) {
 
 	var calls sync.WaitGroup
 	callAll(t, &calls, "the follower", firstAnswerMax, want.localCalls(t, s.client(1)))
-	callAll(t, &calls, "the follower", firstAnswerMax, want.watchCalls(t, s.client(1), make(chan clientv3.WatchChan, 1)))
+	callAll(t, &calls, "the follower", firstAnswerMax, want.watchCalls(t, s.client(1), make(chan openedWatch, 1)))
 	calls.Wait()
 }
 
@@ -208,7 +229,7 @@ func TestAStallWithoutEarlyCommits(t *testing.T) {
 		var calls sync.WaitGroup
 		for site, name := range s.serving {
 			callAll(t, &calls, name, answerMax, want.localCalls(t, s.client(site)))
-			callAll(t, &calls, name, answerMax, want.watchCalls(t, s.client(site), make(chan clientv3.WatchChan, 1)))
+			callAll(t, &calls, name, answerMax, want.watchCalls(t, s.client(site), make(chan openedWatch, 1)))
 		}
 		calls.Wait()
 	})
@@ -314,7 +335,7 @@ func TestSlowFollowersMakeNoAnswerStale(t *testing.T) {
 
 			put, err := from.Put(bounded(t), "k", "")
 			require.NoError(t, err)
-			created := <-to.Watch(bounded(t), "k", clientv3.WithCreatedNotify())
+			created := <-from.Watch(bounded(t), "k", clientv3.WithCreatedNotify())
 			require.GreaterOrEqual(t, created.Header.Revision, put.Header.Revision)
 		}
 	})

@@ -20,7 +20,6 @@ type read struct {
 	keys    keyRead
 	run     readFunc               // set if keys is not
 	memory  func(*node.View) int64 // see work
-	index   uint64                 // the read index of its round, or 0
 	wait    readWait
 	long    bool       // it runs on its own goroutine, and can be cancelled
 	turn    *pacedRead // set once a long read of keys has been admitted
@@ -48,10 +47,6 @@ func (r read) from(view *node.View) ([]byte, int64, error) {
 	response, err := r.run(r.ctx, view)
 	if err != nil {
 		return nil, 0, err
-	}
-	if barrier, ok := response.(*consensusv1.ReadBarrierResponse); ok && r.index != 0 {
-		// A watch starts after this revision, and should miss no write that was sent after its request.
-		barrier.Revision = r.dispatcher.backend.Node.RevisionAt(view, r.index)
 	}
 	data, err := r.dispatcher.backend.Marshal(response)
 	return data, revisionOf(response), err
@@ -179,7 +174,6 @@ func (d *Dispatcher) linearize(ctx context.Context, reads []read) (*node.View, e
 	}
 	indexed := stage.Now()
 	for i := range reads {
-		reads[i].index = index
 		reads[i].progress.indexed.Pass(indexed)
 	}
 	view, err := d.backend.Node.AtIndex(ctx, index)

@@ -197,7 +197,7 @@ func (a *attempts) judge(f *flight) (*consensusv1.Answer, routing.Outcome) {
 	case a.call.Class == routing.Write:
 		a.client.written.record(answer)
 		a.noteEarlyCommit(answer)
-	case code == codes.OK && f.HedgeAfter > 0:
+	case code == codes.OK && f.HedgeAfter > 0 && !a.call.Local:
 		a.client.answers.record(f.Endpoint, a.call.Class, answer.GetRevision())
 	}
 	a.client.countTraffic(f.Endpoint, len(a.call.Request)+len(answer.GetResponse()))
@@ -220,7 +220,7 @@ func (a *attempts) noLeaderIsFinal(from routing.Candidate) bool {
 
 // confirms returns false for a read barrier that is behind what the proxy knew when it was sent.
 func (a *attempts) confirms(known topology.Position, answer *consensusv1.Answer) bool {
-	if a.call.Method != consensusv1.Method_METHOD_READ_BARRIER || a.call.local || answer.GetCode() != 0 {
+	if a.call.Method != consensusv1.Method_METHOD_READ_BARRIER || a.call.Local || answer.GetCode() != 0 {
 		return true
 	}
 	return a.client.config.Topology.Confirm(known, topology.Position{

@@ -68,8 +68,10 @@ type Call struct {
 	BlockedEpoch     uint64
 	// Began, if set, is when the call began to wait in the proxy. The request timeout counts from then.
 	Began time.Time
-	// local asks the member to answer from its own state; see DoOrLocal.
-	local bool
+	// Local asks the member to answer from its own state. Class still decides which member that is.
+	Local bool
+	// unconfirmed marks a call that has given up waiting for a quorum; see DoOrLocal.
+	unconfirmed bool
 }
 
 // Barrier returns a linearizable read without a request, whose response is a consensusv1.ReadBarrierResponse.

@@ -34,7 +34,8 @@ func (c *Client) DoOrLocal(ctx context.Context, call *Call) (*consensusv1.Answer
 	}
 	// Without a quorum the member cannot catch up with MinRevision.
 	local := *call
-	local.Class, local.MinRevision, local.local = routing.Serializable, 0, true
+	local.Class, local.MinRevision = routing.Serializable, 0
+	local.Local, local.unconfirmed = true, true
 	return c.Do(ctx, &local)
 }
 

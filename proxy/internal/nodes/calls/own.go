@@ -58,19 +58,26 @@ func (o *own) Cancel(id uint64) bool {
 // Withdraw returns true, because the call has already been sent.
 func (o *own) Withdraw(uint64) bool { return true }
 
-// OwnRevision returns the revision that the node in this process has applied. It does not wait, and returns 0
-// if there is no such node, or it does not follow the leader or cannot answer at once.
-func (c *Client) OwnRevision() int64 {
+// OwnBarrier returns the state of the node in this process. It does not wait, and returns nil if there is no such
+// node, or it does not follow the leader, is slow or cannot answer at once.
+func (c *Client) OwnBarrier() *consensusv1.ReadBarrierResponse {
 	table := c.config.Topology.Table()
-	if table.Own == "" || !table.Node(table.Own).Follows {
-		return 0
+	if n := table.Node(table.Own); table.Own == "" || !n.Follows || n.Degraded != "" || n.Overtaken {
+		return nil
 	}
-	var revision atomic.Int64
-	if o, ok := c.node(table.Own).(*own); ok {
-		call := &consensusv1.Call{
-			Method: consensusv1.Method_METHOD_READ_BARRIER, Local: true, Credentials: api.InternalCredentials(),
-		}
-		o.taker.Take(call, func(_ *consensusv1.Call, answer *consensusv1.Answer) { revision.Store(answer.GetRevision()) })
+	o, ok := c.node(table.Own).(*own)
+	if !ok {
+		return nil
 	}
-	return revision.Load()
+	call := &consensusv1.Call{
+		Method: consensusv1.Method_METHOD_READ_BARRIER, Local: true, Credentials: api.InternalCredentials(),
+	}
+	var answered atomic.Pointer[consensusv1.Answer]
+	o.taker.Take(call, func(_ *consensusv1.Call, answer *consensusv1.Answer) { answered.Store(answer) })
+	answer, barrier := answered.Load(), &consensusv1.ReadBarrierResponse{}
+	if answer.GetRevision() == 0 || barrier.UnmarshalVT(answer.GetResponse()) != nil {
+		return nil
+	}
+	c.config.Topology.SawAuth(api.AuthVersion(answer.GetAuthVersion()))
+	return barrier
 }

@@ -99,7 +99,7 @@ func (c *Client) begin(ctx context.Context, call *Call) attempts {
 	}
 	return attempts{
 		client: c, call: call, ctx: ctx, record: stage.From(ctx), began: now, over: now.Add(timeout), idle: now,
-		query: routing.Query{Class: call.Class, Work: call.Work, Unconfirmed: call.local, Turn: rand.Uint32()},
+		query: routing.Query{Class: call.Class, Work: call.Work, Unconfirmed: call.unconfirmed, Turn: rand.Uint32()},
 	}
 }
 
@@ -142,7 +142,8 @@ func (a *attempts) message() *consensusv1.Call {
 	return &consensusv1.Call{
 		Method: a.call.Method, Request: a.call.Request, SpanContext: a.call.SpanContext,
 		TimeoutMs:   uint32(min(max(left, 1), math.MaxUint32)),
-		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.Checked, Local: a.call.local,
+		MinRevision: a.call.MinRevision, RequireLeader: a.call.RequireLeader, Checked: a.call.Checked,
+		Local:        a.call.Local,
 		Linearizable: a.call.Work == routing.Snapshot && a.call.Class == routing.Linearizable,
 		Credentials:  a.call.Credentials, MinAuthVersion: uint64(a.client.config.Topology.Table().AuthVersion),
 		ResponseBytesMax: a.call.ResponseBytesMax, Identity: a.call.Client.Identity, Connection: a.call.Client.Connection,

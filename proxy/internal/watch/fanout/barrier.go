@@ -11,8 +11,8 @@ import (
 // barriersMax limits the barriers in progress.
 const barriersMax = 8
 
-// Barriers batches linearizable read barriers. Each starts after the calls that share it, and at once unless
-// barriersMax are in progress: a watch misses the writes that commit while its barrier waits for another.
+// Barriers batches the barriers that another process supplies. Each starts after the calls that share it, and at once
+// unless barriersMax are in progress: a watch misses the writes that commit while its barrier waits for another.
 type Barriers struct {
 	take func(context.Context) (watch.Barrier, error)
 
@@ -21,7 +21,7 @@ type Barriers struct {
 	next    []func(watch.Barrier, error)
 }
 
-// NewBarriers returns a Barriers. take performs one linearizable read. It must enforce the request
+// NewBarriers returns a Barriers. take takes one barrier. It must enforce the request
 // timeout itself and return Unavailable when that expires.
 func NewBarriers(take func(context.Context) (watch.Barrier, error)) *Barriers {
 	return &Barriers{take: take}

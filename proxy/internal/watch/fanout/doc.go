@@ -4,7 +4,7 @@
 // Hubs keeps one stream to each watch-hub in use and distributes registrations over the hubs by
 // key. When a hub leaves, fails or skips revisions, Hubs registers its watches again from the revision that
 // they have reached. A delivery is encoded once and shared by all of its streams. Server is the client-facing
-// gRPC side. Barriers lets watch creations on many streams share one linearizable read barrier.
+// gRPC side. Barriers lets watch creations on many streams share one barrier.
 //
 // Package freshness decides whether any hub follows the cluster. While none does, streams that require a leader end,
 // and other streams stay open and catch up later. A slow client does not delay other clients, and the data

@@ -80,6 +80,8 @@ type Hubs struct {
 	config  HubsConfig
 	metrics *metrics
 	lastID  atomic.Uint64
+	// advanced is closed and replaced when a hub moves toward a revision that a progress request waits for.
+	advanced atomic.Pointer[chan struct{}]
 
 	mu      sync.Mutex
 	ctx     context.Context // Run's context, the parent of the links' contexts
@@ -135,10 +137,12 @@ type request struct {
 
 // NewHubs returns a Hubs. Registrations are placed only while Run is running.
 func NewHubs(config HubsConfig) *Hubs {
-	return &Hubs{
+	h := &Hubs{
 		config: config, links: map[routing.Hub]*link{}, avoid: map[routing.Hub]time.Time{}, wake: make(chan struct{}, 1),
 		staleSince: time.Now(), metrics: newMetrics(config.Metrics),
 	}
+	h.advanced.Store(new(make(chan struct{})))
+	return h
 }
 
 // newID returns a registration ID that is unique within this process.

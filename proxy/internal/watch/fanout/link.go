@@ -331,6 +331,9 @@ func (l *link) judge(r *watchv1.HubResponse) {
 	h.know(r.GetLiveTo())
 	h.reached.Raise(r.GetLiveTo())
 	l.raiseRevision.Store(max(before, r.GetLiveTo()))
+	if before < min(r.GetLiveTo(), l.wanted.Load()) {
+		close(*h.advanced.Swap(new(make(chan struct{}))))
+	}
 	if r.GetUnfit() {
 		l.unfitSince.CompareAndSwap(0, l.now())
 	} else {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
-	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
@@ -14,56 +13,64 @@ const (
 	// reach it. After that, as happens without a leader or with a stalled hub, the client gets the revision
 	// that the watches have reached so far.
 	progressTimeout = timing.T / 2
-	// progressCheckInterval is the initial poll interval while waiting for the watches. It grows by half
+	// progressCheckInterval is the initial poll interval while waiting for the client to read. It grows by half
 	// each time, because each poll scans all watches of the stream.
 	progressCheckInterval = 200 * time.Microsecond
 )
 
-// progress answers progress requests until none is pending. etcd responds with its current
-// revision, so a client may ask once and expect the response to cover an acknowledged write. Here
-// that write may have gone through another proxy and may not have reached the hubs yet.
-func (cs *clientStream) progress(ctx context.Context) {
-	for {
-		cs.mu.Lock()
-		n := cs.core.Asked()
-		cs.progressing = n > 0
-		cs.mu.Unlock()
-		if n == 0 {
-			return
-		}
-		revision := cs.reach(ctx)
-		cs.with(false, func(c *watch.Core) { c.Progress(n, revision) }) //nolint:contextcheck // streams to hubs are shared
+// startProgress answers the pending progress requests, or starts the goroutine that does. etcd responds with its
+// member's revision, so a client may ask once and expect the response to cover an acknowledged write. Here
+// that write may not have reached the hubs yet. The caller holds cs.mu.
+func (cs *clientStream) startProgress() {
+	n := cs.core.Asked()
+	if n == 0 || cs.progressing {
+		return
 	}
+	known, usable := cs.known()
+	revision, final := known.Header.Revision, usable && known.Source == watch.FromMember
+	if final && cs.core.Reached(revision) {
+		cs.server.config.Hubs.want(revision) // for the watches that are catching up
+		cs.core.Progress(n, revision)
+		return
+	}
+	cs.progressing = true
+	go func() {
+		revision := cs.reach(cs.grpc.Context(), revision, final)
+		cs.with(false, func(c *watch.Core) {
+			cs.progressing = false
+			c.Progress(n, revision)
+		})
+	}()
 }
 
-// reach returns the current revision once the watches have reached it, or after progressTimeout.
-// If no barrier arrives in time, it returns the highest revision that the client's connection has
-// seen, and a late barrier triggers another response.
-func (cs *clientStream) reach(ctx context.Context) int64 {
-	bounded, cancel := context.WithTimeout(ctx, cs.server.config.Hubs.timing().Of(progressTimeout))
+// reach waits until the watches have reached a revision, for at most progressTimeout, and returns it. Unless the
+// revision is final, it is first raised to that of the nearest member.
+func (cs *clientStream) reach(ctx context.Context, revision int64, final bool) int64 {
+	hubs := cs.server.config.Hubs
+	ctx, cancel := context.WithTimeout(ctx, hubs.timing().Of(progressTimeout))
 	defer cancel()
-	cs.server.config.Hubs.want(cs.raiseRevision(0)) // usually the barrier's revision, so the hubs can respond in parallel
-	revisions := make(chan int64)
-	go func() {
-		barrier, err := cs.server.config.Barriers.Wait(ctx)
-		if err != nil {
-			return
+	hubs.want(revision) // usually the member's revision too, so the hubs can respond in parallel
+	if !final {
+		if barrier, err := cs.server.config.Nearest.Wait(ctx); err == nil {
+			revision = max(revision, barrier.Header.Revision)
+			hubs.want(revision)
 		}
-		cs.server.config.Hubs.want(barrier.Header.Revision)
+	}
+	poll := time.NewTimer(progressCheckInterval)
+	defer poll.Stop()
+	for wait := progressCheckInterval; ; {
+		advanced := *hubs.advanced.Load()
+		if cs.reached(revision) {
+			return revision
+		}
 		select {
-		case revisions <- barrier.Header.Revision:
-		case <-bounded.Done():
-			cs.with(false, func(c *watch.Core) { c.Progress(0, barrier.Header.Revision) }) //nolint:contextcheck // streams to hubs are shared
-		}
-	}()
-	select {
-	case revision := <-revisions:
-		for wait := progressCheckInterval; !cs.reached(revision) && clock.Pause(bounded, wait) == nil; {
+		case <-advanced:
+		case <-poll.C:
 			wait += wait / 2
+			poll.Reset(wait)
+		case <-ctx.Done():
+			return revision
 		}
-		return revision
-	case <-bounded.Done():
-		return cs.raiseRevision(0)
 	}
 }
 

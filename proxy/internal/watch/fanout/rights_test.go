@@ -55,7 +55,7 @@ func newGuarded(ctx context.Context, t *testing.T) *guarded {
 	g.server = newServer(Config{
 		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log,
 		Limits: watch.DefaultLimits(),
-		Barriers: NewBarriers(func(context.Context) (watch.Barrier, error) {
+		Quorum: NewBarriers(func(context.Context) (watch.Barrier, error) {
 			return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 		}),
 	})
@@ -176,8 +176,10 @@ func TestAPythonClientLosesItsStreamWithARevokedWatch(t *testing.T) {
 func TestAPythonClientKeepsItsWatchesIfANewOneIsRefused(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		g := newGuarded(metadata.NewIncomingContext(t.Context(), metadata.Pairs("user-agent", "grpc-python")), t)
-		g.server.config.Known = func() (wire.Header, bool) { return wire.Header{Revision: 9}, true }
-		g.server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {
+		g.server.config.Known = func() (watch.Barrier, bool) {
+			return watch.Barrier{Header: wire.Header{Revision: 9}, Source: watch.FromMember}, true
+		}
+		g.server.config.Quorum = NewBarriers(func(context.Context) (watch.Barrier, error) {
 			g.guard.rights.Store(&watch.Rights{Readable: api.MergeRanges([]api.Range{{Key: "a"}, {Key: "b"}})})
 			return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 		})

@@ -41,14 +41,15 @@ const (
 // Config configures a Server.
 type Config struct {
 	Hubs           *Hubs
-	Barriers       *Barriers
 	Limits         watch.Limits
 	Memory         *Memory
 	NotifyInterval time.Duration
 	Tracer         trace.Tracer // nil disables spans
-	// Known, if not nil, returns the header for a watch that is created before its barrier, or false if
-	// watches must wait for that. It must not block.
-	Known func() (wire.Header, bool)
+	// Known returns a barrier without blocking: from the node in this process if possible, and otherwise from the
+	// proxy's own knowledge. If usable is false, it is only a lower bound for other barriers.
+	Known func() (barrier watch.Barrier, usable bool)
+	// Nearest takes barriers at the nearest member if it can, and Quorum those that need a quorum.
+	Nearest, Quorum *Barriers
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
 	// not block.
 	Denied func(context.Context, watch.Denial)
@@ -100,8 +101,7 @@ type clientStream struct {
 	turns              turns
 	watches, suspended int
 	over               error // the error that ends the stream; nil while it is open
-	barriers           int32 // requested and not yet handled
-	barrierEnd         int64 // what the Core's Dequeued will be after the last of those barriers
+	creating, checking bool  // a barrier is in progress for the Core's requests, or for its checks
 	progressing        bool  // the progress goroutine is running
 	fetchingRights     bool  // the refreshRights goroutine is running
 	revoked            bool  // the stream ends once its cancellations are sent
@@ -212,11 +212,10 @@ func (cs *clientStream) request() (asked bool, err error) {
 
 // admit passes a request to the Core. The caller holds cs.mu.
 func (cs *clientStream) admit(request *pb.WatchRequest) {
-	if request.GetCreateRequest() != nil {
+	cs.core.Request(request)
+	if create := request.GetCreateRequest(); create != nil {
 		cs.guard.ExtendToken(cs.grpc.Context())
-	}
-	if !cs.createEarly(request.GetCreateRequest()) {
-		cs.core.Request(request)
+		cs.createAtOnce(create)
 	}
 	cs.settle(false)
 	if cs.ticker == nil && request.GetCreateRequest().GetProgressNotify() {
@@ -243,7 +242,7 @@ func (cs *clientStream) with(later bool, f func(*watch.Core)) {
 }
 
 // settle carries out what the Core has requested: hub registrations and cancellations, audit entries for
-// denied watches, read barriers and progress requests. The caller holds cs.mu.
+// denied watches, barriers and progress requests. The caller holds cs.mu.
 func (cs *clientStream) settle(later bool) {
 	effects := cs.core.Take()
 	cs.delays.registered(effects.Register, cs.core.Watches())
@@ -254,11 +253,8 @@ func (cs *clientStream) settle(later bool) {
 		}
 	}
 	cs.count()
-	cs.requestBarrier()
-	if cs.core.Asked() > 0 && !cs.progressing {
-		cs.progressing = true
-		go cs.progress(cs.grpc.Context())
-	}
+	cs.requestBarriers()
+	cs.startProgress()
 }
 
 // count reports changes in the number of watches to the metrics. The caller holds cs.mu.

@@ -58,7 +58,10 @@ func (c *client) SendMsg(m any) error {
 }
 
 // newServer returns a Server with a default budget. All its streams count as one client that cannot be disconnected.
+// It takes every barrier from config.Quorum.
 func newServer(config Config) *Server {
+	config.Known = func() (watch.Barrier, bool) { return watch.Barrier{}, false }
+	config.Nearest = config.Quorum
 	config.Memory = NewMemory(nil, &unsent.Tracker{})
 	config.Memory.ClientOf = func(context.Context) memory.Client { return memory.Client{} }
 	config.Memory.ConnOf = func(context.Context) *unsent.Conn { return &unsent.Conn{} }
@@ -85,7 +88,7 @@ func serve(t *testing.T, unread int, leader *bool) (server *Server, c *client, e
 	server = newServer(Config{
 		Hubs: NewHubs(HubsConfig{Topology: topology.New(topology.Config{Log: log}), Log: log}), Log: log,
 		Limits: watch.DefaultLimits(),
-		Barriers: NewBarriers(func(context.Context) (watch.Barrier, error) {
+		Quorum: NewBarriers(func(context.Context) (watch.Barrier, error) {
 			if *leader {
 				return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 			}
@@ -222,8 +225,8 @@ func TestABusyStreamTakesRequests(t *testing.T) {
 	})
 }
 
-// Without a leader, progress is reported as far as it is known. It is reported again if a leader
-// appears while the barrier waits.
+// Without a leader, progress is reported as far as it is known. It is reported again when the watches reach what the
+// proxy has acknowledged.
 func TestProgressWithoutABarrier(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		leader := true
@@ -247,10 +250,9 @@ func TestProgressWithoutABarrier(t *testing.T) {
 		synctest.Sleep(requestTimeout)
 		require.Empty(t, ended)
 
-		server.config.Barriers = NewBarriers(func(context.Context) (watch.Barrier, error) {
-			time.Sleep(2 * time.Duration(progressTimeout))
-			return watch.Barrier{Header: wire.Header{Revision: 15}}, nil
-		})
+		server.config.Known = func() (watch.Barrier, bool) {
+			return watch.Barrier{Header: wire.Header{Revision: 15}}, false
+		}
 		c.requests <- ask
 		require.EqualValues(t, 12, raiseRevision())
 		time.Sleep(requestTimeout)

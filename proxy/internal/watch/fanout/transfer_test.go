@@ -119,7 +119,7 @@ func TestAHubThatSendsIsNotSilent(t *testing.T) {
 			barriers := NewBarriers(func(context.Context) (watch.Barrier, error) {
 				return watch.Barrier{Header: wire.Header{Revision: 9}}, nil
 			})
-			server := newServer(Config{Hubs: h, Log: log, Barriers: barriers, Limits: watch.DefaultLimits()})
+			server := newServer(Config{Hubs: h, Log: log, Quorum: barriers, Limits: watch.DefaultLimits()})
 			c := &client{ctx: ctx, requests: make(chan *pb.WatchRequest), sent: make(chan *wire.Frame, 8)}
 			go func() { _ = server.Serve(c, nil, func(revision int64) int64 { return revision }, unguarded) }()
 			c.requests <- createRequest(t, "a")
