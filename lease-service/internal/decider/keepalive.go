@@ -52,7 +52,8 @@ func (c *Core) KeepAlive(now, arrived time.Duration, id int64) (Verdict, int64) 
 	return Known, lease.TTLS
 }
 
-// Remaining returns the remaining TTL of a lease in whole seconds if the verdict is Known.
+// Remaining returns the remaining TTL of a lease in whole seconds if the verdict is Known. The lease may
+// have ended unless Exists holds.
 func (c *Core) Remaining(now time.Duration, id int64) (Verdict, int64) {
 	lease, verdict := c.judge(now, id)
 	if verdict != Known {
@@ -61,6 +62,15 @@ func (c *Core) Remaining(now time.Duration, id int64) (Verdict, int64) {
 	// After a takeover the deadline may be more than a TTL away. Report no more than a fresh
 	// renewal would give.
 	return Known, min(remainingS(now, lease.Deadline), max(0, lease.TTLS-1))
+}
+
+// Exists reports whether a lease certainly exists at now, which must have been read from the clock after the request
+// arrived. That needs all that the acknowledgement of a keepalive needs: a lease that is being revoked, or that
+// another owner may have expired by its checkpoint, can be gone before this instance learns of it.
+func (c *Core) Exists(now time.Duration, id int64) bool {
+	lease, verdict := c.judge(now, id)
+	return verdict == Known && c.ownership.Covers(now) && lease.State == expiry.Live && !c.paused() &&
+		lease.RemainingS == 0 && !lease.Recording
 }
 
 // judge returns a lease and the verdict for a request about it at now, which is Known if it can be answered.

@@ -16,6 +16,9 @@ func (p *process) keepAlive(id int64, r *record, sent time.Duration) {
 // consider answers a keepalive. With a long election timeout, one that has to wait is considered again.
 func (p *process) consider(id int64, r *record, sent, arrived time.Duration) {
 	w, start := p.world, p.starts
+	if p.core.Exists(p.clock(), id) && w.leases[id] == nil && w.last[id] == r && w.mustKnowOfEnd(p, r, sent) {
+		w.failf("%s vouched for lease %d, which had ended", p.name, id)
+	}
 	verdict, _ := p.core.KeepAlive(p.clock(), arrived, id)
 	if verdict == decider.Wait && p.clock()-arrived < p.timing.Election/2 {
 		w.after(w.between(50*time.Millisecond, 300*time.Millisecond), func() {
@@ -37,6 +40,11 @@ func (p *process) consider(id int64, r *record, sent, arrived time.Duration) {
 	case w.last[id] == r && r.answered > 0 && sent >= r.answered:
 		w.failf("%s acknowledged a keepalive of lease %d that was sent after the answer to its revoke", p.name, id)
 	}
+}
+
+// mustKnowOfEnd reports whether a request that was sent at the given time must not find a lease that is gone.
+func (w *world) mustKnowOfEnd(p *process, r *record, sent time.Duration) bool {
+	return r.expired || r.stopped == p.instance && r.epoch == p.core.Epoch() || r.answered > 0 && sent >= r.answered
 }
 
 // stop blocks renewals at the process and, if that succeeds, sends the revoke to the consensus tier.

@@ -77,6 +77,7 @@ type record struct {
 	// sequence is the lease sequence of the grant.
 	sequence uint64
 	alive    bool // its client still sends keepalives
+	expired  bool
 	// sent is when the last keepalive that was acknowledged left its client.
 	sent time.Duration
 	// renewed is when the last keepalive was acknowledged, or the grant applied.
@@ -203,6 +204,7 @@ func (w *world) entry(id int64, r *record, withAge bool) *consensusv1.LeaseEntry
 
 // remove revokes a lease. A client soon grants the ID again, often before messages about the old lease arrive.
 func (w *world) remove(id int64, expired bool) {
+	w.leases[id].expired = expired
 	delete(w.leases, id)
 	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Revoked{Revoked: &feedv1.LeaseRevoked{Ids: []int64{id}, Expired: expired}}})
 	soon := 200 * time.Millisecond

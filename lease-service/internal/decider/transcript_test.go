@@ -226,6 +226,8 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 			return fmt.Sprintf("rest=%d", remaining)
 		}
 		return verdicts[verdict]
+	case "exists":
+		return fmt.Sprint(core.Exists(now, a.ids[0]))
 	case "stop":
 		verdict, err := core.Stop(now, a.ids[0], a.number("ticket"), a.duration("revoke", 0))
 		if verdict == decider.Known {

@@ -24,14 +24,19 @@ func (s *Service) remaining(ctx context.Context, via path, request *leasev1.Rema
 	response := &leasev1.RemainingResponse{Remaining: make([]*leasev1.Remaining, len(request.GetLeases())), Address: s.consensus.advertised()}
 	var unknown []int64
 	var places []int
+	open := len(request.GetLeases()) > 0 && !s.authVersion().Enabled()
 	s.mu.Lock()
+	response.Revision = s.revision
 	for i, id := range request.GetLeases() {
 		verdict, remaining := s.core.Remaining(now, id)
 		lease, _ := s.core.Lease(id)
 		response.Remaining[i] = &leasev1.Remaining{
 			Lease: id, Outcome: outcomeOf(verdict), RemainingTtlS: remaining, GrantedSequence: lease.Granted,
 		}
-		if verdict == decider.Unknown {
+		if open && s.core.Exists(now, id) {
+			response.Remaining[i].GrantedTtlS = lease.TTLS
+		}
+		if verdict == decider.Unknown && !request.GetWithoutRead() {
 			unknown, places = append(unknown, id), append(places, i)
 		}
 	}

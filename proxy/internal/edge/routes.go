@@ -38,7 +38,7 @@ func (e *Edge) routes() map[string]route {
 
 		"LeaseGrant":      {describe: writes},
 		"LeaseRevoke":     {describe: writes, serve: e.answer(e.permitted(e.config.Leases.Revoke))},
-		"LeaseTimeToLive": {describe: describeTimeToLive, serve: e.answer(e.config.Leases.TimeToLive)},
+		"LeaseTimeToLive": {describe: describeTimeToLive, serve: e.answer(e.timeToLive)},
 		"LeaseLeases":     {describe: describeLeases, serve: e.answer(e.config.Calls.DoOrLocal)},
 
 		"MemberList":    {describe: describeMemberList, serve: e.answer(e.memberList)},
@@ -113,6 +113,11 @@ func (e *Edge) txn() serving {
 		}
 		return write(ctx, x, conn)
 	}
+}
+
+// timeToLive serves LeaseTimeToLive. Its header covers what the connection has seen and the proxy has acknowledged.
+func (e *Edge) timeToLive(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+	return e.config.Leases.TimeToLive(ctx, call, max(raiseOf(ctx)(0), e.acknowledged.Load()))
 }
 
 // memberList serves MemberList, which needs a quorum only if it is linearizable.

@@ -34,6 +34,8 @@ func (d *distance) observe(took time.Duration, err error) {
 
 func (d *distance) far() bool { return time.Duration(d.shortest.Load()) >= farFrom }
 
+func (d *distance) near() bool { return d.shortest.Load() > 0 && !d.far() }
+
 // atLeader has the leader block the renewals and then revoke the lease, if the owner is far from this proxy. Owners
 // are near the leader, so that saves a round trip. It returns nil, nil if nothing was proposed and the proxy must
 // take both steps itself.

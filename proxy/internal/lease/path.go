@@ -39,8 +39,10 @@ func (p path) keepAlives(ctx context.Context, pool *cluster.Pool) (leasev1.Keepe
 	return call(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
 }
 
-// remaining requests the remaining TTL of leases. Without leases it probes the path.
-func (p path) remaining(ctx context.Context, pool *cluster.Pool, to instance, leases ...int64) (*leasev1.RemainingResponse, error) {
+// remaining sends a request for remaining TTLs. One without leases probes the path.
+func (p path) remaining(
+	ctx context.Context, pool *cluster.Pool, request *leasev1.RemainingRequest,
+) (*leasev1.RemainingResponse, error) {
 	conn, err := pool.Get(p.address)
 	if err != nil {
 		return nil, err
@@ -49,5 +51,10 @@ func (p path) remaining(ctx context.Context, pool *cluster.Pool, to instance, le
 	if p.hop == hopNode {
 		call = leasev1.NewForwarderClient(conn).Remaining
 	}
-	return call(ctx, &leasev1.RemainingRequest{Leases: leases, Instance: to.name, Incarnation: to.incarnation})
+	return call(ctx, request)
+}
+
+// remainingRequest returns a request to the instance.
+func (i instance) remainingRequest(leases ...int64) *leasev1.RemainingRequest {
+	return &leasev1.RemainingRequest{Leases: leases, Instance: i.name, Incarnation: i.incarnation}
 }

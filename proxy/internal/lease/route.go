@@ -176,7 +176,7 @@ func (w *route) probe(ctx context.Context, groups [][]path) (_ reply, ok bool) {
 
 func (w *route) probeOne(ctx context.Context, p path, replies chan<- reply) {
 	began := time.Now()
-	response, err := p.remaining(ctx, w.instances.pool, w.to)
+	response, err := p.remaining(ctx, w.instances.pool, w.to.remainingRequest())
 	if p.hop == hopNone {
 		w.instances.pool.Check(p.address, err)
 		w.distance.observe(time.Since(began), err)
@@ -232,7 +232,7 @@ func (w *route) remaining(caller context.Context, lease int64) (*leasev1.Remaini
 	defer cancel()
 	defer context.AfterFunc(chosen.ctx, cancel)() //nolint:contextcheck // either context ends the call
 	defer time.AfterFunc(w.wait(suspectAfter), w.suspect).Stop()
-	answer, err := chosen.remaining(ctx, w.instances.pool, w.to, lease)
+	answer, err := chosen.remaining(ctx, w.instances.pool, w.to.remainingRequest(lease))
 	if err != nil && caller.Err() == nil {
 		w.suspect()
 	}

@@ -50,7 +50,7 @@ func TestALeaseIsGoneWhereItIs(t *testing.T) {
 		i, _ := only(t, gone{&owning{}})
 		ask := func(end int64) (*pb.LeaseTimeToLiveResponse, error) {
 			service := NewService(i, i.topology, &until{7, end}, rights.New(nil, i.topology), RemovalTimeDefault, slog.New(slog.DiscardHandler))
-			answer, err := service.TimeToLive(t.Context(), timeToLiveOfLeaseOne(t))
+			answer, err := service.TimeToLive(t.Context(), timeToLiveOfLeaseOne(t), 0)
 			response := &pb.LeaseTimeToLiveResponse{}
 			require.NoError(t, proto.Unmarshal(answer.GetResponse(), response))
 			require.Equal(t, response.GetHeader().GetRevision(), answer.GetRevision())
@@ -120,7 +120,7 @@ func TestTheOwnersFirstResponseMustBeRecentAndOfTheSameGrant(t *testing.T) {
 				i, _ := only(t, &counting{owning: &owning{}, granted: c.owner})
 				log := slog.New(slog.DiscardHandler)
 				service := NewService(i, i.topology, c.node, rights.New(nil, i.topology), RemovalTimeDefault, log)
-				answer, err := service.TimeToLive(t.Context(), timeToLiveOfLeaseOne(t))
+				answer, err := service.TimeToLive(t.Context(), timeToLiveOfLeaseOne(t), 0)
 				require.NoError(t, err)
 				response := &pb.LeaseTimeToLiveResponse{}
 				require.NoError(t, proto.Unmarshal(answer.GetResponse(), response))

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -28,11 +29,16 @@ const (
 // The fields of LeaseTimeToLiveRequest and LeaseTimeToLiveResponse.
 const requestID, responseTTL protowire.Number = 1, 3
 
-// TimeToLive combines the keys and granted TTL from the consensus tier with the remaining TTL from
+// TimeToLive returns the owner's answer if that is enough; see fromOwner. known is the least revision for its header.
+//
+// Otherwise it combines the keys and granted TTL from a linearizable read with the remaining TTL from
 // the owner. It asks both at once, and the owner again unless both have found the same grant. If the owner
 // then reports that the lease is gone, it queries the consensus tier again, because the lease and its keys
 // still existed at the revision of the first response.
-func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv1.Answer, error) {
+func (s *Service) TimeToLive(ctx context.Context, call *calls.Call, known int64) (*consensusv1.Answer, error) {
+	if answer := s.fromOwner(ctx, call, known); answer != nil {
+		return answer, nil
+	}
 	for range checksMax {
 		if answer, err := s.timeToLive(ctx, call); answer != nil || err != nil {
 			return answer, err
@@ -40,6 +46,40 @@ func (s *Service) TimeToLive(ctx context.Context, call *calls.Call) (*consensusv
 	}
 	return nil, status.Error(codes.Unavailable,
 		"etcdserver: the lease was repeatedly revoked and granted during the request; retry")
+}
+
+// fromOwner answers without a node if the owner is certain that the lease exists, and otherwise returns nil. Only a
+// node knows keys and users. A far owner is not asked alone, because it would take as long as the node, and
+// twice as long if it is not certain.
+func (s *Service) fromOwner(ctx context.Context, call *calls.Call, known int64) *consensusv1.Answer {
+	table, lease := s.topology.Table(), int64(wire.PeekVarint(call.Request, requestID))
+	if wire.TimeToLiveKeys(call.Request) || table.AuthVersion.Enabled() || !table.HasLeader() {
+		return nil
+	}
+	to, err := s.instances.owner(lease)
+	if err != nil {
+		return nil
+	}
+	route, err := s.instances.route(to)
+	if err != nil || !route.distance.near() {
+		return nil
+	}
+	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaseOwner, Instance: to.name})()
+	ctx, cancel := context.WithTimeout(ctx, table.Timing.Of(suspectAfter))
+	defer cancel()
+	request := to.remainingRequest(lease)
+	request.WithoutRead = true
+	response, err := route.chosen.Load().remaining(ctx, s.instances.pool, request)
+	if err != nil || len(response.GetRemaining()) != 1 || response.GetRemaining()[0].GetGrantedTtlS() == 0 {
+		return nil
+	}
+	header := wire.Header{
+		ClusterID: table.ClusterID, MemberID: cmp.Or(table.Node(table.Own).ID, table.Leader),
+		Revision: max(known, response.GetRevision()), Term: s.topology.RaiseTerm(table.Term),
+	}
+	found := response.GetRemaining()[0]
+	encoded := wire.TimeToLiveResponse(header, lease, found.GetRemainingTtlS(), found.GetGrantedTtlS())
+	return &consensusv1.Answer{Response: encoded, Revision: header.Revision}
 }
 
 // timeToLive makes one attempt. It returns nil, nil if the lease ended between the two queries.

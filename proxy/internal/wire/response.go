@@ -46,6 +46,11 @@ func KeepAliveResponse(header Header, lease, ttl int64) []byte {
 	return appendVarint(b, 3, uint64(ttl))
 }
 
+// TimeToLiveResponse encodes an etcdserverpb.LeaseTimeToLiveResponse without keys.
+func TimeToLiveResponse(header Header, lease, ttl, grantedTTL int64) []byte {
+	return appendVarint(KeepAliveResponse(header, lease, ttl), 4, uint64(grantedTTL)) // the first three fields are alike
+}
+
 // append appends h as field 1 of a response.
 func (h *Header) append(b []byte) []byte {
 	b = protowire.AppendTag(b, 1, protowire.BytesType)

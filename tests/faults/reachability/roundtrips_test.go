@@ -109,7 +109,7 @@ func (s *sites) roundTrips() map[string][2]float64 {
 		"put": {1, 1}, "delete": {1, 1}, "grant": {1, 1}, "event": {1, 1}, "follower-event": {1.5, 1},
 		"get": {1, 1}, "list": {1, 1}, "members": {1, 1}, "update": {2, 2}, "lock": {3, 3},
 		"resume": {0, 0}, "watch": {0, 0}, "progress": {0, 0},
-		"status": {0, 0}, "session": {1, 2}, "ttl": {1, 1}, "revoke": {1, 2},
+		"status": {0, 0}, "session": {1, 2}, "ttl": {0, 1}, "revoke": {1, 2},
 	}
 	if s.Name == "split" {
 		want["status"] = [2]float64{0, 1} // a separate proxy reports the leader's
@@ -306,8 +306,8 @@ func TestStatusHasTheProxysWrites(t *testing.T) {
 	})
 }
 
-// The leader blocks the renewals for a far proxy. No keepalive that starts after the lease's key is seen to be
-// gone may be acknowledged, even if the owner does not learn of the revoke.
+// The leader blocks the renewals for a far proxy. No keepalive or time to live that starts after the revoke may find
+// the lease, even if the owner does not learn of the revoke.
 func TestAFarRevokeBlocksRenewalsFirst(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		s := startSites(t, framework.Split, 50*time.Millisecond)
@@ -324,6 +324,9 @@ func TestAFarRevokeBlocksRenewalsFirst(t *testing.T) {
 		_, err = far.Revoke(ctx, lease.ID)
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), s.trip*5/2)
+		left, err := near.TimeToLive(ctx, lease.ID)
+		require.NoError(t, err)
+		require.EqualValues(t, -1, left.TTL)
 		_, err = near.KeepAliveOnce(ctx, lease.ID)
 		require.ErrorIs(t, err, rpctypes.ErrLeaseNotFound)
 	})

@@ -731,7 +731,9 @@ type RemainingRequest struct {
 	// In a forwarded call: the name of the target instance.
 	Instance string `protobuf:"bytes,2,opt,name=instance,proto3" json:"instance,omitempty"`
 	// As in KeepAliveBatch.
-	Incarnation   uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Answer OUTCOME_UNAVAILABLE for an unknown lease, instead of waiting for a linearizable read.
+	WithoutRead   bool `protobuf:"varint,4,opt,name=without_read,json=withoutRead,proto3" json:"without_read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -787,11 +789,20 @@ func (x *RemainingRequest) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *RemainingRequest) GetWithoutRead() bool {
+	if x != nil {
+		return x.WithoutRead
+	}
+	return false
+}
+
 type RemainingResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Remaining []*Remaining           `protobuf:"bytes,1,rep,name=remaining,proto3" json:"remaining,omitempty"`
 	// The address that the instance currently advertises.
-	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// Head revision that the instance knows, for the response header.
+	Revision      int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -840,6 +851,13 @@ func (x *RemainingResponse) GetAddress() string {
 	return ""
 }
 
+func (x *RemainingResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type Remaining struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Lease   int64                  `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -848,8 +866,11 @@ type Remaining struct {
 	RemainingTtlS int64 `protobuf:"varint,3,opt,name=remaining_ttl_s,json=remainingTtlS,proto3" json:"remaining_ttl_s,omitempty"`
 	// With OUTCOME_RENEWED: the lease sequence at which the lease was granted, or 0 if unknown.
 	GrantedSequence uint64 `protobuf:"varint,4,opt,name=granted_sequence,json=grantedSequence,proto3" json:"granted_sequence,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The granted TTL in seconds, if the proxy need not ask a node: the instance would acknowledge a keepalive, which
+	// proves that the lease exists, and it does not know auth to be on. Otherwise 0.
+	GrantedTtlS   int64 `protobuf:"varint,5,opt,name=granted_ttl_s,json=grantedTtlS,proto3" json:"granted_ttl_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Remaining) Reset() {
@@ -906,6 +927,13 @@ func (x *Remaining) GetRemainingTtlS() int64 {
 func (x *Remaining) GetGrantedSequence() uint64 {
 	if x != nil {
 		return x.GrantedSequence
+	}
+	return 0
+}
+
+func (x *Remaining) GetGrantedTtlS() int64 {
+	if x != nil {
+		return x.GrantedTtlS
 	}
 	return 0
 }
@@ -1082,19 +1110,22 @@ const file_holdfast_lease_v1_lease_proto_rawDesc = "" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12)\n" +
 	"\x10granted_sequence\x18\a \x01(\x04R\x0fgrantedSequence\x12!\n" +
-	"\fauth_version\x18\b \x01(\x04R\vauthVersion\"h\n" +
+	"\fauth_version\x18\b \x01(\x04R\vauthVersion\"\x8b\x01\n" +
 	"\x10RemainingRequest\x12\x16\n" +
 	"\x06leases\x18\x01 \x03(\x03R\x06leases\x12\x1a\n" +
 	"\binstance\x18\x02 \x01(\tR\binstance\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"i\n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12!\n" +
+	"\fwithout_read\x18\x04 \x01(\bR\vwithoutRead\"\x85\x01\n" +
 	"\x11RemainingResponse\x12:\n" +
 	"\tremaining\x18\x01 \x03(\v2\x1c.holdfast.lease.v1.RemainingR\tremaining\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xaa\x01\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\"\xce\x01\n" +
 	"\tRemaining\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x124\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1a.holdfast.lease.v1.OutcomeR\aoutcome\x12&\n" +
 	"\x0fremaining_ttl_s\x18\x03 \x01(\x03R\rremainingTtlS\x12)\n" +
-	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\"\xce\x02\n" +
+	"\x10granted_sequence\x18\x04 \x01(\x04R\x0fgrantedSequence\x12\"\n" +
+	"\rgranted_ttl_s\x18\x05 \x01(\x03R\vgrantedTtlS\"\xce\x02\n" +
 	"\x05Event\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
