@@ -41,6 +41,7 @@ func (d *distance) near() bool { return d.shortest.Load() > 0 && !d.far() }
 // take both steps itself.
 func (r *revoking) atLeader(ctx context.Context) (*consensusv1.Answer, error) {
 	s := r.service
+	epoch := s.topology.Table().LeaseMembership.GetEpoch()
 	to, err := s.instances.owner(r.lease)
 	if err != nil || s.revoking.Load() > farRevokesMax || !s.instances.far(to) {
 		return nil, nil //nolint:nilerr,nilnil // see above
@@ -55,10 +56,12 @@ func (r *revoking) atLeader(ctx context.Context) (*consensusv1.Answer, error) {
 	}
 	r.stopped = &to // it may receive the request whatever the outcome
 	answer, err := s.caller.Do(ctx, &call)
-	if err == nil && answer.GetBlockedEpoch() == 0 {
+	if err == nil && len(answer.GetResponse()) == 0 {
 		return nil, nil //nolint:nilnil // see above
 	}
-	r.epoch = answer.GetBlockedEpoch()
+	// A follower's answer lacks the block's epoch. The leader proposes a revoke only if that is the current one, so
+	// it is at least the one from before the call.
+	r.epoch = max(epoch, answer.GetBlockedEpoch())
 	return answer, err
 }
 

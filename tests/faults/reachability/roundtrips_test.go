@@ -109,7 +109,7 @@ func (s *sites) roundTrips() map[string][2]float64 {
 		"put": {1, 1}, "delete": {1, 1}, "grant": {1, 1}, "event": {1, 1}, "follower-event": {1.5, 1},
 		"get": {1, 1}, "list": {1, 1}, "members": {1, 1}, "update": {2, 2}, "lock": {3, 3},
 		"resume": {0, 0}, "watch": {0, 0}, "progress": {0, 0},
-		"status": {0, 0}, "session": {1, 2}, "ttl": {0, 1}, "revoke": {1, 2},
+		"status": {0, 0}, "session": {1, 2}, "ttl": {0, 1}, "revoke": {1, 1},
 	}
 	if s.Name == "split" {
 		want["status"] = [2]float64{0, 1} // a separate proxy reports the leader's

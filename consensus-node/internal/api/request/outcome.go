@@ -30,7 +30,7 @@ func (a *arrival) answerOutcome(call *consensusv1.Call) {
 				giveUp()
 				return
 			}
-			own.answer(call, b.Applied(call, propose.Outcome{Outcome: outcome}))
+			own.answer(call, a.dispatcher.outcomeAnswer(call, propose.Outcome{Outcome: outcome}))
 		})
 	})
 	context.AfterFunc(own.ctx, func() {

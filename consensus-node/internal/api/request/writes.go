@@ -3,6 +3,7 @@ package request
 import (
 	"cmp"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
@@ -80,12 +81,18 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 
 // applied returns the answer to an applied write.
 func (d *Dispatcher) applied(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
-	answer := d.backend.Applied(call, outcome)
+	answer := d.outcomeAnswer(call, outcome)
 	answer.EarlyCommit = d.backend.Raft.Offering()
 	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_GRANT {
 		d.backend.Raft.AnnounceCommit() // the first keepalive waits for it if a follower's process owns the lease
 	}
-	if call.GetMethod() == consensusv1.Method_METHOD_LEASE_REVOKE {
+	return answer
+}
+
+// outcomeAnswer returns the part of the answer to an applied write that a follower can give too.
+func (d *Dispatcher) outcomeAnswer(call *consensusv1.Call, outcome propose.Outcome) *consensusv1.Answer {
+	answer := d.backend.Applied(call, outcome)
+	if _, revoked := outcome.Response.(*pb.LeaseRevokeResponse); revoked {
 		// The node publishes a new state before it reports outcomes, so this state includes the revocation.
 		if state := d.backend.Node.State(); state != nil {
 			answer.LeaseEpoch = state.Leases.Cluster().GetEpoch()

@@ -18,21 +18,26 @@ import (
 const writeIDBytes = 16
 
 // takesWriteID reports whether a follower may answer the call. The leader checks later calls against the other
-// kinds of writes, such as changes of users and revokes, so it must have applied those before they are answered.
+// kinds of writes, such as changes of users, so it must have applied those before they are answered.
 func (c *Call) takesWriteID() bool {
 	switch c.Method {
 	case consensusv1.Method_METHOD_PUT, consensusv1.Method_METHOD_DELETE_RANGE, consensusv1.Method_METHOD_TXN,
 		consensusv1.Method_METHOD_LEASE_GRANT:
 		return c.Class == routing.Write
 	default:
-		return false
+		return c.revokes()
 	}
+}
+
+func (c *Call) revokes() bool {
+	return c.Method == consensusv1.Method_METHOD_LEASE_REVOKE || c.Method == consensusv1.Method_METHOD_BLOCK_AND_REVOKE
 }
 
 // noteEarlyCommit takes the leader's answer to a write.
 func (a *attempts) noteEarlyCommit(answer *consensusv1.Answer) {
 	early := answer.GetEarlyCommit()
-	if early != a.client.earlyCommit.Load() && answer.GetCode() == uint32(codes.OK) && a.call.takesWriteID() {
+	applied := answer.GetCode() == uint32(codes.OK) && (!a.call.revokes() || len(answer.GetResponse()) > 0)
+	if early != a.client.earlyCommit.Load() && applied && a.call.takesWriteID() {
 		a.client.earlyCommit.Store(early)
 	}
 }
@@ -66,6 +71,9 @@ func (a *attempts) landFromFollower(r *round) *consensusv1.Answer {
 	f, leader := r.follower, r.live()
 	r.follower = nil
 	if f.err != nil || f.answer.GetCode() != uint32(codes.OK) {
+		return nil
+	}
+	if a.call.revokes() && f.answer.GetLeaseEpoch() == 0 { // the caller needs it, and release 0.9 omits it
 		return nil
 	}
 	a.client.written.record(f.answer)
