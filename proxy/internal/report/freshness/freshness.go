@@ -217,6 +217,7 @@ func (f *Checker) Run(ctx context.Context) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	var routed, hedged atomic.Bool // whether a barrier is in progress, at the usual node and at any voter
+	var stalled atomic.Bool        // whether askStalledLeader is running
 	start := func(running *atomic.Bool, work routing.Work, periodic bool) bool {
 		if running.Swap(true) {
 			return false
@@ -238,7 +239,27 @@ func (f *Checker) Run(ctx context.Context) {
 		if f.check() && !skip && !start(&routed, routing.Control, condition == Current) {
 			start(&hedged, routing.Barrier, false)
 		}
+		if f.config.Topology.Table().LeaderStalled && !stalled.Swap(true) {
+			reading.Go(func() {
+				defer stalled.Store(false)
+				f.askStalledLeader(ctx)
+			})
+		}
 	}
+}
+
+// askStalledLeader learns the revision of a leader that cannot commit, so that watches leave the hub of a member
+// that lags. No read barrier may succeed during a stall, and this answer confirms no quorum.
+func (f *Checker) askStalledLeader(ctx context.Context) {
+	answer, err := f.config.Calls.DoOrLocal(ctx, calls.Barrier(routing.Barrier))
+	if err != nil {
+		return
+	}
+	f.mu.Lock()
+	now := time.Now()
+	since := now.Add(-f.verdict.lateness(now, f.evidence))
+	f.mu.Unlock()
+	f.config.Hubs.Expect(answer.GetRevision(), since)
 }
 
 // confirm records a successful read barrier that began at the time asked.
