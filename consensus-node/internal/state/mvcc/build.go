@@ -22,10 +22,15 @@ func (t *tree) load(count int, entryAt func(i int) *entry) {
 	}
 	for len(level) > 1 {
 		var parents []*node
-		for len(level) > 0 {
-			keys := t.nextKeys(len(level), func(i int) []byte { return level[i].keys.at(0) })
-			parent := &node{keys: keys, children: slices.Clone(level[:keys.len()])}
-			parents, level = append(parents, parent.sum()), level[keys.len():]
+		for from := 0; from < len(level); {
+			keys := t.nextKeys(len(level)-from, func(i int) []byte {
+				if from+i == 0 {
+					return nil
+				}
+				return separator(level[from+i-1], level[from+i])
+			})
+			parent := &node{keys: keys, children: slices.Clone(level[from : from+keys.len()])}
+			parents, from = append(parents, parent.sum()), from+keys.len()
 		}
 		level = parents
 	}

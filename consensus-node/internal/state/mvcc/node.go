@@ -34,6 +34,31 @@ const shortBytesMax = 48
 
 func (n *node) leaf() bool { return n.children == nil }
 
+// fewest returns the lowest number of keys that a leaf should have, or of children for a branch.
+func (n *node) fewest() int {
+	if n.leaf() {
+		return 1
+	}
+	return 2
+}
+
+// separator returns the key under which a branch lists right, which follows left. Between leaves it is
+// the shortest one, so that branches do not hold copies of long keys.
+func separator(left, right *node) []byte {
+	first := right.key(0)
+	if right.leaf() {
+		first = first[:commonPrefixLen(left.key(left.size-1), first)+1]
+	}
+	return bytesOf(first)
+}
+
+func commonPrefixLen(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
 func (n *node) key(i int) string { return borrow(n.keys.at(i)) }
 
 // childFor returns the index of the child that covers key.

@@ -80,11 +80,7 @@ func (n *newest) add(key string, r record) {
 }
 
 func (s *Summary) add(key string, r record) {
-	common := 0
-	for common < min(len(key), len(s.Prefix)) && key[common] == s.Prefix[common] {
-		common++
-	}
-	s.Prefix = s.Prefix[:common]
+	s.Prefix = s.Prefix[:commonPrefixLen(key, s.Prefix)]
 	switch {
 	case r.tombstone():
 		s.Deleted++

@@ -167,7 +167,7 @@ func (t *tree) editBelow(n *node, key string, fn func(leaf *node) effect) (e eff
 		i := n.childFor(key)
 		n.children[i] = t.own(n.children[i])
 		e = t.editBelow(n.children[i], key, fn)
-		if e.size < 0 && n.children[i].keys.len() <= t.width/4 && len(n.children) > 1 {
+		if e.size < 0 && t.shouldJoin(n, i) {
 			i = max(i-1, 0)
 			n.children[i] = n.children[i].join(n.children[i+1])
 			n.keys, n.children = n.keys.replace(i+1, i+2), slices.Delete(n.children, i+1, i+2)
@@ -193,12 +193,21 @@ func (t *tree) own(n *node) *node {
 
 // overfull reports whether n must be split.
 func (t *tree) overfull(n *node) bool {
-	fewest := 1 // that a half may have
-	if !n.leaf() {
-		fewest = 2
-	}
 	count := n.keys.len()
-	return count > t.width || len(n.keys) > keyBytesMax && count >= 2*fewest
+	return count > t.width || len(n.keys) > keyBytesMax && count >= 2*n.fewest()
+}
+
+// shouldJoin reports whether child i of n should be joined with its left sibling, or with its right one
+// if it is the first. Nodes with long keys are joined only if they must be, because the result would
+// be split into parts that are as small again, and every removal would repeat that.
+func (t *tree) shouldJoin(n *node, i int) bool {
+	count := n.children[i].keys.len()
+	if count > t.width/4 || len(n.children) == 1 {
+		return false
+	}
+	left := max(i-1, 0)
+	keyBytes := len(n.children[left].keys) + len(n.children[left+1].keys)
+	return count < n.children[i].fewest() || keyBytes <= keyBytesMax
 }
 
 // split halves child i of n until no part is overfull.
@@ -209,7 +218,7 @@ func (t *tree) split(n *node, i int) {
 	}
 	count := child.keys.len()
 	left, right := child.part(0, count/2), child.part(count/2, count)
-	n.keys = n.keys.replace(i+1, i+1, right.keys.at(0))
+	n.keys = n.keys.replace(i+1, i+1, separator(left, right))
 	n.children = slices.Concat(n.children[:i], []*node{left, right}, n.children[i+1:])
 	t.split(n, i+1)
 	t.split(n, i)

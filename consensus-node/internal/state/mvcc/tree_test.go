@@ -6,8 +6,10 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -248,6 +250,75 @@ func TestAStoppedCountIsNotRemembered(t *testing.T) {
 	resp, err = s.View().Range(all, nil)
 	require.NoError(t, err)
 	require.EqualValues(t, keys, resp.Count)
+}
+
+// Readers share the counts that branches remember, with each other and with the writer, which copies them.
+func TestCountsAtOlderRevisionsWhileWriting(t *testing.T) {
+	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
+	s := New()
+	s.tree.width = 4
+	keysAt := map[int64]int64{1: 0}
+	var readers sync.WaitGroup
+	for step := range 3000 {
+		var err error
+		if key := benchKey(random.IntN(200)); random.IntN(3) == 0 {
+			_, _, err = s.DeleteRange(&pb.DeleteRangeRequest{Key: key}, Env{})
+		} else {
+			_, _, err = s.Put(&pb.PutRequest{Key: key}, Env{})
+		}
+		require.NoError(t, err)
+		keysAt[s.rev] = int64(s.tree.root.live)
+		if step%500 == 499 {
+			require.NoError(t, s.Compact(s.rev-50))
+		}
+		s.CompactStep(3, 3)
+		if step%5 != 0 {
+			continue
+		}
+		v, rev := s.View(), max(s.compact, 1, (s.rev-random.Int64N(100))/20*20)
+		want := keysAt[rev]
+		readers.Go(func() {
+			all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Revision: rev}
+			for range 2 {
+				if resp, err := v.Range(all, nil); err != nil || resp.Count != want {
+					t.Errorf("%d keys at revision %d, want %d; error %v", resp.GetCount(), rev, want, err)
+				}
+			}
+		})
+	}
+	readers.Wait()
+}
+
+// The long keys come in pairs that differ only in their last byte, so branches must hold them too.
+func TestLongKeysDoNotSlowTheCompactionOfOthers(t *testing.T) {
+	const short, pairs, keyBytes = 5000, 5, 100_000
+	s := loaded(t, short, short)
+	for i := range 2 * pairs {
+		key := fmt.Appendf(benchKey(i/2*7919%short), "%0*d", keyBytes, i%2)
+		_, _, err := s.Put(&pb.PutRequest{Key: key}, Env{})
+		require.NoError(t, err)
+	}
+	_, _, err := s.DeleteRange(&pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, Env{})
+	require.NoError(t, err)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for s.SkipTo(s.Revision() + 1); s.Compacting(); {
+		s.CompactStep(100, 100)
+	}
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(short*keyBytesMax+100*pairs*keyBytes))
+	require.True(t, s.tree.root.leaf())
+}
+
+func TestALongKeyIsStoredOnce(t *testing.T) {
+	const keys, keyBytes = 200, 2 * keyBytesMax
+	before, s := liveHeap(), New()
+	for i := range keys {
+		_, _, err := s.Put(&pb.PutRequest{Key: append(benchKey(i*7919%keys), make([]byte, keyBytes)...)}, Env{})
+		require.NoError(t, err)
+	}
+	require.Less(t, (liveHeap()-before)/keys, int64(keyBytes*3/2))
+	require.EqualValues(t, keys, s.View().Keys())
 }
 
 func TestTheMemoryOfAKey(t *testing.T) {
