@@ -8,7 +8,7 @@ func (s *State) Copy(writes []Write) Effects {
 	w := s.write(Env{})
 	w.main = writes[0].Rev.Main
 	for _, write := range writes {
-		w.store(write, nil)
+		s.tree.update(borrow(write.KeyValue().Key), func(h history) history { return w.add(write, &h, nil) })
 	}
 	return w.finish()
 }

@@ -80,29 +80,26 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	if req.PrevKv || req.IgnoreValue || req.IgnoreLease {
 		w.ops.Ranges++
 	}
-	h := w.s.lookup(req.Key)
-	exists := !h.last.tombstone()
-	var prev *mvccpb.KeyValue
-	if exists && (req.IgnoreValue || (req.PrevKv && !w.env.SkipReads)) {
-		var err error
-		if prev, err = load(w, h.last.rev); err != nil {
-			return nil, err
-		}
+	prev, err := w.replaced(req)
+	if err != nil {
+		return nil, err
 	}
 	kv := &mvccpb.KeyValue{
 		Key: req.Key, Value: req.Value, Lease: req.Lease,
 		CreateRevision: w.main, ModRevision: w.main, Version: 1,
 	}
-	if exists {
-		kv.CreateRevision, kv.Version = h.last.create, h.last.version+1
-	}
 	if req.IgnoreValue {
 		kv.Value = prev.GetValue()
 	}
-	if req.IgnoreLease && exists {
-		kv.Lease = h.lease
-	}
-	w.store(Write{Rev: w.nextRevision(), KV: kv}, prev)
+	w.s.tree.update(borrow(req.Key), func(h history) history {
+		if !h.last.tombstone() {
+			kv.CreateRevision, kv.Version = h.last.create, h.last.version+1
+			if req.IgnoreLease {
+				kv.Lease = h.lease
+			}
+		}
+		return w.add(Write{Rev: w.nextRevision(), KV: kv}, &h, prev)
+	})
 	if w.env.SkipReads {
 		return nil, nil
 	}
@@ -118,19 +115,27 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	return &out.resp, nil
 }
 
-// store adds a change to the index and to the effects.
-func (w *writer) store(write Write, prev *mvccpb.KeyValue) {
+// replaced returns the key-value that a put replaces, if there is one and the request needs it.
+func (w *writer) replaced(req *pb.PutRequest) (*mvccpb.KeyValue, error) {
+	if req.IgnoreValue || (req.PrevKv && !w.env.SkipReads) {
+		if last := w.s.lookup(req.Key).last; !last.tombstone() {
+			return load(w, last.rev)
+		}
+	}
+	return nil, nil
+}
+
+// add adds a change to the effects. It returns h, the key's history, with that change, for the index.
+func (w *writer) add(write Write, h *history, prev *mvccpb.KeyValue) history {
 	kv := write.KeyValue()
 	ev := Event{Type: mvccpb.Event_PUT, Kv: kv}
 	if write.Tombstone {
 		ev = Event{Type: mvccpb.Event_DELETE}
 	}
-	w.s.tree.update(borrow(kv.Key), func(h history) history {
-		w.event(ev, &h, prev)
-		w.moveLease(&h, kv.Key, kv.Lease)
-		return h.next(record{rev: write.Rev, create: kv.CreateRevision, version: kv.Version}, kv.Lease)
-	})
+	w.event(ev, h, prev)
+	w.moveLease(h, kv.Key, kv.Lease)
 	w.eff.Writes = append(w.eff.Writes, write)
+	return h.next(record{rev: write.Rev, create: kv.CreateRevision, version: kv.Version}, kv.Lease)
 }
 
 // deleteRange deletes a range. It loads the previous key-values before it changes anything.
