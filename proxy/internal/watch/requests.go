@@ -77,7 +77,8 @@ func (c *Core) handle(request *pb.WatchRequest, barrier *Barrier) {
 	}
 }
 
-// create answers a create request. The watch begins at once, unless a quorum must first check it.
+// create answers a create request. The watch gets no events until a quorum has checked it. That also applies
+// without auth, because one member may not know yet that auth has been enabled.
 func (c *Core) create(request *pb.WatchCreateRequest, barrier *Barrier) {
 	w, at, reason := c.admit(request, barrier.Header.Revision)
 	if reason != "" {
@@ -89,7 +90,7 @@ func (c *Core) create(request *pb.WatchCreateRequest, barrier *Barrier) {
 	c.watches.insert(at, w)
 	c.live++
 	c.answer(entry{creates: w})
-	if barrier.Source == FromQuorum || barrier.Source == FromMember && c.rights == nil {
+	if barrier.Source == FromQuorum {
 		c.begin(w, barrier)
 		return
 	}

@@ -177,7 +177,7 @@ func TestRoundTrips(t *testing.T) {
 	})
 }
 
-// A separate proxy's barrier that checks a resumed watch is on its way when the next request arrives.
+// The barrier that checks a resumed watch is still on its way when the next request arrives.
 func TestAWatchFromNowDoesNotWaitForAResumedOne(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
 		s := startSites(t, start, 50*time.Millisecond)
@@ -223,7 +223,6 @@ func TestResumingWatchesCostsNoRoundTripEach(t *testing.T) {
 	})
 }
 
-// A standalone follower has applied the compaction before the leader answers, and a separate proxy asks a quorum.
 func TestAResumedWatchSeesACompactionAtAnotherSite(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
 		s := startSites(t, start, 50*time.Millisecond)

@@ -334,18 +334,13 @@ func (p *probe) watchForbidden(ctx context.Context, conn *grpc.ClientConn, user 
 }
 
 // judgeRevealed reports a key that a user without permission has received, unless auth was off when its call began.
-// A watch from that time may deliver later changes only for a moment. Any watch may deliver earlier changes, because
-// its member may not know yet that auth is on.
+// A watch from that time may only deliver earlier changes, or later ones for a moment.
 func (p *probe) judgeRevealed(call, user string, begun time.Duration, kv *mvccpb.KeyValue) {
-	watch := call == "watch"
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if watch && kv.ModRevision <= p.authAfter {
-		return
-	}
 	if begun > p.authSince {
 		p.report(fmt.Sprintf("%s reveals a key to the %s of user %q: %s", p.name, call, user, kv.Key))
-	} else if watch && p.now-recent > p.authSince {
+	} else if call == "watch" && p.now-recent > p.authSince && kv.ModRevision > p.authAfter {
 		p.report(fmt.Sprintf("%s keeps serving a watch of user %q from before auth was enabled: %s", p.name, user, kv.Key))
 	}
 }
