@@ -37,7 +37,10 @@ func TestMainRange(t *testing.T) {
 	}{
 		{consensusv1.Method_METHOD_RANGE, &pb.RangeRequest{Key: k, RangeEnd: e, Limit: 3}, k, e},
 		{consensusv1.Method_METHOD_PUT, put.GetRequestPut(), k, nil},
-		{consensusv1.Method_METHOD_TXN, &pb.TxnRequest{Compare: []*pb.Compare{{Target: pb.Compare_MOD, Key: k, RangeEnd: e}}}, k, e},
+		{
+			consensusv1.Method_METHOD_TXN,
+			&pb.TxnRequest{Compare: []*pb.Compare{{Target: pb.Compare_MOD, Key: k, RangeEnd: e}}}, k, e,
+		},
 		{consensusv1.Method_METHOD_TXN, &pb.TxnRequest{Success: []*pb.RequestOp{nested}}, k, nil},
 		{consensusv1.Method_METHOD_TXN, &pb.TxnRequest{}, nil, nil},
 		{consensusv1.Method_METHOD_AUTHENTICATE, &pb.AuthenticateRequest{Name: "n", Password: "p"}, nil, nil},

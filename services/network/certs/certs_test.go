@@ -97,10 +97,13 @@ func TestLoadNamesTheFileAndCause(t *testing.T) {
 	good, other := must(SelfSigned(Request{})), must(SelfSigned(Request{}))
 	expired := must(SelfSigned(Request{Validity: -time.Hour}))
 	cert, key := temp(t, "good.crt", good.Cert), temp(t, "good.key", good.Key)
+	expiredClient := Config{
+		ClientCertFile: temp(t, "old.crt", expired.Cert), ClientKeyFile: temp(t, "old.key", expired.Key),
+	}
 	for want, config := range map[string]Config{
 		"none.crt: no such file":                     {CertFile: filepath.Join(t.TempDir(), "none.crt"), KeyFile: key},
 		"other.key: tls: private key does not match": {CertFile: cert, KeyFile: temp(t, "other.key", other.Key)},
-		"old.key: the certificate expired at":        {ClientCertFile: temp(t, "old.crt", expired.Cert), ClientKeyFile: temp(t, "old.key", expired.Key)},
+		"old.key: the certificate expired at":        expiredClient,
 		"good.crt is given without its key":          {CertFile: cert},
 		"good.key: found no PEM block":               {CAFile: key},
 		"bad.crl: not a certificate revocation list": {CRLFile: temp(t, "bad.crl", nil)},
@@ -134,7 +137,8 @@ func TestStoreFollowsItsFiles(t *testing.T) {
 	oldCA, newCA := must(NewAuthority(Request{CommonName: "old"})), must(NewAuthority(Request{CommonName: "new"}))
 	oldPair, newPair := must(oldCA.Issue(request)), must(newCA.Issue(request))
 	config := Config{
-		CertFile: temp(t, "crt", oldPair.Cert), KeyFile: temp(t, "key", oldPair.Key), CAFile: temp(t, "ca", oldCA.Pair().Cert),
+		CertFile: temp(t, "crt", oldPair.Cert), KeyFile: temp(t, "key", oldPair.Key),
+		CAFile: temp(t, "ca", oldCA.Pair().Cert),
 		CRLFile: temp(t, "crl", must(oldCA.CRL())), RequireClientCert: true,
 	}
 	s := must(Load(config, discard))
