@@ -22,8 +22,8 @@
 // A barrier needs a quorum only in these cases:
 //
 //   - The rights in force refuse a create request. The permission may be new, so the request waits (NeedsQuorum).
-//   - The client has restricted rights, or no member supplied R. The watch is created at once, but gets no events until
-//     its permission and its start revision have been checked (Checked).
+//   - A new watch got R without a quorum. It is created at once, but gets no events until its permission and its
+//     start revision have been checked (Checked).
 //   - A watch with prev_kv reaches a revision that lacks a previous value. It waits for the same kind of check, and
 //     then ends with the barrier's compact revision. Only the first revision of a watch that starts at the compact
 //     revision is sent without previous values.
