@@ -138,7 +138,7 @@ func TestStoreFollowsItsFiles(t *testing.T) {
 	oldPair, newPair := must(oldCA.Issue(request)), must(newCA.Issue(request))
 	config := Config{
 		CertFile: temp(t, "crt", oldPair.Cert), KeyFile: temp(t, "key", oldPair.Key),
-		CAFile: temp(t, "ca", oldCA.Pair().Cert),
+		CAFile:  temp(t, "ca", oldCA.Pair().Cert),
 		CRLFile: temp(t, "crl", must(oldCA.CRL())), RequireClientCert: true,
 	}
 	s := must(Load(config, discard))
