@@ -62,7 +62,7 @@ func (s *stores) reload() {
 func (s *stores) problems() (warnings []string) {
 	for _, store := range s.snapshot() {
 		for _, err := range store.Problems() {
-			warnings = append(warnings, strings.ToValidUTF8(err.Error(), "?")+"; fix that before you restart a process")
+			warnings = append(warnings, strings.ToValidUTF8(err.Error(), "?")+certs.ProblemAdvice)
 		}
 	}
 	slices.Sort(warnings)

@@ -9,6 +9,7 @@ import (
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/cluster/quorum"
 	"github.com/holdfastdb/holdfast/services/config"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // The conditions of --wait and --can-stop are decided here and not by the endpoint, because an upgrade needs them
@@ -62,7 +63,7 @@ func (r report) obstacles(name string) []string {
 		others = slices.DeleteFunc(others, isRunningProxy) // they are unhealthy while the target hangs
 	default:
 	}
-	reasons = append(reasons, unready(others)...)
+	reasons = slices.Concat(reasons, unready(others), unusableCredentials(target))
 	// Endpoints may be aliases, so only their number shows whether the table explains the silent ones.
 	explained := count(r.processes(), func(p *statusv1.Instance) bool {
 		return (p.GetMemberId() != 0 || p.GetRole() == statusv1.Role_ROLE_PROXY) && !isHealthy(p)
@@ -120,6 +121,16 @@ func unready(processes []*statusv1.Instance) (reasons []string) {
 			reasons = append(reasons, name+" is still joining")
 		case *r.Lag > lagMax && r.ID != "" && p.GetRole() != statusv1.Role_ROLE_REPLICA: // a replica reports it itself
 			reasons = append(reasons, fmt.Sprintf("%s is %d entries behind", name, *r.Lag))
+		}
+	}
+	return reasons
+}
+
+// unusableCredentials returns the warnings about TLS files that would keep the process from connecting after a restart.
+func unusableCredentials(p *statusv1.Instance) (reasons []string) {
+	for _, warning := range p.GetWarnings() {
+		if problem, ok := strings.CutSuffix(warning, certs.ProblemAdvice); ok {
+			reasons = append(reasons, problem)
 		}
 	}
 	return reasons

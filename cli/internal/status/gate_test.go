@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
+	"github.com/holdfastdb/holdfast/services/network/certs"
 )
 
 // system is an overview that a test changes.
@@ -96,6 +97,13 @@ func TestCanStop(t *testing.T) {
 		"a new member has not started": {
 			3, func(s system) { s.addLearner("").Health = statusv1.Health_HEALTH_DOWN }, "n1", "f has been added",
 		},
+		"a certificate would be refused": {
+			3, func(s system) { s.row("n2").Warnings = []string{"bad file" + certs.ProblemAdvice} }, "n2", "bad file",
+		},
+		"another has kept its certificate": {
+			3, func(s system) { s.row("n2").Warnings = []string{"bad file" + certs.ProblemAdvice} }, "n1", "",
+		},
+		"another warning":    {3, func(s system) { s.row("n2").Warnings = []string{"a remark"} }, "n2", ""},
 		"the last proxy":     {3, func(s system) { s.kill("p2") }, "p1", "it is the only proxy"},
 		"a hub that hangs":   {3, func(s system) { s.kill("hub"); s.spoil("p1") }, "hub", ""},
 		"an unhealthy NATS":  {3, func(s system) { s.add("nats", statusv1.Role_ROLE_NATS); s.spoil("nats") }, "n1", ""},

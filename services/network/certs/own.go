@@ -119,6 +119,10 @@ func (s *Store) ownPairs() []*ownPair {
 	return slices.DeleteFunc([]*ownPair{s.server, s.client}, func(p *ownPair) bool { return p == nil })
 }
 
+// ProblemAdvice ends each warning about an error of [Store.Problems]. `holdfast status --can-stop` recognizes those
+// warnings by it, also from another release, so keep the text.
+const ProblemAdvice = "; fix that before you restart a process"
+
 // Problems returns an error for each file whose present contents are not in use, and for a certificate that the CA
 // bundle no longer accepts. Open connections hide both until a process restarts.
 func (s *Store) Problems() []error {
