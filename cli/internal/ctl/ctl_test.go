@@ -105,6 +105,8 @@ func TestCommandsReachOnlyTheNamedCluster(t *testing.T) {
 
 		{domain, "member list --endpoints=" + listed, "115d, ", 0},
 		{domain, "defrag --endpoints=" + listed, listed + "]", 1},
+		{"", "endpoint health --endpoints=", "--endpoints is empty", 1},
+		{"", "defrag --endpoints=", "--endpoints is empty", 1},
 		{"", "member list -d example.test --endpoints=" + listed, "exclude each other", 1},
 		{endpoints, "member list -d example.test --insecure-discovery=false", "found no endpoint", 1},
 		{endpoints, "member list -d example.test --discovery-srv-name=other", "found no endpoint", 1},

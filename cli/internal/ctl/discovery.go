@@ -25,6 +25,8 @@ func useDiscovery(ctx context.Context, src config.Source) (config.Source, error)
 	}
 	hasEndpoints, hasDomain := f.Changed("endpoints"), f.Changed("discovery-srv")
 	switch {
+	case hasEndpoints && len(valueOf(f.GetStringSlice)("endpoints")) == 0: // "endpoint health" would succeed
+		return src, command.BadInput("--endpoints is empty")
 	case !applyVariables(f, src.Env), valueOf(f.GetString)("discovery-srv") == "":
 		return src, nil // etcdctl reports an invalid variable
 	case hasEndpoints && hasDomain:
