@@ -38,8 +38,8 @@ func (c *Flags) askPassword(ctx context.Context, d *Dialer) (err error) {
 	if c.prefix != "" {
 		prompt = fmt.Sprintf("Password for --%suser: ", c.prefix)
 	}
-	if c.Password, err = readSecret(ctx, prompt, terminal); err != nil {
-		return failure.Wrap(failure.Config, "cannot read the password", err)
+	if c.Password, err = AskPassword(ctx, prompt); err != nil {
+		return err
 	}
 	d.password.known = []string{c.Password}
 	return nil
@@ -63,11 +63,19 @@ func (d *Dialer) authEnabled(ctx context.Context, endpoints []string) (enabled, 
 	return false, false
 }
 
-// readSecret reads a line from standard input. On a terminal it prompts, and hides the input.
-func readSecret(ctx context.Context, prompt string, terminal bool) (string, error) {
+// AskPassword returns a line of standard input without the space around it, as etcdctl does. On a terminal it
+// prompts, and hides the input. Its errors have the kind failure.Config.
+func AskPassword(ctx context.Context, prompt string) (string, error) {
+	password, err := readSecret(ctx, prompt)
+	if err != nil {
+		return "", failure.Wrap(failure.Config, "cannot read the password", err)
+	}
+	return password, nil
+}
+
+func readSecret(ctx context.Context, prompt string) (string, error) {
 	read := readLine
-	if terminal {
-		fd := int(os.Stdin.Fd())
+	if fd := int(os.Stdin.Fd()); term.IsTerminal(fd) {
 		state, err := term.GetState(fd)
 		if err != nil {
 			return "", err

@@ -3,17 +3,18 @@ package ctl
 import (
 	"context"
 	"os"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
-	"github.com/bgentry/speakeasy"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/holdfastdb/holdfast/services/base/failure"
+	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/services/config"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
@@ -90,12 +91,15 @@ func applyVariables(f *pflag.FlagSet, env []string) bool {
 }
 
 // completeLogin asks for a missing password, and adds it to etcdctl's arguments so that it does not ask again.
-func (c *connection) completeLogin() (err error) {
+func (c *connection) completeLogin(ctx context.Context) (err error) {
 	if !c.askPassword {
 		return nil
 	}
-	if c.client.Password, err = speakeasy.Ask("Password: "); err != nil {
-		return failure.Wrap(failure.Unavailable, "cannot read the password", err)
+	// run has reset these signals, which would otherwise leave the terminal without echo.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if c.client.Password, err = connect.AskPassword(ctx, "Password: "); err != nil {
+		return err
 	}
 	os.Args = append(os.Args, "--password="+c.client.Password)
 	return nil

@@ -40,7 +40,7 @@ func parseDefrag(src config.Source) *defrag {
 
 // run defragments the endpoints one at a time. It returns an error if any of them failed.
 func (d *defrag) run(ctx context.Context, stdout, stderr io.Writer) error {
-	if err := d.completeLogin(); err != nil {
+	if err := d.completeLogin(ctx); err != nil {
 		return err
 	}
 	endpoints, failed := d.client.Endpoints, 0

@@ -23,7 +23,7 @@ func checkDisarm(ctx context.Context, src config.Source) error {
 	if !c.parse(f, src, "alarm", "disarm") {
 		return nil
 	}
-	if err := c.completeLogin(); err != nil || !c.fenced(ctx) {
+	if err := c.completeLogin(ctx); err != nil || !c.fenced(ctx) {
 		return err
 	}
 	reason := strings.TrimPrefix(status.Convert(api.ErrDisarmsFence).Message(), "holdfast: ")

@@ -25,7 +25,7 @@ func checkHashKV(ctx context.Context, src config.Source) error {
 	if !c.parse(f, src, "endpoint", "hashkv") || !*cluster || len(f.Arg(1)) < len("ha") { // "h" also starts "health"
 		return nil
 	}
-	if err := c.completeLogin(); err != nil {
+	if err := c.completeLogin(ctx); err != nil {
 		return err
 	}
 	members, _ := c.members(ctx) // etcdctl meets an error too, and explains it

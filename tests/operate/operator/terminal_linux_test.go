@@ -70,18 +70,20 @@ func TestThePasswordPromptHidesItsInput(t *testing.T) {
 	t.Parallel()
 	c := framework.Standalone(t, framework.Options{})
 	harness.EnableAuth(t, c.Client(t), "secret")
-	for keys, code := range map[string]int{"secret\n": 0, "\x03": 1} {
-		history, keyboard := onTerminal(t, "history", "--user", "root", "--endpoints", c.Endpoints()[0])
-		echoes := func() bool {
-			mode, err := unix.IoctlGetTermios(int(keyboard.Fd()), unix.TCGETS)
-			return err == nil && mode.Lflag&unix.ECHO != 0
+	for _, command := range [][]string{{"history"}, {"ctl", "defrag"}} {
+		for keys, code := range map[string]int{"secret\n": 0, " secret \n": 0, "\x03": 1} {
+			program, keyboard := onTerminal(t, append(command, "--user", "root", "--endpoints", c.Endpoints()[0])...)
+			echoes := func() bool {
+				mode, err := unix.IoctlGetTermios(int(keyboard.Fd()), unix.TCGETS)
+				return err == nil && mode.Lflag&unix.ECHO != 0
+			}
+			program.Await(t, "Password: ")
+			require.Eventually(t, func() bool { return !echoes() }, timeout, time.Millisecond)
+			_, err := keyboard.WriteString(keys)
+			require.NoError(t, err)
+			require.Equal(t, code, program.ExitCode(t), program.Output())
+			require.NotContains(t, program.Output(), "secret")
+			require.True(t, echoes(), "the terminal's mode is restored")
 		}
-		history.Await(t, "Password: ")
-		require.Eventually(t, func() bool { return !echoes() }, timeout, time.Millisecond)
-		_, err := keyboard.WriteString(keys)
-		require.NoError(t, err)
-		require.Equal(t, code, history.ExitCode(t), history.Output())
-		require.NotContains(t, history.Output(), "secret")
-		require.True(t, echoes(), "the terminal's mode is restored")
 	}
 }
