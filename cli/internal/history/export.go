@@ -53,7 +53,6 @@ func (e *exportCommand) export(ctx context.Context, c connect.Console, state his
 	file := keyfile.NewWriter(c.Stdout, e.format.IsJSON())
 	leased, err := e.write(ctx, c, state, file)
 	if err != nil {
-		file.Abort()
 		return err
 	}
 	for _, key := range leased {

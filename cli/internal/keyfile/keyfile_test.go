@@ -1,7 +1,6 @@
 package keyfile
 
 import (
-	"bytes"
 	"io"
 	"maps"
 	"math/rand/v2"
@@ -46,7 +45,7 @@ func randomBytes(random *rand.Rand) string {
 	pieces := slices.Concat(
 		strings.Fields(`a b no null ~ 010 1.10 2026-01-31 --- ... << = : - ? # | > ' " \ { } [ ] , & * ! % @ é 😀`),
 		[]string{" ", " ", "\n", "\n", "\n", "\t", "\r", "\r\n", "\u0085", "\u00a0", "\u2028", "\u2029", "\ufeff"},
-		[]string{"\ufffd", "\uffff", binaryMark, "header", "kvs", strings.Repeat("long ", 250)},
+		[]string{"\ue000", "\U0010ffff", "\ufffd", "\uffff", binaryMark, "header", "kvs", strings.Repeat("long ", 250)},
 	)
 	var b strings.Builder
 	for range random.IntN(7) {
@@ -79,8 +78,10 @@ func TestAFileIsReadable(t *testing.T) {
 	contents := map[string]string{
 		"/binary": "\x00\xff", "/empty": "", "/json": `{"a": 1}`, "/lines": "one\n  two\n", "/no": "no",
 		"/port": "8080", "/text": "café au lait", "/\xff": "!!binary AA==",
+		"/😀": "🎉 one\n𠮷 \ue000 two\n",
 	}
-	require.Equal(t, `/binary: !!binary AP8=
+	require.Equal(t, `# Start of export. Import refuses this file if its end is missing.
+/binary: !!binary AP8=
 /empty: ''
 /json: '{"a": 1}'
 /lines: |
@@ -89,8 +90,13 @@ func TestAFileIsReadable(t *testing.T) {
 /no: "no"
 /port: "8080"
 /text: café au lait
+/😀: |
+  🎉 one
+  𠮷 `+"\ue000"+` two
 !!binary L/8=: '!!binary AA=='
+# End of export.
 `, write(t, contents, false))
+	delete(contents, "/😀")
 	delete(contents, "/json")
 	require.JSONEq(t, `{"/binary": "!!binary AP8=", "/empty": "", "/lines": "one\n  two\n", "/no": "no",
 		"/port": "8080", "/text": "café au lait", "!!binary L/8=": "!!binary ISFiaW5hcnkgQUE9PQ=="}`,
@@ -167,17 +173,22 @@ func TestABadFileIsRefusedWithItsLine(t *testing.T) {
 }
 
 func TestAnIncompleteFileIsRefused(t *testing.T) {
+	contents := map[string]string{"/a": "plain", "/b": "two\n# End of export.\n", "/c": "\x00"}
 	for _, asJSON := range []bool{false, true} {
-		for _, values := range [][]string{nil, {"plain"}, {"two\nlines\n"}} {
-			var text bytes.Buffer
-			w := NewWriter(&text, asJSON)
-			for _, value := range values {
-				require.NoError(t, w.Add([]byte("/a"), []byte(value)))
-			}
-			w.Abort()
-			_, err := Read(&text, "")
-			require.Error(t, err)
+		text := strings.TrimSpace(write(t, contents, asJSON))
+		for size := range len(text) {
+			_, err := Read(strings.NewReader(text[:size]), "")
+			require.Error(t, err, text[:size])
 		}
+		_, err := Read(iotest.OneByteReader(strings.NewReader(text)), "")
+		require.NoError(t, err)
+	}
+	whole, other := write(t, contents, false), write(t, map[string]string{"/d": "1", "/e": "2"}, false)
+	require.Len(t, read(t, whole+other+"/appended: 3\n"), 6)
+	cut, _, _ := strings.Cut(other, "/e")
+	for _, text := range []string{whole + cut, cut + whole} {
+		_, err := Read(strings.NewReader(text), "")
+		require.ErrorContains(t, err, "the file is incomplete")
 	}
 	_, err := Read(io.MultiReader(strings.NewReader("/a: 1\n"), iotest.ErrReader(io.ErrClosedPipe)), "")
 	require.ErrorIs(t, err, io.ErrClosedPipe)

@@ -6,6 +6,7 @@ package keyfile
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -29,6 +30,8 @@ var ErrTooLarge = fmt.Errorf("the file is larger than the limit of %d MiB; divid
 
 // errNoContent keeps the file that a failed redirection leaves from deleting a prefix.
 var errNoContent = errors.New("the file is empty; a file that has no keys on purpose must contain {}")
+
+var errIncomplete = fmt.Errorf("the file is incomplete: an export starts in it, but its line %q is missing", endMark)
 
 // File is the contents of a file.
 type File struct {
@@ -73,6 +76,10 @@ func Read(r io.Reader, prefix string) (*File, error) {
 	if err := cmp.Or(in.err, err); err != nil {
 		return nil, err
 	}
+	in.endLine() // the last one may lack a line feed
+	if in.openExports > 0 {
+		return nil, errIncomplete
+	}
 	for _, e := range entries {
 		switch {
 		case e.key == "":
@@ -103,19 +110,25 @@ type input struct {
 	checksum uint32
 	// newlines has the offset of each line feed.
 	newlines []int32
+	// lineStart has the first bytes of the current line.
+	lineStart []byte
+	// openExports is the number of lines with startMark, less those with endMark. A user may have joined files.
+	openExports int
 	// err is the error of a read, which a parser would report as a fault of the file's syntax.
 	err error
 }
 
 func (in *input) Read(p []byte) (int, error) {
 	n, err := in.reader.Read(p)
-	for i, b := range p[:n] {
-		if b == '\n' {
-			in.newlines = append(in.newlines, in.size+int32(i))
+	for part := range bytes.Lines(p[:n]) {
+		in.size += int32(len(part))
+		in.lineStart = append(in.lineStart, part[:min(len(part), len(startMark)-len(in.lineStart))]...)
+		if part[len(part)-1] == '\n' {
+			in.newlines = append(in.newlines, in.size-1)
+			in.endLine()
 		}
 	}
 	in.checksum = crc32.Update(in.checksum, crc32.IEEETable, p[:n])
-	in.size += int32(n)
 	if in.size > BytesMax {
 		err = ErrTooLarge
 	}
@@ -123,6 +136,16 @@ func (in *input) Read(p []byte) (int, error) {
 		in.err = err
 	}
 	return n, err
+}
+
+func (in *input) endLine() {
+	switch {
+	case bytes.HasPrefix(in.lineStart, []byte(startMark)):
+		in.openExports++
+	case bytes.HasPrefix(in.lineStart, []byte(endMark)):
+		in.openExports--
+	}
+	in.lineStart = in.lineStart[:0]
 }
 
 // lineAt returns the number of the line that has the byte at an offset.

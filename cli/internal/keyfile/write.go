@@ -9,7 +9,14 @@ import (
 	"unicode/utf8"
 )
 
-// Writer writes a file one entry at a time. The caller must end it with Finish or Abort.
+// These comments enclose the YAML of a Writer. Its first entries would otherwise pass for a whole file, and an
+// import could delete the other keys.
+const (
+	startMark = "# Start of export."
+	endMark   = "# End of export."
+)
+
+// Writer writes a file one entry at a time. Read refuses the file until Finish has completed it.
 type Writer struct {
 	// Keys and Bytes count what has been added.
 	Keys, Bytes int64
@@ -38,6 +45,9 @@ func (w *Writer) Add(key, value []byte) error {
 
 func (w *Writer) encode(out, key, value []byte) ([]byte, error) {
 	if !w.asJSON {
+		if w.Keys == 0 {
+			out = append(out, startMark+" Import refuses this file if its end is missing.\n"...)
+		}
 		return appendYAML(out, key, value)
 	}
 	before := ",\n  "
@@ -57,14 +67,7 @@ func (w *Writer) Finish() error {
 	case w.asJSON:
 		return w.end("\n}\n")
 	}
-	return w.end("")
-}
-
-// Abort leaves a file that Read refuses. The first entries of a YAML mapping would otherwise pass for a whole file.
-func (w *Writer) Abort() {
-	if w.Keys > 0 {
-		_ = w.end("\n] The export has failed here, so this file is incomplete.\n") // the caller has an error already
-	}
+	return w.end(endMark + "\n")
 }
 
 func (w *Writer) end(text string) error {

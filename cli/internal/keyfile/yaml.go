@@ -1,6 +1,7 @@
 package keyfile
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -124,9 +126,30 @@ func yamlNode(data []byte) *yaml.Node {
 	return n
 }
 
+// standIn replaces each character beyond U+FFFF, such as an emoji, while the library writes an entry. YAML allows
+// those characters in every style, but the library escapes them, and then puts all lines of the value on one.
+const standIn = '\ue000'
+
 // appendYAML appends one entry of a block mapping.
 func appendYAML(out, key, value []byte) ([]byte, error) {
 	mapping := &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{yamlNode(key), yamlNode(value)}}
+	var replaced []rune
+	for _, n := range mapping.Content {
+		if strings.HasPrefix(n.Value, "\ufeff") {
+			continue // after a byte order mark, the library escapes every character, also standIn
+		}
+		n.Value = strings.Map(func(r rune) rune {
+			if r != standIn && r <= 0xffff {
+				return r
+			}
+			replaced = append(replaced, r)
+			return standIn
+		}, n.Value)
+	}
 	text, err := yaml.Dump(mapping, yaml.WithLineWidth(-1))
+	for _, r := range replaced {
+		before, after, _ := bytes.Cut(text, []byte(string(standIn)))
+		out, text = utf8.AppendRune(append(out, before...), r), after
+	}
 	return append(out, text...), err
 }
