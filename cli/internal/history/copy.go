@@ -56,8 +56,8 @@ func copyOrMove(name, summary, details string) command.Command {
 		return nil
 	}
 	return connect.Command(declare, command.Command{
-		Name: name, Argument: "FROM TO", Usage: "FROM TO [flags]", CheckArguments: checkArguments,
-		Summary: summary, Details: details,
+		Name: name, Argument: "FROM TO", Required: "FROM and TO", Usage: "FROM TO [flags]",
+		CheckArguments: checkArguments, Summary: summary, Details: details,
 	})
 }
 

@@ -212,7 +212,7 @@ func (c *call) checkArguments() error {
 }
 
 func (c *call) checkRequired() error {
-	if c.command.Required != "" && len(c.Args) != 1 {
+	if c.command.Required != "" && c.command.CheckArguments == nil && len(c.Args) != 1 {
 		return BadInput("%s requires exactly one argument, %s", c.name(), c.command.Required)
 	}
 	return nil

@@ -44,8 +44,8 @@ type Command struct {
 	Required string
 	// NoArguments, if set, replaces "takes only flags" in the error for a positional argument.
 	NoArguments string
-	// CheckArguments, if set, replaces the check of the number of positional arguments. If a flag is invalid, it sees
-	// those before that flag.
+	// CheckArguments, if set, replaces the checks of the number of positional arguments, also that of Required. If a
+	// flag is invalid, it sees those before that flag.
 	CheckArguments func(*pflag.FlagSet) error
 
 	// Declare declares the flags, and returns the function that uses them. It may be called several times.
