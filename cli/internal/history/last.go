@@ -53,9 +53,13 @@ func (u *undoCommand) checkLast(ctx context.Context, p *proposal, source history
 		return nil
 	}
 	for _, part := range parts {
-		if resembles, err := part.ResemblesUndo(ctx, source); err != nil {
+		doubtful, err := part.ResemblesUndo(ctx, source)
+		if err == nil && !doubtful {
+			doubtful, err = part.MayContinue(ctx, source)
+		}
+		if err != nil {
 			return err
-		} else if resembles {
+		} else if doubtful {
 			return fmt.Errorf("nothing was changed: the last revision, %d, looks like an undo, "+
 				`or like a part of a larger change; check "holdfast history" and pass the revision that you mean`,
 				last.Revision)

@@ -40,6 +40,11 @@ func (s store) file(text string) string {
 	return path
 }
 
+// exported returns the output of an export that has some entries.
+func exported(entries string) string {
+	return "# Start of export. Import refuses this file if its end is missing.\n" + entries + "# End of export.\n"
+}
+
 // under returns the keys that have a prefix, without it, and their values.
 func (s store) under(prefix string) map[string]string {
 	found := map[string]string{}
@@ -56,6 +61,9 @@ func keysAsFiles(t *testing.T, s store, labels bool) {
 	copiesAndMoves(t, s)
 	transfersSkipLeases(t, s)
 	takesBackALargeMove(t, s, labels)
+	if !labels {
+		neverTakesBackOnlyTheEnd(t, s)
+	}
 	followsChanges(t, s)
 }
 
@@ -86,7 +94,8 @@ func exportsAndImportsAnyBytes(t *testing.T, s store) {
 
 func importsWhatDiffers(t *testing.T, s store) {
 	before := s.do(clientv3.OpPut("/i/same", "no"), clientv3.OpPut("/i/old", "1"), clientv3.OpPut("/i/extra", ""))
-	require.Equal(t, "/i/extra: ''\n/i/old: \"1\"\n/i/same: \"no\"\n", s.stdout(success, "export", "/i/", "--prefix"))
+	require.Equal(t, exported("/i/extra: ''\n/i/old: \"1\"\n/i/same: \"no\"\n"),
+		s.stdout(success, "export", "/i/", "--prefix"))
 	want, file := s.contents(), s.file("/i/same: no\n/i/old: 1.10\n/i/new: 010\n")
 	require.Contains(t, s.run(success, "import", file, "--dry-run"),
 		"  create   /i/new\n  update   /i/old\nThe import would create 1 key and update 1 key.\n")
@@ -124,7 +133,7 @@ func transfersSkipLeases(t *testing.T, s store) {
 	lease := s.grant(900)
 	s.put("/held/lock", "mine", clientv3.WithLease(lease))
 	s.put("/held/plain", "")
-	require.Equal(t, "/held/plain: ''\n", s.stdout(skipped, "export", "--prefix=/held/"))
+	require.Equal(t, exported("/held/plain: ''\n"), s.stdout(skipped, "export", "--prefix=/held/"))
 	s.run(success, "import", s.file(s.stdout(success, "export", "--prefix=/held/", "--include-leased")), "--yes")
 	theirs := s.file("/held/lock: theirs")
 	s.run(skipped, "import", theirs, "--yes")
@@ -167,6 +176,24 @@ func takesBackALargeMove(t *testing.T, s store, labels bool) {
 		s.run(success, "undo", "--prefix=/large/", "--since", before, "--yes")
 	}
 	require.Equal(t, want, s.contents())
+}
+
+func neverTakesBackOnlyTheEnd(t *testing.T, s store) {
+	entries := func(prefix string, keys, valueBytes int) string {
+		var text strings.Builder
+		for i := range keys {
+			fmt.Fprintf(&text, "%s%03d: %s\n", prefix, i, strings.Repeat("v", valueBytes))
+		}
+		return s.file(text.String())
+	}
+	s.run(success, "import", entries("/end/large/", 4, 400<<10), "--yes")
+	require.Contains(t, s.run(failed, "undo", "last", "--yes"), "a part of a larger change")
+	s.deletePrefix("/end/")
+
+	s.run(success, "import", entries("/end/resumed/", 200, 1), "--yes") // as an interrupted run leaves it
+	s.run(success, "import", entries("/end/resumed/", 220, 1), "--yes")
+	require.Contains(t, s.run(failed, "undo", "last", "--yes"), "a part of a larger change")
+	s.deletePrefix("/end/")
 }
 
 func followsChanges(t *testing.T, s store) {
@@ -297,7 +324,8 @@ func TestResultsAsJSON(t *testing.T) {
 			{"key": "Yg==", "then": {"value": ""}, "now": null}]}`, s.stdout(differs, "diff", "--since=2", "-wjson"))
 		require.JSONEq(t, `{"since_revision": 3, "until_revision": 3, "keys": []}`,
 			s.stdout(success, "diff", "--since=3", "-wjson"))
-		require.Equal(t, "a: \"1\"\nb: ''\n", s.stdout(success, "export", "--prefix=", "--at=2", "--from", bucket))
+		require.Equal(t, exported("a: \"1\"\nb: ''\n"),
+			s.stdout(success, "export", "--prefix=", "--at=2", "--from", bucket))
 
 		var verdict struct {
 			Intact   bool
