@@ -2,6 +2,7 @@ package program
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -196,7 +197,7 @@ func TestVariablesOfComposeAndOfOtherProgramsGetNoWarning(t *testing.T) {
 		require.Empty(t, try(t, env, path...).stderr)
 		flags.VisitAll(func(flag *pflag.Flag) {
 			name := config.EnvName(flag.Name)
-			server, _ := config.NewSet("proxy").Parse(config.Source{Env: []string{name + "=1"}})
+			server, _ := config.NewSet("proxy").Parse(config.Source{Env: []string{name + "=1"}, ReadFile: os.ReadFile})
 			require.NotContains(t, strings.Join(server.Warnings, ""), "unknown", "add it to services/config/foreign.go")
 		})
 	})
