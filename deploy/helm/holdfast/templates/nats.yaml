@@ -24,7 +24,8 @@ spec:
       {{- include "holdfast.spread" $w | nindent 6 }}
       containers:
         - name: nats
-          image: {{ .Values.nats.image }}
+          {{- /* --reuse-values keeps the default of an earlier chart, which has known vulnerabilities. */}}
+          image: {{ eq .Values.nats.image "nats:2.14.2" | ternary "nats:2.15.4" .Values.nats.image }}
           {{- include "holdfast.container" $w | nindent 10 }}
           command: [/nats-server]
           args:
