@@ -43,7 +43,7 @@ func TestRestoreTakesAMembersConfigFile(t *testing.T) {
 	require.ElementsMatch(t, []string{"member.yml", "new", "log"}, namesIn(t, dir), "a flag overrides the file")
 
 	for config, want := range map[string]string{
-		"nmae: m1":                  "unknown key nmae",
+		"nick: m1":                  "unknown key nick",
 		"quota-backend-bytes: 1000": "quota",
 		"discovery-srv: a.test":     "does not list the members",
 		"discovery-endpoints: a:1":  "does not list the members",

@@ -71,6 +71,7 @@ func TestThePasswordPromptHidesItsInput(t *testing.T) {
 	c := framework.Standalone(t, framework.Options{})
 	harness.EnableAuth(t, c.Client(t), "secret")
 	for _, command := range [][]string{{"history"}, {"ctl", "defrag"}} {
+		//nolint:gocritic // the spaces are typed on purpose
 		for keys, code := range map[string]int{"secret\n": 0, " secret \n": 0, "\x03": 1} {
 			program, keyboard := onTerminal(t, append(command, "--user", "root", "--endpoints", c.Endpoints()[0])...)
 			echoes := func() bool {
