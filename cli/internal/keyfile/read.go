@@ -59,7 +59,7 @@ func (f *File) Keys() iter.Seq2[*mvccpb.KeyValue, error] {
 	}
 }
 
-// jsonStart tells JSON from YAML, whose flow style also starts with a bracket.
+// jsonStart distinguishes JSON from YAML, whose flow style also starts with a bracket.
 var jsonStart = regexp.MustCompile(`^\s*(\{\s*"|\[\s*[{\]])`)
 
 // Read reads a whole file, whose keys must all start with prefix. An error in its contents names the line.

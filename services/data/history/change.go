@@ -21,7 +21,7 @@ type Change struct {
 	Key []byte
 	// ValueBytes is the total size of the values that were written.
 	ValueBytes int64
-	// Undo is set if the change has a label: it is an undo, or a [Transfer]. [IsUndo] tells which.
+	// Undo is set if the change has a label: it is an undo, or a [Transfer]. [IsUndo] reports which.
 	// Revision is then the last of its revisions.
 	Undo *historyv1.Undo
 	// UndoKnown is set if the source would know that the change is an undo.
