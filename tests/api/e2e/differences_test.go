@@ -6,7 +6,7 @@ package e2e
 // etcd.
 func (s *system) version() string {
 	if s.oracle {
-		return "3.7.3"
+		return "3.7.5"
 	}
 	return "3.7.0"
 }
