@@ -3,7 +3,7 @@ module github.com/holdfastdb/holdfast/proto
 go 1.27.0
 
 require (
-	github.com/planetscale/vtprotobuf v0.6.1
+	github.com/planetscale/vtprotobuf v0.6.2
 	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12
 )
