@@ -90,7 +90,7 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"the leases in a range with keys_only"}, allow: leasesOfKeysOnly,
-			Reason: "etcd 3.7.3 omits them unless it sorts by value; Holdfast returns them, as etcd 3.6 does",
+			Reason: "etcd 3.7.5 omits them unless it sorts by value; Holdfast returns them, as etcd 3.6 does",
 		},
 		{
 			What: []string{"LeaseRevoke of a lease of a second or two that has lived that long"}, allow: mayHaveExpired,
@@ -108,11 +108,11 @@ func MustDiffer() []Exception {
 		},
 		{
 			What: []string{"Txn that deletes, and puts with ignore_value or ignore_lease"}, instead: noIgnoreBesideDelete,
-			Reason: "etcd 3.7.3 panics when it applies such a put to a key that the Txn has deleted, and again on every start",
+			Reason: "etcd 3.7.5 panics when it applies such a put to a key that the Txn has deleted, and again on every start",
 		},
 		{
 			What: []string{"Alarm of a type that there is not, raised"}, instead: noUnknownAlarm,
-			Reason: "it crashes etcd 3.7.3",
+			Reason: "it crashes etcd 3.7.5",
 		},
 		{
 			What: []string{"MemberAdd of a voter"}, instead: noVoter,
@@ -155,7 +155,7 @@ func MustDiffer() []Exception {
 		{
 			What: []string{"etcd's end"},
 			Reason: "if a Txn deletes from a key to the end of the key space and puts the key again, compacting at that revision " +
-				"loses the value in etcd 3.7.3, and the next read crashes it (\"range failed to find revision pair\"); " +
+				"loses the value in etcd 3.7.5, and the next read crashes it (\"range failed to find revision pair\"); " +
 				"a read during a compaction sometimes did too; the test restarts with the next seed",
 		},
 	}
@@ -273,7 +273,7 @@ func leasesOfKeysOnly(_ *clocks, op Op, ours, _ Outcome) bool {
 	return false
 }
 
-// omitLeases clears the leases that etcd 3.7.3 omits.
+// omitLeases clears the leases that etcd 3.7.5 omits.
 func omitLeases(request *pb.RangeRequest, response *pb.RangeResponse) {
 	if request.GetKeysOnly() && request.GetSortTarget() != pb.RangeRequest_VALUE {
 		for _, kv := range response.GetKvs() {

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 )
 
 func kvCases() []testCase {
@@ -22,6 +24,7 @@ func kvCases() []testCase {
 		{name: "range of the past", run: rangePast},
 		{name: "range by revision", run: rangeByRevision},
 		{name: "range ends", run: rangeEnds},
+		{name: "encoded empty range end", run: encodedEmptyRangeEnd},
 		{name: "ignore value and lease", run: ignore},
 		{name: "delete", run: deleteKeys},
 		{name: "compact", run: compact},
@@ -175,6 +178,40 @@ func rangeEnds(t *testing.T, s *system) {
 	require.Equal(t, []string{"a", "ab"}, values(get(t, s, prefix+"a", clientv3.WithRange(prefix+"b")).Kvs))
 	require.Equal(t, []string{"b", "c"}, values(get(t, s, prefix+"b", clientv3.WithFromKey(), clientv3.WithLimit(2)).Kvs))
 	require.Empty(t, get(t, s, prefix+"b", clientv3.WithRange(prefix+"a")).Kvs, "an end before the start holds nothing")
+}
+
+// Encoders omit an empty range end, but one that is present must also mean a single key. Otherwise a user with the
+// permission for one key could read or delete all later ones.
+func encodedEmptyRangeEnd(t *testing.T, s *system) {
+	first, later := []byte(key(t, "a")), key(t, "b")
+	put(t, s, string(first), "a")
+	put(t, s, later, "b")
+	read, remove := &pb.RangeRequest{Key: first}, &pb.DeleteRangeRequest{Key: first}
+	compare := &pb.Compare{Key: first, Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("a")}}
+	for _, request := range []proto.Message{read, remove, compare} {
+		message := request.ProtoReflect()
+		tag := protowire.AppendTag(nil, message.Descriptor().Fields().ByName("range_end").Number(), protowire.BytesType)
+		message.SetUnknown(protowire.AppendBytes(tag, nil))
+	}
+	kv := pb.NewKVClient(s.Conn(t, s.Endpoints()[0]))
+
+	got, err := kv.Range(bounded(t), read)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a"}, values(got.Kvs))
+
+	txn, err := kv.Txn(bounded(t), &pb.TxnRequest{Compare: []*pb.Compare{compare}, Success: []*pb.RequestOp{
+		{Request: &pb.RequestOp_RequestRange{RequestRange: read}},
+		{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: remove}},
+	}})
+	require.NoError(t, err)
+	require.True(t, txn.Succeeded)
+	require.Equal(t, []string{"a"}, values(txn.Responses[0].GetResponseRange().Kvs))
+	require.EqualValues(t, 1, txn.Responses[1].GetResponseDeleteRange().Deleted)
+
+	deleted, err := kv.DeleteRange(bounded(t), remove)
+	require.NoError(t, err)
+	require.Zero(t, deleted.Deleted)
+	require.Equal(t, []string{"b"}, values(get(t, s, later).Kvs))
 }
 
 func ignore(t *testing.T, s *system) {
