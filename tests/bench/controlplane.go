@@ -234,10 +234,14 @@ func (c *controlPlane) countAndList(ctx context.Context) error {
 	}
 	list := under(pods.namespace(rand.IntN(pods.count)))
 	list.Limit = pageSize
-	for {
+	for began := time.Now(); ; {
 		page, err := kv.Range(ctx, list)
-		if err != nil || !page.More {
+		if err != nil {
 			return err
+		}
+		if !page.More {
+			c.meter.observe(&c.meter.pagedLists, time.Since(began))
+			return nil
 		}
 		list.Key, list.Revision = append(bytes.Clone(page.Kvs[len(page.Kvs)-1].Key), 0), page.Header.Revision
 	}

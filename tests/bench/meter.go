@@ -17,8 +17,8 @@ type meter struct {
 	latencies histogram
 	// recent holds the operations since the last forgetRecent, including while closed.
 	recent histogram
-	// deliveries holds the latencies of watch events.
-	deliveries histogram
+	// deliveries holds the latencies of watch events, and pagedLists those of the lists that accompany a load.
+	deliveries, pagedLists histogram
 	// reads counts operations whose latency is not recorded. logins and lists count the calls of other clients.
 	reads, logins, lists uint64
 	// perSecond is the rate of an open loop. The steps may change it.
@@ -77,11 +77,14 @@ func (m *meter) count(counter *uint64) {
 }
 
 // delivered records the latency of a watch event.
-func (m *meter) delivered(took time.Duration) {
+func (m *meter) delivered(took time.Duration) { m.observe(&m.deliveries, took) }
+
+// observe adds a latency to one of the meter's histograms.
+func (m *meter) observe(h *histogram, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.open {
-		m.deliveries.add(took)
+		h.add(took)
 	}
 }
 

@@ -107,6 +107,7 @@ func (r *result) maintenanceFigures(st *stage) {
 	r.standbyFigures, r.loneFigures = st.standby, st.lone
 	r.BytesEach, r.backupFigures, r.largeFigures, r.HighestPerS = st.bytesEach, st.backup, st.large, st.highest
 	r.faultFigures, r.linkFigures, r.lightFigures, r.storedFigures = st.fault, st.links, st.light, st.stored
+	r.ListMs = max(r.ListMs, milliseconds(st.meter.pagedLists.quantile(0.5)))
 	if st.restarted.start > 0 {
 		r.LoadedMB, r.StartedMB = float64(st.restarted.loadedBytes)/1e6, float64(st.restarted.peakBytes)/1e6
 		r.StartMs = milliseconds(st.restarted.start)

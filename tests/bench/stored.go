@@ -21,7 +21,7 @@ type storedFigures struct {
 	// DatabaseMB is the members' mean dbSize. FileMB also counts the space by which their files have grown in advance.
 	DatabaseMB float64 `json:"database_mb,omitempty"`
 	FileMB     float64 `json:"file_mb,omitempty"`
-	// ListMs is the latency of a list of all keys.
+	// ListMs is the median latency of a list of all keys, or of one namespace in the control plane rows.
 	ListMs float64 `json:"list_ms,omitempty"`
 }
 

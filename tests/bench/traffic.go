@@ -24,6 +24,8 @@ func trafficRows() []row {
 	return []row{
 		controlPlane("control-plane", "1,000 calls a second of a Kubernetes control plane, in an open loop; latencies are those of writes",
 			controlPlaneLoad(1000), nil),
+		controlPlane("control-plane-300", "the same at 300 calls a second, which leaves the servers' CPU idle time",
+			controlPlaneLoad(300), nil),
 		controlPlane("control-plane-highest", "the same at rising rates; highest_per_s is the highest with a write p99 under 100 ms",
 			controlPlaneLoad(1000), rising),
 		controlPlane("control-plane-flood", "the same at 300 calls a second, while 6 processes each repeat a list of 50 MB",
