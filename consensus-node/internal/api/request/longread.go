@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/holdfastdb/holdfast/services/base/invariants"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
@@ -15,14 +17,15 @@ import (
 // small reads.
 //
 // A read first waits for the memory that it needs. It then runs in slices of about a millisecond, on at most half of
-// the CPUs, and clients take turns. On a single CPU, each millisecond of such work is followed by a pause
-// while the node has other work. A read that is alone on an idle node never waits.
+// the CPUs, and clients take turns. On a single CPU, pauses limit such reads to a share of the time while the
+// node has other work. A read that is alone on an idle node never waits, and neither does an occasional short one.
 
 const (
 	slice = time.Millisecond
-	// pauseFactor is the length of a pause on a single CPU, relative to the work before it, which counts up to workMax.
-	pauseFactor = 3
-	workMax     = 5 * slice
+	// On a busy single CPU, long reads get 1/cpuShare of the time, after a burst of burstMax. A slice counts up to
+	// burstMax too.
+	cpuShare = 4
+	burstMax = 5 * slice
 	// busyFor is how long the node counts as busy after other work.
 	busyFor = 50 * time.Millisecond
 	// clockEvery is the number of steps between two readings of the clock.
@@ -41,10 +44,10 @@ type scheduler struct {
 	Memory, CPU *memory.Queue
 	otherWork   func() uint64 // nil if no pauses are needed
 	budget      *memory.Budget
-	unqueued    atomic.Int64 // see TryHold
+	unqueued    atomic.Int64  // see TryHold
+	allowance   *rate.Limiter // of CPU time, in nanoseconds
 
 	mu        sync.Mutex
-	worked    time.Duration // since the last pause
 	seen      uint64
 	busyUntil time.Time
 }
@@ -55,7 +58,7 @@ func newScheduler(mem *memory.Budget, processors int, otherWork func() uint64) *
 		Memory: mem.Queue("scan_memory", mem.Size()/memoryShare),
 		CPU:    memory.NewQueue("scan_cpu", int64(max(1, processors/2))),
 	}
-	s.budget = mem
+	s.budget, s.allowance = mem, rate.NewLimiter(rate.Limit(time.Second/cpuShare), int(burstMax))
 	if processors == 1 {
 		s.otherWork = otherWork
 	}
@@ -108,18 +111,14 @@ func (s *scheduler) pauseAfter(took time.Duration) time.Duration {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.worked += took; s.worked < slice {
-		return 0
-	}
-	now, worked := time.Now(), min(s.worked, workMax)
-	s.worked = 0
+	now := time.Now()
 	if seen := s.otherWork(); seen != s.seen {
 		s.seen, s.busyUntil = seen, now.Add(busyFor)
 	}
 	if now.After(s.busyUntil) {
 		return 0
 	}
-	return pauseFactor * worked
+	return s.allowance.ReserveN(now, int(min(took, burstMax))).DelayFrom(now)
 }
 
 // pacedRead is one admitted read. It is not safe for concurrent use.

@@ -40,19 +40,20 @@ func TestOnlyABusySingleCPUPauses(t *testing.T) {
 	for name, tc := range map[string]struct {
 		processors int
 		otherWork  func() uint64
-		want       time.Duration
+		cpu, want  time.Duration
 	}{
-		"idle":             {1, idle, time.Second},
-		"busy":             {1, busy, (1 + pauseFactor) * time.Second},
-		"busy, spare CPUs": {2, busy, time.Second},
+		"idle":             {1, idle, time.Second, time.Second},
+		"busy":             {1, busy, time.Second, cpuShare*(time.Second-burstMax) + slice},
+		"busy, short read": {1, busy, burstMax, burstMax},
+		"busy, spare CPUs": {2, busy, time.Second, time.Second},
 	} {
 		testutil.Simulate(t, func(t *testing.T) {
 			took, err := scheduledWork(
 				t.Context(), newScheduler(memory.NewBudget(2*memoryShare*budgetBytes), tc.processors, tc.otherWork), 1,
-				time.Second,
+				tc.cpu,
 			)
 			require.NoError(t, err)
-			require.Equal(t, tc.want, took, name)
+			require.Equal(t, tc.want, took.Round(time.Microsecond), name)
 		})
 	}
 }
