@@ -19,7 +19,7 @@ import (
 
 const (
 	// samplesPerSecond is the rate of calls above which the Recorder samples.
-	samplesPerSecond = 1000
+	samplesPerSecond = 250
 	// sampleBytes weights sampling by size: a call gets one more chance to be sampled per sampleBytes.
 	sampleBytes = 4 << 10
 	// periodLength is the resolution of the latency history, and periodsMax its length.

@@ -71,7 +71,7 @@ func TestSamplingLimitsWorkAndKeepsTheTotals(t *testing.T) {
 	}
 	require.Less(t, samples, 2*samplesPerSecond*length)
 	report, _ := r.Report(start.Add(length*time.Second), "p")
-	require.InEpsilon(t, perSecond, byPrefix(report)["/small/"].GetCalls(), 0.1) // over ten standard deviations
+	require.InEpsilon(t, perSecond, byPrefix(report)["/small/"].GetCalls(), 0.1) // over six standard deviations
 	require.InEpsilon(t, 1<<20, byPrefix(report)["/large/"].GetBytes(), 0.001)
 	require.Len(t, report.GetPeriods(), 4)
 	histogram := report.GetPeriods()[0].GetCalls()
