@@ -30,6 +30,7 @@ const (
 // is pending, and whether it may run again.
 func (w *task) init(c *workerPool, work func() (more, ok bool)) {
 	w.workerPool, w.work, w.left = c, work, make(chan struct{})
+	c.count(1)
 }
 
 // wake schedules a run that begins after the call.
@@ -61,8 +62,14 @@ func (w *task) stop() {
 // leave stops the task if it is idle.
 func (w *task) leave() {
 	if w.state.CompareAndSwap(idle, gone) {
-		close(w.left)
+		w.end()
 	}
+}
+
+// end is called once, when the task has entered the state gone.
+func (w *task) end() {
+	w.workerPool.count(-1)
+	close(w.left)
 }
 
 // runOnce runs work once and reports whether the task needs another run.
@@ -75,7 +82,7 @@ func (w *task) runOnce() (again bool) {
 	switch {
 	case !ok:
 		w.state.Store(gone)
-		close(w.left)
+		w.end()
 		return false
 	case !more && w.state.CompareAndSwap(working, idle):
 		if w.stopping.Load() { // stop may have found the task running

@@ -28,7 +28,8 @@ type workerPool struct {
 
 	mu          sync.Mutex
 	workers     []*poolWorker // len(workers) == most whenever a task is queued
-	spare       []*poolWorker // free list; mostly idle streams wake one at a time
+	spare       []*poolWorker // waiting for a task; a new goroutine would have to grow its stack for each event
+	tasks       int           // that have not stopped; without any, there are no spare workers
 	first, last *task         // queue of tasks, linked by task.behind
 	check       *time.Timer
 	checking    bool // the check timer is pending or running
@@ -36,7 +37,7 @@ type workerPool struct {
 
 // poolWorker is one goroutine of the pool. The pool's lock guards it.
 type poolWorker struct {
-	run   func()
+	given chan *task // receives a spare worker's next task, or is closed
 	at    *task
 	runs  int // runs started so far
 	seen  int // value of runs at the last check
@@ -54,7 +55,7 @@ func (c *workerPool) add(w *task) {
 		w.alone--
 		go w.runAlone()
 	case len(c.workers) < c.most: // the queue is empty
-		go c.startWorker(w).run()
+		c.startWorker(w)
 		c.scheduleCheck()
 	case c.first == nil:
 		c.first, c.last = w, w
@@ -64,38 +65,64 @@ func (c *workerPool) add(w *task) {
 }
 
 // startWorker adds a worker to the pool, with w as its first task.
-func (c *workerPool) startWorker(w *task) *poolWorker {
+func (c *workerPool) startWorker(w *task) {
 	var h *poolWorker
 	if last := len(c.spare) - 1; last >= 0 {
 		h, c.spare = c.spare[last], c.spare[:last]
 	} else {
-		h = &poolWorker{}
-		h.run = func() { c.run(h) }
+		h = &poolWorker{given: make(chan *task, 1)}
+		go c.run(h)
 	}
 	h.at, h.runs, h.seen = w, 1, 0
 	c.workers = append(c.workers, h)
-	return h
+	h.given <- w
 }
 
 func (c *workerPool) run(h *poolWorker) {
-	for w := h.at; w != nil; w = c.next(h) {
-		if w.runOnce() {
-			c.add(w)
+	for w := range h.given {
+		for ; w != nil; w = c.next(h) {
+			if w.runOnce() {
+				c.add(w)
+			}
 		}
 	}
 }
 
-// next returns the longest-waiting task for the worker, or nil if the worker should exit.
+// count changes the number of tasks that have not stopped.
+func (c *workerPool) count(change int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tasks += change
+	c.dismissUnneeded()
+}
+
+// dismissUnneeded ends the spare workers if there is no task left.
+func (c *workerPool) dismissUnneeded() {
+	if c.tasks > 0 {
+		return
+	}
+	for _, h := range c.spare {
+		close(h.given)
+	}
+	c.spare = nil
+}
+
+// next returns the longest-waiting task for the worker, or nil if the worker has left the pool.
 func (c *workerPool) next(h *poolWorker) *task {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case h.stuck: // the worker has been replaced
+		close(h.given)
 		return nil
 	case c.first == nil:
 		c.workers = slices.DeleteFunc(c.workers, func(other *poolWorker) bool { return other == h })
 		h.at = nil
 		c.spare = append(c.spare, h)
+		c.dismissUnneeded()
+		if len(c.workers) == 0 && c.check.Stop() { // the check would wake an idle process
+			c.checking = false
+		}
 		return nil
 	}
 	h.at = c.pop()
