@@ -30,10 +30,23 @@ func (p *Proxy) knownBarrier() (barrier watch.Barrier, usable bool) {
 		barrier.Header = wire.Header{ClusterID: table.ClusterID, MemberID: member, Term: table.Term}
 		barrier.Source = watch.FromProxy
 	}
+	return p.reached().raise(barrier), p.follows()
+}
+
+// position is how far the history and its compaction have come.
+type position struct{ revision, compactRevision int64 }
+
+// reached returns what the proxy has acknowledged or learned. One member's state may be behind it.
+func (p *Proxy) reached() position {
 	revision, compactRevision := p.edge.Acknowledged()
-	barrier.Header.Revision = max(barrier.Header.Revision, revision, p.topology.Position().Revision)
-	barrier.CompactRevision = max(barrier.CompactRevision, compactRevision)
-	return barrier, p.follows()
+	return position{max(revision, p.topology.Position().Revision), compactRevision}
+}
+
+// raise returns a barrier that covers the position.
+func (at position) raise(barrier watch.Barrier) watch.Barrier {
+	barrier.Header.Revision = max(barrier.Header.Revision, at.revision)
+	barrier.CompactRevision = max(barrier.CompactRevision, at.compactRevision)
+	return barrier
 }
 
 // nearestBarrier returns the state of the member that serves the proxy's small reads, without a read index. It is
@@ -55,7 +68,7 @@ func (p *Proxy) barrier(ctx context.Context, source watch.Source) (watch.Barrier
 	if err := p.fresh.AwaitHub(ctx, p.topology.Timing().Request()); err != nil {
 		return watch.Barrier{}, err
 	}
-	call := calls.Barrier(routing.Barrier)
+	reached, call := p.reached(), calls.Barrier(routing.Barrier)
 	call.Local = source == watch.FromMember
 	answer, err := p.calls.DoOrLocal(ctx, call)
 	if err != nil {
@@ -65,7 +78,7 @@ func (p *Proxy) barrier(ctx context.Context, source watch.Source) (watch.Barrier
 	if err := response.UnmarshalVT(answer.GetResponse()); err != nil {
 		return watch.Barrier{}, fmt.Errorf("app: cannot decode the read barrier response: %w", err)
 	}
-	return barrierOf(&response, source), nil
+	return reached.raise(barrierOf(&response, source)), nil
 }
 
 func barrierOf(response *consensusv1.ReadBarrierResponse, source watch.Source) watch.Barrier {

@@ -81,11 +81,9 @@ func (cs *clientStream) await(from *Barriers, a awaited) {
 		return
 	}
 	*a.running = true
-	known, _ := cs.known()
+	seen := cs.raiseRevision(0)
 	from.Then(ctx, func(barrier watch.Barrier, err error) {
-		// One member's state may be behind what this connection has seen, or the proxy has acknowledged.
-		barrier.Header.Revision = max(barrier.Header.Revision, known.Header.Revision)
-		barrier.CompactRevision = max(barrier.CompactRevision, known.CompactRevision)
+		barrier.Header.Revision = max(barrier.Header.Revision, seen) // one member's state may be behind
 		cs.mu.Lock()
 		current := cs.guard.Current(cs.core.Rights()) // the barrier has brought the proxy's auth version up to date
 		cs.mu.Unlock()

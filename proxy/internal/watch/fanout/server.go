@@ -46,9 +46,10 @@ type Config struct {
 	NotifyInterval time.Duration
 	Tracer         trace.Tracer // nil disables spans
 	// Known returns a barrier without blocking: from the node in this process if possible, and otherwise from the
-	// proxy's own knowledge. If usable is false, it is only a lower bound for other barriers.
+	// proxy's own knowledge. If usable is false, it is only a lower bound.
 	Known func() (barrier watch.Barrier, usable bool)
-	// Nearest takes barriers at the nearest member if it can, and Quorum those that need a quorum.
+	// Nearest takes barriers at the nearest member if it can, and Quorum those that need a quorum. Both cover what
+	// the proxy has acknowledged.
 	Nearest, Quorum *Barriers
 	// Denied, if not nil, is called with the stream's context for each watch that lacks permission. It must
 	// not block.
