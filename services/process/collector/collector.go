@@ -97,8 +97,8 @@ func (p *pacer) adjust(live uint64) {
 }
 
 // Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the headroom grows
-// by a quarter. It shrinks by a fifth below half the target, or if an interval lasted at least the constant
-// long and collection took under half that share of its wall time. The headroom changes by one step
+// by a quarter. It shrinks by a fifth if collection would then still meet the target, or if an interval lasted
+// at least the constant long and collection took under half that share of its wall time. The headroom changes by one step
 // per cpuSecondsPerStep of CPU time, so that a short burst does not leave a heap sized for sustained load.
 const (
 	shareOfTime       = 6
@@ -117,7 +117,7 @@ func (b *budget) after(passed time.Duration, live, scanned uint64, gcS, otherS f
 	switch {
 	case passed < long && gcS+otherS < cpuSecondsPerStep:
 		return false
-	case passed >= long && gcS < passed.Seconds()/(2*shareOfTime), gcS < allowed/2:
+	case passed >= long && gcS < passed.Seconds()/(2*shareOfTime), gcS < allowed/5*4:
 		b.headroom = b.headroom / 5 * 4
 	case gcS > allowed:
 		b.headroom = b.headroom / 4 * 5

@@ -37,7 +37,9 @@ func TestHeadroomFollowsWhatCollectionsCost(t *testing.T) {
 	}
 	require.Equal(t, 100*mib, dear())
 	require.Equal(t, 80*mib, cheap())
-	require.Equal(t, 80*mib, after(time.Second, 0.024, 0.176), "in between it stays")
+	require.Equal(t, 80*mib, after(time.Second, 0.030, 0.170), "in between it stays")
+	require.Equal(t, 64*mib, after(time.Second, 0.024, 0.176), "a fifth less would still meet the target")
+	require.Equal(t, 80*mib, dear())
 	require.False(t, b.after(time.Second, live, scanned, 0.010, 0.040), "too little to judge by")
 	require.Equal(t, 64*mib, after(long, 0.010, 0.010), "a few collections in a long time may cost what they like")
 	require.Equal(t, 80*mib, after(long, 1, 4), "if it is not much")
