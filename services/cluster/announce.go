@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -40,22 +41,30 @@ func newAnnouncer(identity *consensusv1.Announcement) *announcer {
 	return a
 }
 
-// update changes the announcement, and has it sent on every stream.
+// update changes the announcement, and has it sent on every stream. An equal one keeps its pointer.
 func (a *announcer) update(change func(*consensusv1.Announcement)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	current, _ := a.current.get()
 	next := proto.CloneOf(current)
 	change(next)
+	if proto.Equal(next, current) {
+		next = current
+	}
 	a.current.set(next)
 }
 
 // send sends the announcement and each update until the stream ends. A Send error is dropped, because Recv on
-// the same stream reports the failure.
-func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinClient) {
+// the same stream reports the failure. Once abbreviate is set, an update that changes nothing only says so.
+func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinClient, abbreviate *atomic.Bool) {
+	var sent *consensusv1.Announcement
 	for {
 		current, updated := a.current.get()
-		if stream.Send(proto.CloneOf(current)) != nil {
+		message := &consensusv1.Announcement{Unchanged: true}
+		if current != sent || !abbreviate.Load() {
+			message, sent = proto.CloneOf(current), current
+		}
+		if stream.Send(message) != nil {
 			return
 		}
 		select {

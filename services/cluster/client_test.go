@@ -39,6 +39,8 @@ type fakeNode struct {
 	mu        sync.Mutex
 	silent    bool
 	announced *consensusv1.Announcement
+	// confirmed counts the announcements that only say that nothing has changed.
+	confirmed int
 }
 
 func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
@@ -46,7 +48,11 @@ func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
 	go func() {
 		for a, err := stream.Recv(); err == nil; a, err = stream.Recv() {
 			n.mu.Lock()
-			n.announced = a
+			if a.GetUnchanged() {
+				n.confirmed++
+			} else {
+				n.announced = a
+			}
 			n.mu.Unlock()
 			select {
 			case received <- struct{}{}:
@@ -100,6 +106,12 @@ func (n *fakeNode) last() *consensusv1.Announcement {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.announced
+}
+
+func (n *fakeNode) confirmations() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.confirmed
 }
 
 type directConn struct{ *inprocess.Conn }
@@ -184,6 +196,28 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 		}
 		stop()
 		require.True(t, a.last().GetDraining() && b.last().GetDraining(), "a clean shutdown is announced")
+	})
+}
+
+func TestAnUnchangedAnnouncementIsOnlyConfirmed(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
+		nodes := &fakeNodes{}
+		topology := report(1, 1, 1, 1, "a", "b")
+		topology.Release = version.Holdfast
+		current, old := nodes.add("a:1", topology), nodes.add("b:1", report(2, 1, 1, 1, "a", "b"))
+		var lag atomic.Uint64
+		start(t, Config{
+			Endpoints: []string{"http://a:1"}, Dial: nodes.dial,
+			Health: func() (uint64, error) { return lag.Load(), nil },
+		})
+		synctest.Sleep(2 * announceEvery)
+		before := current.confirmations()
+		synctest.Sleep(10 * announceEvery)
+		require.Equal(t, before+10, current.confirmations())
+		require.Zero(t, old.confirmations(), "a node of 0.9 would lose the announcement")
+		lag.Store(3)
+		synctest.Sleep(announceEvery)
+		require.EqualValues(t, 3, current.last().GetHealth().GetLag())
 	})
 }
 

@@ -141,7 +141,8 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 	if err != nil {
 		return false, explain(ctx, err)
 	}
-	sending.Go(func() { s.announcer.send(ctx, stream) })
+	var abbreviate atomic.Bool
+	sending.Go(func() { s.announcer.send(ctx, stream, &abbreviate) })
 	for report, opened, first := new(consensusv1.Topology), time.Now(), true; ; first = false {
 		next, err := stream.Recv()
 		if err != nil {
@@ -154,6 +155,7 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 			if err := CheckRelease(ctx, conn, report.GetRelease(), s.client.Timing().Of(timing.T)); err != nil {
 				return false, err
 			}
+			abbreviate.Store(report.GetRelease() != "") // a node of 0.9 needs complete announcements
 		}
 		s.update(ctx, func(state *State) *State {
 			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {

@@ -88,7 +88,7 @@ func (r *Registry) add(a *consensusv1.Announcement) uint64 {
 	return r.next
 }
 
-// set replaces a service's announcement. It ignores one that is read after the stream has ended.
+// set replaces or confirms a service's announcement. It ignores one that is read after the stream has ended.
 func (r *Registry) set(id uint64, a *consensusv1.Announcement) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,8 +96,13 @@ func (r *Registry) set(id uint64, a *consensusv1.Announcement) {
 	if !joined {
 		return
 	}
+	if a.GetUnchanged() {
+		before.at = time.Now()
+		r.services[id] = before
+		return
+	}
 	r.services[id] = newRegistration(a)
-	if !proto.Equal(before.listed, r.services[id].listed) { // most announcements are heartbeats
+	if !proto.Equal(before.listed, r.services[id].listed) { // most announcements only change the health
 		r.wake()
 	}
 }

@@ -48,6 +48,18 @@ func TestHeartbeatsDoNotChangeTheTopology(t *testing.T) {
 	require.EqualValues(t, 5, r.Registrations()[0].GetAnnouncement().GetHealth().GetLag())
 }
 
+func TestAConfirmationRenewsTheAnnouncement(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
+		r := NewRegistry()
+		id := r.add(&consensusv1.Announcement{Name: "hub", Health: &consensusv1.ServiceHealth{Lag: 5}})
+		time.Sleep(time.Minute)
+		r.set(id, &consensusv1.Announcement{Unchanged: true})
+		require.Zero(t, r.Registrations()[0].GetAgeMs())
+		require.EqualValues(t, 5, r.Registrations()[0].GetAnnouncement().GetHealth().GetLag())
+		require.Equal(t, "hub", r.list()[0].GetName())
+	})
+}
+
 func TestEndedStreamsAreKeptWithinLimits(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		r := NewRegistry()

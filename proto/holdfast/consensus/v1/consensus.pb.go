@@ -1597,6 +1597,8 @@ type Announcement struct {
 	MemberId uint64 `protobuf:"varint,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Unset until the service has checked itself. Nodes omit it from Topology, where it would cause a broadcast for each change.
 	Health *ServiceHealth `protobuf:"bytes,8,opt,name=health,proto3" json:"health,omitempty"`
+	// The last announcement on this stream still holds, and no other field is set. A node of 0.9 is never sent this.
+	Unchanged bool `protobuf:"varint,9,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	// Set by every proxy, because a node of 0.9 refuses a proxy without it while auth is enabled.
 	EnforcesAuth bool `protobuf:"varint,15,opt,name=enforces_auth,json=enforcesAuth,proto3" json:"enforces_auth,omitempty"`
 	// A proxy's --trace-keys, which lease-services follow.
@@ -1703,6 +1705,13 @@ func (x *Announcement) GetHealth() *ServiceHealth {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *Announcement) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 func (x *Announcement) GetEnforcesAuth() bool {
@@ -4010,7 +4019,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12)\n" +
-	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\x90\x05\n" +
+	"\x10compact_revision\x18\x05 \x01(\x03R\x0fcompactRevision\"\xae\x05\n" +
 	"\fAnnouncement\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".holdfast.consensus.v1.ServiceKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4019,7 +4028,8 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bdraining\x18\x05 \x01(\bR\bdraining\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1b\n" +
 	"\tmember_id\x18\a \x01(\x04R\bmemberId\x12<\n" +
-	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\x12#\n" +
+	"\x06health\x18\b \x01(\v2$.holdfast.consensus.v1.ServiceHealthR\x06health\x12\x1c\n" +
+	"\tunchanged\x18\t \x01(\bR\tunchanged\x12#\n" +
 	"\renforces_auth\x18\x0f \x01(\bR\fenforcesAuth\x12\x1d\n" +
 	"\n" +
 	"trace_keys\x18< \x01(\tR\ttraceKeys\x12-\n" +
