@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -99,6 +100,7 @@ func (c *HashChecker) Answer(asked []uint64) *peerv1.History {
 			report.AgreesWith = append(report.AgreesWith, id)
 		}
 	}
+	slices.Sort(report.GetAgreesWith()) // so that an unchanged report need not be sent again
 	return report
 }
 

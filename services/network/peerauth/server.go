@@ -27,6 +27,7 @@ var public = map[string]bool{
 	peerv1.Peer_Messages_FullMethodName:      true,
 	peerv1.Peer_Snapshot_FullMethodName:      true,
 	peerv1.Peer_Identify_FullMethodName:      true,
+	peerv1.Peer_Monitor_FullMethodName:       true,
 	peerv1.Peer_Silence_FullMethodName:       true,
 	peerv1.Locator_Locate_FullMethodName:     true,
 	peerv1.Membership_Inspect_FullMethodName: true,

@@ -73,6 +73,8 @@ type Detector struct {
 	work      uint64
 	workUntil time.Duration
 	resting   bool
+	// distancesFrom is the first round that reported the current distances.
+	distancesFrom time.Duration
 }
 
 // Linux enforces CPU limits in periods of heartbeatLeast. Eight rounds sample all phases of such a period.
@@ -121,6 +123,9 @@ func (d *Detector) Due() time.Duration { return d.due }
 // Receive records another voter's report, which it retains. It may end a rest, which makes a round due.
 func (d *Detector) Receive(now time.Duration, from uint64, report *peerv1.LatencyReport) {
 	if v := d.voter(from); v != nil && v != d.self {
+		if len(report.GetDistances()) == 0 {
+			report.Distances = v.report.GetDistances()
+		}
 		v.report = report
 		if slowest := v.link.receive(now, report); slowest > v.link.distance()*5/4+slowMargin {
 			d.wake(now)
@@ -136,6 +141,10 @@ func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, re
 		d.wake(now)
 	}
 	report := d.measure(now, local)
+	distances := report.GetDistances()
+	if !slices.EqualFunc(distances, d.self.report.GetDistances(), sameDistance) {
+		d.distancesFrom = now
+	}
 	d.self.report = report
 	for _, v := range d.voters {
 		v.suspicion.expire(now)
@@ -152,13 +161,18 @@ func (d *Detector) Round(now time.Duration, local Local, send func(to uint64, re
 		}
 	}
 	report.Calm = d.calm(now)
-	for _, v := range d.voters {
-		if v != d.self {
-			report.Echoes = v.link.send(now)
-			send(v.id, report)
-		}
-	}
 	d.restIfAllCalm(now)
+	for _, v := range d.voters {
+		if v == d.self {
+			continue
+		}
+		if d.hasDistances(v) {
+			report.Distances = nil
+		}
+		report.Echoes = v.link.send(now)
+		send(v.id, report)
+		report.Distances = distances
+	}
 }
 
 // measure schedules the next round and returns this member's own figures.
@@ -180,7 +194,7 @@ func (d *Detector) measure(now time.Duration, local Local) *peerv1.LatencyReport
 		SentNs: int64(now), SyncNs: int64(local.Sync.Took), SyncAgeNs: int64(local.Sync.Age),
 		StallNs: int64(typical(d.stalls)), BusyPercent: uint32(min(max(busy, 0), 100)),
 		Faulty:    local.Faulty,
-		Distances: d.distances(now), Priority: local.Priority, Yielding: local.Yielding,
+		Distances: d.distances(now), Priority: local.Priority, Yielding: local.Yielding, KeepsDistances: true,
 	}
 }
 

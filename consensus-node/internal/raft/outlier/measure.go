@@ -95,6 +95,8 @@ type link struct {
 	// echoed is set once the peer has echoed a report, last at echoedAt.
 	echoed   bool
 	echoedAt time.Duration
+	// lastEchoed is when the report of the last completed round trip was sent.
+	lastEchoed time.Duration
 	// owed holds the reports that have yet to be echoed, with their time of arrival in HeldNs.
 	owed []*peerv1.LatencyEcho
 }
@@ -126,6 +128,7 @@ func (l *link) receive(now time.Duration, report *peerv1.LatencyReport) (slowest
 			continue
 		}
 		l.trips[i] = max(1, now-l.sent[i]-time.Duration(echo.GetHeldNs()))
+		l.lastEchoed = l.sent[i]
 		slowest = max(slowest, l.trips[i])
 		switch {
 		case l.fastest[0] == 0:

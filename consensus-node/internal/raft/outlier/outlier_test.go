@@ -46,6 +46,9 @@ type member struct {
 	nextTick time.Duration
 	inbox    []message
 	verdicts string
+	// distancesReceived counts the reports with distances. dropsDistances is set for release 0.9.
+	distancesReceived int
+	dropsDistances    bool
 }
 
 type message struct {
@@ -202,6 +205,10 @@ func (m *member) write(now time.Duration) {
 // send keeps the messages of a link in order, as TCP does.
 func (c *cluster) send(from, to *member, report *peerv1.LatencyReport) {
 	report.Calm = report.GetCalm() && !from.older && !to.older
+	report.KeepsDistances = report.GetKeepsDistances() && !from.dropsDistances
+	if len(report.GetDistances()) > 0 {
+		to.distancesReceived++
+	}
 	due := c.now + step + max(from.distance, to.distance)
 	for _, m := range []*member{from, to} {
 		if m.messages++; m.losesOneIn > 0 && m.messages%m.losesOneIn == 0 {

@@ -54,6 +54,17 @@ func (d *Detector) distances(now time.Duration) []*peerv1.Distance {
 	return links
 }
 
+func sameDistance(a, b *peerv1.Distance) bool {
+	return a.GetMemberId() == b.GetMemberId() && a.GetRoundTripNs() == b.GetRoundTripNs() &&
+		a.GetSilent() == b.GetSilent()
+}
+
+// hasDistances reports whether v is known to have this member's current distances. A voter that has lost them in a
+// restart is not calm, which ends the rest.
+func (d *Detector) hasDistances(v *voter) bool {
+	return d.resting && v.report.GetKeepsDistances() && v.link.lastEchoed >= d.distancesFrom
+}
+
 // RoundTrip returns the distance between two voters, as either has reported it. If neither has, it returns the
 // distance by way of this member, in which a link that has not been measured counts as 0.
 func (d *Detector) RoundTrip(a, b uint64) time.Duration {

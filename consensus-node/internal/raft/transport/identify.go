@@ -3,13 +3,11 @@ package transport
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	"github.com/holdfastdb/holdfast/services/base/clock"
 	nodes "github.com/holdfastdb/holdfast/services/cluster"
 )
 
@@ -83,28 +81,6 @@ func (p *peer) ask(ctx context.Context, client peerv1.PeerClient, to target) (*p
 		err = fmt.Errorf("%s uses peer protocol version %d, not %d", to.url, who.GetVersion(), Version)
 	}
 	return who, err
-}
-
-// monitor measures the round trip and the clock on the message connection and repeats check, until ctx ends or that fails.
-func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient, to target) error {
-	next := clock.Boottime{}.NewTicker(identifyEvery)
-	defer next.Stop()
-	for {
-		began := time.Now()
-		if who, err := client.Identify(ctx, p.question()); err == nil { // the streams notice a failed connection
-			p.observeRoundTrip(time.Since(began))
-			p.observeClock(who.GetWallMs(), time.Since(began))
-			p.cfg.OnHints(p.id, who.GetHints())
-			if err := p.check(ctx, who, to); err != nil {
-				return err
-			}
-		}
-		select {
-		case <-next.C():
-		case <-ctx.Done():
-			return nil
-		}
-	}
 }
 
 func (p *peer) question() *peerv1.IdentifyRequest {

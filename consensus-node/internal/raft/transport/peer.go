@@ -148,6 +148,7 @@ func (p *peer) session(ctx context.Context) error {
 		}
 		s := newSender(sendQueue, stream, p.cfg.StallTimeout, p.counts.sentBytes)
 		s.compressor = p.cfg.compressorFor(stream)
+		s.shortener = p.cfg.shortenerFor(stream)
 		senders = append(senders, s)
 	}
 	late.Stop()

@@ -42,7 +42,7 @@ func (s *Server) Snapshot(stream snapshotStream) (err error) {
 			s.cfg.Metrics.receivedFailed.WithLabelValues(label(from)).Inc()
 		}
 	}()
-	m, err := s.decode(from, first.GetMessage())
+	m, err := s.decode(&from, first.GetMessage())
 	if err != nil {
 		return err
 	}

@@ -43,13 +43,17 @@ func NewServer(cfg Config, n Node) *Server {
 // Identify implements peerv1.PeerServer.
 func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) (*peerv1.IdentifyResponse, error) {
 	offerEncodings(ctx)
+	return s.identify(request), nil
+}
+
+func (s *Server) identify(request *peerv1.IdentifyRequest) *peerv1.IdentifyResponse {
 	response := &peerv1.IdentifyResponse{
 		Version: Version, ClusterId: s.cfg.ClusterID, MemberId: s.cfg.ID, Name: s.cfg.Name, FeatureLevel: uint32(feature.Supported),
 		Replica: s.cfg.Replica, Release: version.Holdfast,
 	}
 	hello := request.GetHello()
 	if hello == nil {
-		return response, nil
+		return response
 	}
 	response.History = s.cfg.Witness.Answer(request.GetIndexes())
 	if s.cfg.checkHello(hello) == nil {
@@ -60,7 +64,7 @@ func (s *Server) Identify(ctx context.Context, request *peerv1.IdentifyRequest) 
 	if hello.GetClusterId() != s.cfg.ClusterID || otherGeneration(hello, s.cfg.hello(0)) {
 		s.cfg.OnOtherGeneration(hello.GetPeerUrls())
 	}
-	return response, nil
+	return response
 }
 
 // Silence implements peerv1.PeerServer.
@@ -86,7 +90,8 @@ func (s *Server) Messages(stream grpc.BidiStreamingServer[peerv1.MessageBatch, p
 	if err := s.accept(stream.Context(), hello); err != nil {
 		return err
 	}
-	if err := stream.SendHeader(metadata.Pairs(acceptedKey, "1", batchEncodingKey, encodingZstd)); err != nil {
+	header := metadata.Pairs(acceptedKey, "1", batchEncodingKey, encodingZstd, impliedIDsKey, "1")
+	if err := stream.SendHeader(header); err != nil {
 		return err
 	}
 	s.cfg.OnHello(hello.GetFrom(), hello.GetPeerUrls())
@@ -122,7 +127,7 @@ func (s *Server) takeAll(
 		}
 		bytes.Add(float64(batchBytes(batch.GetMessages()) + len(batch.GetCompressed())))
 		if batch, err = expand(&decoder, batch); err == nil {
-			err = s.take(stream.Context(), from, batch)
+			err = s.take(stream.Context(), &from, batch)
 		}
 		if err != nil {
 			failed.Inc()
@@ -170,7 +175,7 @@ func (s *Server) checkHello(h *peerv1.Hello) error {
 	return err
 }
 
-func (s *Server) take(ctx context.Context, from uint64, batch *peerv1.MessageBatch) error {
+func (s *Server) take(ctx context.Context, from *uint64, batch *peerv1.MessageBatch) error {
 	for _, raw := range batch.GetMessages() {
 		m, err := s.decode(from, raw)
 		if err != nil {
@@ -183,15 +188,19 @@ func (s *Server) take(ctx context.Context, from uint64, batch *peerv1.MessageBat
 	return nil
 }
 
-// decode decodes a Raft message received from member from.
-func (s *Server) decode(from uint64, raw []byte) (*raftpb.Message, error) {
+// decode decodes a Raft message received from member from, and adds the IDs that the stream implies.
+func (s *Server) decode(from *uint64, raw []byte) (*raftpb.Message, error) {
 	m, err := decodeMessage(raw)
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "malformed raft message: %v", err)
 	}
+	if m.Type != nil && m.From == nil && m.To == nil {
+		m.From, m.To = from, &s.cfg.ID
+	}
 	// Followers forward requests to the leader, so m.From may differ from the stream's sender.
 	if m.GetTo() != s.cfg.ID {
-		return nil, status.Errorf(codes.InvalidArgument, "a message from %x for member %x was delivered to %x", from, m.GetTo(), s.cfg.ID)
+		return nil, status.Errorf(codes.InvalidArgument, "a message from %x for member %x was delivered to %x",
+			*from, m.GetTo(), s.cfg.ID)
 	}
 	return m, nil
 }

@@ -33,6 +33,8 @@ type sender struct {
 	bytes     prometheus.Counter // sent
 	// compressor is nil unless the receiver can decode compressed batches.
 	compressor *compressor
+	// shortener is nil unless the receiver accepts messages without IDs.
+	shortener *shortener
 
 	mu     sync.Mutex
 	window window
@@ -147,6 +149,7 @@ func (s *sender) sendWaiting() error {
 		if len(s.batch) == 0 {
 			return nil
 		}
+		s.shortener.shorten(s.batch)
 		batch := &outgoing{messages: s.batch}
 		batch.SizeVT()
 		bytes := batch.bytes
@@ -160,6 +163,7 @@ func (s *sender) sendWaiting() error {
 		s.sending.Store(true)
 		err = s.stream.SendMsg(message)
 		s.sending.Store(false)
+		s.shortener.release(s.batch)
 		clear(s.batch)
 		if err != nil {
 			return err

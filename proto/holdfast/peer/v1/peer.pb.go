@@ -133,7 +133,8 @@ func (x *Hello) GetRelease() string {
 type MessageBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
-	// Encoded raftpb.Message values.
+	// Encoded raftpb.Message values. If the receiver's header has "holdfast-implied-ids", a message may omit "from" and
+	// "to", which are then those of the hello.
 	Messages [][]byte `protobuf:"bytes,2,rep,name=messages,proto3" json:"messages,omitempty"`
 	// Set instead of messages, if the receiver's header offers "holdfast-batch-encoding: zstd": the next blocks of one
 	// Zstandard frame, with a window of at most 1 MiB, that spans the stream. They decode to a MessageBatch of
@@ -396,7 +397,9 @@ type IdentifyRequest struct {
 	// The tokens with which the receiver proves to members that it belongs to the cluster, by member ID: the sender's, and
 	// those that the sender has got from their owners. Only listed members get them. A response never has any, because
 	// anyone may call.
-	Tokens        map[uint64]string `protobuf:"bytes,10,rep,name=tokens,proto3" json:"tokens,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Tokens map[uint64]string `protobuf:"bytes,10,rep,name=tokens,proto3" json:"tokens,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// In Monitor: all fields except hints are those of the previous request, and are not set.
+	Unchanged     bool `protobuf:"varint,11,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +462,13 @@ func (x *IdentifyRequest) GetTokens() map[uint64]string {
 	return nil
 }
 
+func (x *IdentifyRequest) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
 type IdentifyResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Version   uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -469,6 +479,8 @@ type IdentifyResponse struct {
 	FeatureLevel uint32 `protobuf:"varint,5,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Set if the request has a hello.
 	History *History `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	// In Monitor: all fields except hints and wall_ms are those of the previous response, and are not set.
+	Unchanged bool `protobuf:"varint,7,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	// The member was started with --replica.
 	Replica bool `protobuf:"varint,30,opt,name=replica,proto3" json:"replica,omitempty"`
 	// Set if the request has a hello of this cluster.
@@ -551,6 +563,13 @@ func (x *IdentifyResponse) GetHistory() *History {
 		return x.History
 	}
 	return nil
+}
+
+func (x *IdentifyResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 func (x *IdentifyResponse) GetReplica() bool {
@@ -814,7 +833,7 @@ type LatencyReport struct {
 	Faulty bool `protobuf:"varint,7,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	// Empty in a healthy cluster.
 	Suspicions []*Suspicion `protobuf:"bytes,8,rep,name=suspicions,proto3" json:"suspicions,omitempty"`
-	// One for each other voter.
+	// One for each other voter. Empty if the sender rests, and a receiver that keeps distances has echoed these.
 	Distances []*Distance `protobuf:"bytes,10,rep,name=distances,proto3" json:"distances,omitempty"`
 	// The sender's --leader-priority.
 	Priority int64 `protobuf:"zigzag64,11,opt,name=priority,proto3" json:"priority,omitempty"`
@@ -822,9 +841,11 @@ type LatencyReport struct {
 	Yielding bool `protobuf:"varint,12,opt,name=yielding,proto3" json:"yielding,omitempty"`
 	// The sender has had little work and measured nothing slow for a while. Reports are less frequent while all
 	// voters say so.
-	Calm          bool `protobuf:"varint,13,opt,name=calm,proto3" json:"calm,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Calm bool `protobuf:"varint,13,opt,name=calm,proto3" json:"calm,omitempty"`
+	// The sender keeps the previous distances when it receives a report without any. 0.9 does not.
+	KeepsDistances bool `protobuf:"varint,14,opt,name=keeps_distances,json=keepsDistances,proto3" json:"keeps_distances,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LatencyReport) Reset() {
@@ -937,6 +958,13 @@ func (x *LatencyReport) GetYielding() bool {
 func (x *LatencyReport) GetCalm() bool {
 	if x != nil {
 		return x.Calm
+	}
+	return false
+}
+
+func (x *LatencyReport) GetKeepsDistances() bool {
+	if x != nil {
+		return x.KeepsDistances
 	}
 	return false
 }
@@ -1183,16 +1211,17 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x06sha256\x18\x06 \x01(\fR\x06sha256\"E\n" +
 	"\rSnapshotReply\x12\x1c\n" +
 	"\tinstalled\x18\x01 \x01(\bR\tinstalled\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x8b\x02\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xa9\x02\n" +
 	"\x0fIdentifyRequest\x12-\n" +
 	"\x05hello\x18\a \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x18\n" +
 	"\aindexes\x18\b \x03(\x04R\aindexes\x12-\n" +
 	"\x05hints\x18\t \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\x12E\n" +
 	"\x06tokens\x18\n" +
-	" \x03(\v2-.holdfast.peer.v1.IdentifyRequest.TokensEntryR\x06tokens\x1a9\n" +
+	" \x03(\v2-.holdfast.peer.v1.IdentifyRequest.TokensEntryR\x06tokens\x12\x1c\n" +
+	"\tunchanged\x18\v \x01(\bR\tunchanged\x1a9\n" +
 	"\vTokensEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd2\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf0\x02\n" +
 	"\x10IdentifyResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1200,7 +1229,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\tmember_id\x18\x03 \x01(\x04R\bmemberId\x12\x12\n" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12#\n" +
 	"\rfeature_level\x18\x05 \x01(\rR\ffeatureLevel\x123\n" +
-	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\x12\x18\n" +
+	"\ahistory\x18\x06 \x01(\v2\x19.holdfast.peer.v1.HistoryR\ahistory\x12\x1c\n" +
+	"\tunchanged\x18\a \x01(\bR\tunchanged\x12\x18\n" +
 	"\areplica\x18\x1e \x01(\bR\areplica\x12-\n" +
 	"\x05hints\x18\x1f \x01(\v2\x17.holdfast.peer.v1.HintsR\x05hints\x12\x17\n" +
 	"\awall_ms\x18  \x01(\x03R\x06wallMs\x12\x18\n" +
@@ -1216,7 +1246,7 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x17.holdfast.peer.v1.HelloR\x05hello\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\".\n" +
 	"\x0fSilenceResponse\x12\x1b\n" +
-	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xb7\x03\n" +
+	"\tsilent_us\x18\x01 \x01(\x04R\bsilentUs\"\xe0\x03\n" +
 	"\rLatencyReport\x12\x17\n" +
 	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x125\n" +
 	"\x06echoes\x18\x02 \x03(\v2\x1d.holdfast.peer.v1.LatencyEchoR\x06echoes\x12\x17\n" +
@@ -1232,7 +1262,8 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	" \x03(\v2\x1a.holdfast.peer.v1.DistanceR\tdistances\x12\x1a\n" +
 	"\bpriority\x18\v \x01(\x12R\bpriority\x12\x1a\n" +
 	"\byielding\x18\f \x01(\bR\byielding\x12\x12\n" +
-	"\x04calm\x18\r \x01(\bR\x04calmJ\x04\b\t\x10\n" +
+	"\x04calm\x18\r \x01(\bR\x04calm\x12'\n" +
+	"\x0fkeeps_distances\x18\x0e \x01(\bR\x0ekeepsDistancesJ\x04\b\t\x10\n" +
 	"\"c\n" +
 	"\bDistance\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\"\n" +
@@ -1247,11 +1278,12 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\tconfirmed\x18\x03 \x01(\bR\tconfirmed\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x19\n" +
 	"\bdelay_ns\x18\x05 \x01(\x03R\adelayNs\x12!\n" +
-	"\freference_ns\x18\x06 \x01(\x03R\vreferenceNs2\xc7\x02\n" +
+	"\freference_ns\x18\x06 \x01(\x03R\vreferenceNs2\x9d\x03\n" +
 	"\x04Peer\x12L\n" +
 	"\bMessages\x12\x1e.holdfast.peer.v1.MessageBatch\x1a\x1c.holdfast.peer.v1.MessageAck(\x010\x01\x12N\n" +
 	"\bSnapshot\x12\x1f.holdfast.peer.v1.SnapshotChunk\x1a\x1f.holdfast.peer.v1.SnapshotReply(\x01\x12Q\n" +
-	"\bIdentify\x12!.holdfast.peer.v1.IdentifyRequest\x1a\".holdfast.peer.v1.IdentifyResponse\x12N\n" +
+	"\bIdentify\x12!.holdfast.peer.v1.IdentifyRequest\x1a\".holdfast.peer.v1.IdentifyResponse\x12T\n" +
+	"\aMonitor\x12!.holdfast.peer.v1.IdentifyRequest\x1a\".holdfast.peer.v1.IdentifyResponse(\x010\x01\x12N\n" +
 	"\aSilence\x12 .holdfast.peer.v1.SilenceRequest\x1a!.holdfast.peer.v1.SilenceResponseB>Z<github.com/holdfastdb/holdfast/proto/holdfast/peer/v1;peerv1b\x06proto3"
 
 var (
@@ -1302,13 +1334,15 @@ var file_holdfast_peer_v1_peer_proto_depIdxs = []int32{
 	1,  // 12: holdfast.peer.v1.Peer.Messages:input_type -> holdfast.peer.v1.MessageBatch
 	3,  // 13: holdfast.peer.v1.Peer.Snapshot:input_type -> holdfast.peer.v1.SnapshotChunk
 	5,  // 14: holdfast.peer.v1.Peer.Identify:input_type -> holdfast.peer.v1.IdentifyRequest
-	9,  // 15: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
-	2,  // 16: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
-	4,  // 17: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
-	6,  // 18: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
-	10, // 19: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
+	5,  // 15: holdfast.peer.v1.Peer.Monitor:input_type -> holdfast.peer.v1.IdentifyRequest
+	9,  // 16: holdfast.peer.v1.Peer.Silence:input_type -> holdfast.peer.v1.SilenceRequest
+	2,  // 17: holdfast.peer.v1.Peer.Messages:output_type -> holdfast.peer.v1.MessageAck
+	4,  // 18: holdfast.peer.v1.Peer.Snapshot:output_type -> holdfast.peer.v1.SnapshotReply
+	6,  // 19: holdfast.peer.v1.Peer.Identify:output_type -> holdfast.peer.v1.IdentifyResponse
+	6,  // 20: holdfast.peer.v1.Peer.Monitor:output_type -> holdfast.peer.v1.IdentifyResponse
+	10, // 21: holdfast.peer.v1.Peer.Silence:output_type -> holdfast.peer.v1.SilenceResponse
+	17, // [17:22] is the sub-list for method output_type
+	12, // [12:17] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name

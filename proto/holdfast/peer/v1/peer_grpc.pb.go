@@ -24,6 +24,7 @@ const (
 	Peer_Messages_FullMethodName = "/holdfast.peer.v1.Peer/Messages"
 	Peer_Snapshot_FullMethodName = "/holdfast.peer.v1.Peer/Snapshot"
 	Peer_Identify_FullMethodName = "/holdfast.peer.v1.Peer/Identify"
+	Peer_Monitor_FullMethodName  = "/holdfast.peer.v1.Peer/Monitor"
 	Peer_Silence_FullMethodName  = "/holdfast.peer.v1.Peer/Silence"
 )
 
@@ -37,8 +38,11 @@ type PeerClient interface {
 	// Snapshot carries one database snapshot. The reply follows its installation or refusal.
 	Snapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, SnapshotReply], error)
 	// Identify returns the identity and the history of the member at this address. A sender calls it before it
-	// opens its streams, and then once a second.
+	// opens its streams.
 	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error)
+	// Monitor answers each request as Identify does, and both sides omit what has not changed. A sender asks once a
+	// second while its streams are open. 0.9 lacks this call, and is asked with Identify.
+	Monitor(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[IdentifyRequest, IdentifyResponse], error)
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
 	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began
 	// before that answer. It fails with FailedPrecondition if the member is in another term or is not the
@@ -90,6 +94,19 @@ func (c *peerClient) Identify(ctx context.Context, in *IdentifyRequest, opts ...
 	return out, nil
 }
 
+func (c *peerClient) Monitor(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[IdentifyRequest, IdentifyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[2], Peer_Monitor_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[IdentifyRequest, IdentifyResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_MonitorClient = grpc.BidiStreamingClient[IdentifyRequest, IdentifyResponse]
+
 func (c *peerClient) Silence(ctx context.Context, in *SilenceRequest, opts ...grpc.CallOption) (*SilenceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SilenceResponse)
@@ -110,8 +127,11 @@ type PeerServer interface {
 	// Snapshot carries one database snapshot. The reply follows its installation or refusal.
 	Snapshot(grpc.ClientStreamingServer[SnapshotChunk, SnapshotReply]) error
 	// Identify returns the identity and the history of the member at this address. A sender calls it before it
-	// opens its streams, and then once a second.
+	// opens its streams.
 	Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error)
+	// Monitor answers each request as Identify does, and both sides omit what has not changed. A sender asks once a
+	// second while its streams are open. 0.9 lacks this call, and is asked with Identify.
+	Monitor(grpc.BidiStreamingServer[IdentifyRequest, IdentifyResponse]) error
 	// Silence returns to a new leader how long ago the member last answered a heartbeat of an
 	// earlier leader. Any read-index round of such a leader that counted this member toward its quorum began
 	// before that answer. It fails with FailedPrecondition if the member is in another term or is not the
@@ -135,6 +155,9 @@ func (UnimplementedPeerServer) Snapshot(grpc.ClientStreamingServer[SnapshotChunk
 }
 func (UnimplementedPeerServer) Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Identify not implemented")
+}
+func (UnimplementedPeerServer) Monitor(grpc.BidiStreamingServer[IdentifyRequest, IdentifyResponse]) error {
+	return status.Error(codes.Unimplemented, "method Monitor not implemented")
 }
 func (UnimplementedPeerServer) Silence(context.Context, *SilenceRequest) (*SilenceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Silence not implemented")
@@ -192,6 +215,13 @@ func _Peer_Identify_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Monitor_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServer).Monitor(&grpc.GenericServerStream[IdentifyRequest, IdentifyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_MonitorServer = grpc.BidiStreamingServer[IdentifyRequest, IdentifyResponse]
+
 func _Peer_Silence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SilenceRequest)
 	if err := dec(in); err != nil {
@@ -236,6 +266,12 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Snapshot",
 			Handler:       _Peer_Snapshot_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Monitor",
+			Handler:       _Peer_Monitor_Handler,
+			ServerStreams: true,
 			ClientStreams: true,
 		},
 	},
