@@ -32,8 +32,9 @@ const (
 	avoidLongest  = 400 * time.Millisecond
 	placeShortest = 20 * time.Millisecond
 	placeLongest  = 60 * time.Millisecond
-	// checkInterval is the interval between periodic checks of the hubs.
-	checkInterval = 250 * time.Millisecond
+	// checkInterval is the interval between periodic checks of the hubs. As a multiple of Raft's default tick, it
+	// adds no wake-up to an idle member.
+	checkInterval = 200 * time.Millisecond
 	// pieceMax is the number of registrations placed or dropped before Hubs.mu is released for
 	// client streams.
 	pieceMax = 1000
