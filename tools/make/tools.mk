@@ -23,6 +23,7 @@ $(eval $(call tool,nfpm,build/nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
 COMPOSE_VERSION := $(shell awk '$$1 == "github.com/docker/compose/v5" {print $$2}' tools/peers/compose/go.mod 2>/dev/null)
 $(eval $(call tool,docker-compose,peers/compose,-gcflags="all=-l -dwarf=false" -gcflags=std= \
 	-ldflags="-s -w -X=github.com/docker/compose/v5/internal.Version=$(COMPOSE_VERSION)" github.com/docker/compose/v5/cmd))
+$(eval $(call tool,helm,peers/helm,-gcflags="all=-l -dwarf=false" -ldflags="-s -w" helm.sh/helm/v4/cmd/helm))
 $(eval $(call tool,modsum,build/modsum,.))
 $(OUT)/modsum: tools/build/modsum/main.go
 $(eval $(call tool,buf,build/buf,github.com/bufbuild/buf/cmd/buf))
@@ -35,7 +36,7 @@ KUBERNETES_VERSION := $(shell awk '$$1 == "k8s.io/kubernetes" {print $$2}' tools
 KUBERNETES_FLAGS := -gcflags="all=-l -dwarf=false" -ldflags="-s -w $(addprefix -X=k8s.io/component-base/version.,\
 	gitVersion=$(KUBERNETES_VERSION) gitMajor=1 gitMinor=$(word 2,$(subst ., ,$(KUBERNETES_VERSION))))"
 KUBERNETES_COMMANDS := kube-apiserver kube-controller-manager kube-scheduler kubeadm kubelet kubectl kube-proxy
-$(foreach p,$(addprefix k8s.io/kubernetes/cmd/,$(KUBERNETES_COMMANDS)) helm.sh/helm/v4/cmd/helm ./coredns ./conformance \
+$(foreach p,$(addprefix k8s.io/kubernetes/cmd/,$(KUBERNETES_COMMANDS)) ./coredns ./conformance \
 	k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver github.com/onsi/ginkgo/v2/ginkgo ./pause,\
 	$(eval $(call tool,$(notdir $(p)),peers/kubernetes,$(KUBERNETES_FLAGS) $(p))))
 $(foreach p,coredns conformance pause,$(eval $(OUT)/$(p): tools/peers/kubernetes/$(p)/main.go))

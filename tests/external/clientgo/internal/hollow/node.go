@@ -55,7 +55,7 @@ func (k Kubelets) nodeStatus(s fake.Source, name string) corev1.NodeStatus {
 		},
 		NodeInfo: corev1.NodeSystemInfo{
 			MachineID: s.Hex(32), SystemUUID: s.UUID(), BootID: s.UUID(), KernelVersion: "6.12.48", OSImage: "Debian GNU/Linux 13 (trixie)",
-			ContainerRuntimeVersion: "containerd://2.1.4", KubeletVersion: "v1.37.2", OperatingSystem: "linux", Architecture: "amd64",
+			ContainerRuntimeVersion: "containerd://2.1.4", KubeletVersion: "v1.38.0", OperatingSystem: "linux", Architecture: "amd64",
 		},
 	}
 	for _, c := range [][4]string{

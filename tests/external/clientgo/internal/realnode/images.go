@@ -16,7 +16,7 @@ import (
 // Repository is the prefix of the control plane's images. No registry can have this name.
 const Repository = "kubernetes.invalid"
 
-// Version returns the version of Kubernetes, such as v1.37.2.
+// Version returns the version of Kubernetes, such as v1.38.0.
 func (c *Cluster) Version(t *testing.T) string {
 	t.Helper()
 	return c.askKubeadm(t, "version", "--output=short")

@@ -20,6 +20,7 @@ type Config struct {
 	ListenPeerUrls, AdvertisePeerUrls     []url.URL
 	ListenClientUrls, AdvertiseClientUrls []url.URL
 	UnsafeNoFsync                         bool
+	QuotaBackendBytes                     int64 // 0 means the default
 	WatchProgressNotifyInterval           time.Duration
 	ClientTLSInfo                         NoTLS
 	ZapLoggerBuilder                      any // unused: the program logs to stderr
@@ -64,6 +65,7 @@ func StartEtcd(c *Config) (*Etcd, error) {
 		"--listen-peer-urls", only(c.ListenPeerUrls), "--initial-advertise-peer-urls", only(c.AdvertisePeerUrls),
 		"--listen-client-urls", only(c.ListenClientUrls), "--advertise-client-urls", only(c.AdvertiseClientUrls),
 		"--initial-cluster", c.InitialCluster, "--unsafe-no-fsync="+strconv.FormatBool(c.UnsafeNoFsync),
+		"--quota-backend-bytes", strconv.FormatInt(c.QuotaBackendBytes, 10),
 		"--watch-progress-notify-interval", c.WatchProgressNotifyInterval.String(), "--log-level", "error")
 	// Each test starts its own member. etcd ignores the variable.
 	command.Env = append(os.Environ(), "HOLDFAST_LISTEN_BEFORE_BOOTSTRAP=false")
