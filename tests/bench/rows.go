@@ -116,6 +116,7 @@ func rows() []row {
 	three = append(append(three, farRows()...), thinRows()...)
 	three = append(three, loneRows()...)
 	three = append(three, lightRows()...)
+	three = append(three, kubectlRows()...)
 	three = append(three, cheapDiskRows()...)
 	three = append(three, replaceRows()...)
 	three = append(three, leaseRows()...)
