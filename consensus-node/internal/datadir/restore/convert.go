@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"context"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -24,11 +23,11 @@ type conversion struct {
 	revision  int64  // of the snapshot, if the plan raises it
 	auth      auth.Import
 	inherited []store.Row // what the new cluster remembers about the old one
-	lost      []store.LostValue
+	imported  store.Imported
 }
 
-// importOf returns the store.Import that converts the snapshot's rows until ctx ends.
-func (c *conversion) importOf(ctx context.Context) store.Import {
+// importOf returns the store.Import that converts the snapshot's rows.
+func (c *conversion) importOf() store.Import {
 	var rows []store.Row
 	for _, m := range c.plan.Members {
 		key, value := member.Row(m)
@@ -39,14 +38,8 @@ func (c *conversion) importOf(ctx context.Context) store.Import {
 		rows = append(rows, store.Row{Bucket: schema.MembersRemoved, Key: key, Value: []byte(member.RemovedValue)})
 	}
 	return store.Import{
-		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
-			if err := ctx.Err(); err != nil {
-				return nil, false, err
-			}
-			return c.row(bucket, key, value)
-		},
+		Row:   c.row,
 		End:   func() []store.Row { return slices.Concat(rows, c.raised(), c.auth.Rows(), c.inherited) },
-		Lost:  func(lost []store.LostValue) { c.lost = lost },
 		Index: c.start.Index, Term: c.start.Term, ConfState: c.confState(),
 		MapBytes: c.plan.MapBytes, Verbatim: c.plan.verbatim,
 	}
@@ -81,10 +74,6 @@ func (c *conversion) confState() *raftpb.ConfState {
 // row converts one row of the snapshot and reports whether to keep it.
 func (c *conversion) row(bucket string, key, value []byte) (stored []byte, keep bool, err error) {
 	switch bucket {
-	case schema.Key:
-		if _, _, err := mvcc.ParseBucketKey(key); err != nil {
-			return nil, false, err
-		}
 	case schema.Lease:
 		l, err := lease.ParseRow(key, value)
 		if err != nil {

@@ -18,8 +18,10 @@
 //     on all members restored from the same file and member list. The old cluster's members,
 //     versions, lease-service membership and import state are discarded, except for the names of
 //     learners that an operator added. Every lease is reset to its full TTL.
-//   - The restored database has been loaded once, as at node startup, to verify that a node can
+//   - Every row of the restored database has been validated as at node startup, so a node can
 //     start from it.
+//   - The database is a new file. It has none of the snapshot's free pages, which may hold deleted
+//     values, and none of the discarded rows.
 //
 // # Caller requirements
 //

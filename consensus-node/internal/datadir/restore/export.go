@@ -69,7 +69,7 @@ func Export(ctx context.Context, snapshot, snapshotLog, output string, skipHash 
 }
 
 // expand copies etcd's buckets to a new database, and of Holdfast's own rows those that a restore reads.
-func expand(ctx context.Context, source *store.Foreign, path string) (lost []store.LostValue, err error) {
+func expand(ctx context.Context, source *store.Foreign, path string) ([]store.LostValue, error) {
 	view, err := source.Get(schema.OwnLease, lease.ViewKey) // has the generation
 	if err != nil {
 		return nil, err
@@ -87,9 +87,8 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 		kept = append(kept, store.Row{Bucket: schema.OwnLease, Key: []byte(lease.ViewKey), Value: view})
 	}
 	var users auth.Import
-	err = source.Import(path, store.Import{
+	imported, err := source.Import(ctx, path, store.Import{
 		Expand: true,
-		Lost:   func(values []store.LostValue) { lost = values },
 		Row: func(bucket string, key, value []byte) ([]byte, bool, error) {
 			switch {
 			case bucket == schema.Auth:
@@ -99,11 +98,11 @@ func expand(ctx context.Context, source *store.Foreign, path string) (lost []sto
 			case bucket == schema.Cluster: // etcd refuses a later cluster version, and decides on its own
 				return nil, false, nil
 			}
-			return value, true, ctx.Err()
+			return value, true, nil
 		},
 		End: func() []store.Row { return append(users.Rows(), kept...) },
 	})
-	return lost, err
+	return imported.Lost, err
 }
 
 // appendHash turns a database into a snapshot file and syncs it.

@@ -12,9 +12,7 @@ import (
 	"slices"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
@@ -204,22 +202,27 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	if err != nil {
 		return Result{}, err
 	}
-	state, tail, needed, err := load(ctx, p, database)
-	if err == nil && p.QuotaBytes > 0 && needed > p.QuotaBytes {
+	var state loaded
+	if p.origin == nil {
+		state, err = loadWithoutKeys(p, database, c.imported)
+	} else {
+		state, err = loadAndReplay(ctx, p, database)
+	}
+	if err == nil && p.QuotaBytes > 0 && state.quotaNeeded > p.QuotaBytes {
 		if !p.verbatim && os.Remove(database) == nil { // a source just below the quota has no room to grow at all
 			p.verbatim = true
 			return fill(ctx, p, source, half)
 		}
 		err = refuse("the restored database would exceed the quota: it needs %d bytes and the quota is %d; "+
-			"raise --quota-backend-bytes here and on the members", needed, p.QuotaBytes)
+			"raise --quota-backend-bytes here and on the members", state.quotaNeeded, p.QuotaBytes)
 	}
-	if err == nil && state.Index != c.start.Index {
-		c, err = reimport(ctx, p, database, state)
+	if err == nil && state.view.Index != c.start.Index {
+		c, err = reimport(ctx, p, database, state.view)
 	}
 	if err != nil {
 		return Result{}, err
 	}
-	if err = createLog(p, half, c, tail); err == nil {
+	if err = createLog(p, half, c, state.tail); err == nil {
 		err = etcdwal.WritePlaceholder(p.etcdWALDir(half))
 	}
 	if err != nil {
@@ -227,8 +230,8 @@ func fill(ctx context.Context, p Plan, source *store.Foreign, half string) (Resu
 	}
 	return Result{
 		ClusterID: c.start.ClusterID, MemberID: p.Self,
-		Revision: state.KV.Revision(), CompactRevision: max(0, state.KV.CompactRevision()),
-		Keys: state.KV.Keys(), Leases: state.Leases.Len(), QuotaNeeded: needed, Lost: c.lost,
+		Revision: state.revision, CompactRevision: max(0, state.view.KV.CompactRevision()),
+		Keys: int64(c.imported.Keys), Leases: state.view.Leases.Len(), QuotaNeeded: state.quotaNeeded, Lost: c.imported.Lost,
 	}, written(p, (vfs.OS{}).SyncDir(snap))
 }
 
@@ -255,7 +258,7 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 			return nil, refuse("--bump-revision %d is too large: the latest revision is %d", p.BumpRevision, c.revision)
 		}
 	}
-	if err := source.Import(database, c.importOf(ctx)); ctx.Err() != nil {
+	if c.imported, err = source.Import(ctx, database, c.importOf()); ctx.Err() != nil {
 		return nil, ctx.Err()
 	} else if err != nil {
 		return nil, importError(p, err)
@@ -281,27 +284,6 @@ func damaged(p Plan, err error) error {
 		return failure.Wrap(failure.Config, "database "+p.Snapshot+" is damaged, restore a snapshot instead", err)
 	}
 	return failure.Wrap(failure.Config, "snapshot "+p.Snapshot+" is damaged, save it again", err)
-}
-
-// replayBytesMax limits the replayed changes that wait in memory for a commit.
-const replayBytesMax = 8 << 20
-
-// load loads the database as a node does at startup, replays the origin's log if there is one, and
-// returns the resulting state and the quota that it needs.
-func load(ctx context.Context, p Plan, database string) (view *apply.View, tail Tail, quotaNeeded int64, err error) {
-	s, err := store.Open(database, store.Options{CommitBytes: replayBytesMax / 2, MaxPendingBytes: replayBytesMax})
-	if err != nil {
-		return nil, Tail{}, 0, written(p, err)
-	}
-	defer func() { err = errors.Join(err, written(p, s.Close(context.WithoutCancel(ctx)))) }()
-	machine, err := node.RestoreMachine(node.Database(s))
-	if err != nil {
-		return nil, Tail{}, 0, damaged(p, err)
-	}
-	if p.origin != nil {
-		tail, err = p.origin.Replay(ctx, machine, node.Database(s))
-	}
-	return machine.View(), tail, s.QuotaNeeded(), err
 }
 
 // createLog creates a log that starts at the database's consistent index and continues with tail.

@@ -321,3 +321,34 @@ func TestBumpStartsFromTheCompactRevision(t *testing.T) {
 	require.EqualValues(t, 6000, result.Revision)
 	require.EqualValues(t, 6000, result.CompactRevision)
 }
+
+// A snapshot has the bytes of its free pages, such as compacted values.
+func TestNeitherFreePagesNorDiscardedRowsAreRestored(t *testing.T) {
+	const secret = "not for the new cluster"
+	r := sample("3.7.0")
+	r.put("holdfast_tokens", []byte("token"), []byte(secret))
+	r.put("members", []byte("abd"), []byte(`{"id":2749,"name":"`+secret+`"}`))
+	compacted := mvcc.AppendBucketKey(nil, mvcc.Revision{Main: 1}, false)
+	r.put("key", compacted, bytes.Repeat([]byte(secret), 200_000))
+	p := plan(t, write(t, r))
+	db, err := bbolt.Open(p.Snapshot, 0o600, nil)
+	require.NoError(t, err)
+	require.NoError(t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("key")).Delete(compacted) }))
+	require.NoError(t, db.Close())
+
+	p.SkipHash = true
+	result, err := restore.Run(t.Context(), p)
+	require.NoError(t, err)
+	require.EqualValues(t, 50, result.Keys)
+	database := filepath.Join(p.Dir, "member", "snap", "db")
+	data, err := os.ReadFile(database)
+	require.NoError(t, err)
+	require.False(t, bytes.Contains(data, []byte(secret)))
+	require.Less(t, len(data), 1<<20)
+
+	s, err := store.Open(database, store.Options{})
+	require.NoError(t, err)
+	require.NoError(t, s.Damage())
+	require.Equal(t, s.QuotaNeeded(), result.QuotaNeeded)
+	require.NoError(t, s.Close(t.Context()))
+}

@@ -7,12 +7,8 @@ import (
 	"os"
 	"strings"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/auth"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/lease"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
@@ -80,8 +76,7 @@ func checkRows(source *store.Foreign) error {
 // sum computes Hash, Revision and TotalKey from all rows. The hash includes the names of empty
 // buckets.
 func (s *Status) sum(source *store.Foreign) error {
-	hash, keys := crc32.New(crc32.MakeTable(crc32.Castagnoli)), map[string]struct{}{}
-	last := mvcc.Revision{Sub: -1}
+	hash, census := crc32.New(crc32.MakeTable(crc32.Castagnoli)), store.NewCensus()
 	err := source.ForEach(func(bucket string) error {
 		_, err := hash.Write([]byte(bucket))
 		return err
@@ -91,25 +86,11 @@ func (s *Status) sum(source *store.Foreign) error {
 		if bucket != schema.Key {
 			return nil
 		}
-		rev, tombstone, err := mvcc.ParseBucketKey(key)
-		if err != nil {
-			return err
-		}
-		kv := &mvccpb.KeyValue{}
-		if err = dbformat.DecodeRow(kv, value); err == nil {
-			err = mvcc.CheckStored(last, rev, tombstone, kv)
-		}
-		if err != nil {
-			return fmt.Errorf("%w (%w)", store.ErrUnreadable, err)
-		}
-		s.Revision, last = rev.Main, rev
-		if name := string(kv.GetKey()); tombstone {
-			delete(keys, name)
-		} else {
-			keys[name] = struct{}{}
-		}
-		return nil
+		return census.Add(key, value)
 	})
-	s.Hash, s.TotalKey = hash.Sum32(), len(keys)
+	s.Hash, s.Revision, s.TotalKey = hash.Sum32(), census.Revision(), census.Keys()
+	if census.Keyless() { // etcdutl counts the empty key
+		s.TotalKey++
+	}
 	return err
 }

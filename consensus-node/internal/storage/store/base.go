@@ -60,11 +60,15 @@ func openBase(f *file, generation uint64) (*base, error) {
 	}
 	b.bases, b.compressible = tx.Bucket([]byte(schema.OwnBases)), allowsCompression(tx)
 	b.saved = readNumber(tx.Bucket([]byte(schema.OwnBaseUses)), []byte(savedKey))
-	stats := f.db.Stats()
-	b.size = tx.Size()
-	b.sizeInUse = b.size - int64(stats.FreePageN+stats.PendingPageN)*int64(f.db.Info().PageSize)
+	b.size, b.sizeInUse = tx.Size(), sizeInUse(tx)
 	b.refs.Store(1)
 	return b, nil
+}
+
+// sizeInUse returns the size of a database without its free pages. tx must see its last commit.
+func sizeInUse(tx *bbolt.Tx) int64 {
+	stats := tx.DB().Stats()
+	return tx.Size() - int64(stats.FreePageN+stats.PendingPageN)*int64(tx.DB().Info().PageSize)
 }
 
 // acquire takes a reference. It returns false if the last one was already released.

@@ -206,11 +206,12 @@ func TestAnImportedDatabaseHasAChecksum(t *testing.T) {
 	require.NoError(t, err)
 	defer source.Close()
 	path := filepath.Join(t.TempDir(), "db")
-	require.NoError(t, source.Import(path, Import{
+	_, err = source.Import(t.Context(), path, Import{
 		Row:   func(_ string, _, value []byte) ([]byte, bool, error) { return value, true, nil },
 		End:   func() []Row { return []Row{{Bucket: schema.Lease, Key: []byte("row key"), Value: []byte("replaced")}} },
 		Index: 1, Term: 1, ConfState: &raftpb.ConfState{Voters: []uint64{1}},
-	}))
+	})
+	require.NoError(t, err)
 	_, err = VerifyFile(path, nil)
 	require.NoError(t, err)
 	changeText(t, path, "replaced")

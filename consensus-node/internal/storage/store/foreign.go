@@ -140,28 +140,34 @@ func (f *Foreign) Has(bucket string) (has bool, err error) {
 }
 
 func forEachRow(tx *bbolt.Tx, begin func(bucket string) error, fn func(bucket string, key, value []byte) error) error {
+	return tx.ForEach(func(name []byte, _ *bbolt.Bucket) error {
+		bucket := string(name)
+		if err := begin(bucket); err != nil {
+			return err
+		}
+		return scanBucket(tx, bucket, func(key, value []byte) error { return fn(bucket, key, value) })
+	})
+}
+
+// scanBucket is forEachIn for a bucket that must exist, may be large, and may have been written by another program.
+func scanBucket(tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) error {
+	b := tx.Bucket([]byte(bucket))
+	if b == nil {
+		return fmt.Errorf("%w (%q is not a bucket)", ErrUnreadable, bucket)
+	}
 	// The pages that have been read would otherwise all stay in the resident set.
 	const residentBytesMax = 8 << 20
 	mapped, residentBytes := &file{db: tx.DB(), mapBytes: int(tx.Size())}, 0
 	defer mapped.forgetPages()
-	return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
-		bucket := string(name)
-		if b == nil {
-			return fmt.Errorf("%w (%q is not a bucket)", ErrUnreadable, bucket)
+	return b.ForEach(func(key, value []byte) error {
+		if value == nil {
+			return fmt.Errorf("%w (bucket %q in bucket %q)", ErrUnreadable, key, bucket)
 		}
-		if err := begin(bucket); err != nil {
-			return err
+		if residentBytes += len(key) + len(value); residentBytes > residentBytesMax {
+			mapped.forgetPages()
+			residentBytes = 0
 		}
-		return b.ForEach(func(key, value []byte) error {
-			if value == nil {
-				return fmt.Errorf("%w (bucket %q in bucket %q)", ErrUnreadable, key, bucket)
-			}
-			if residentBytes += len(key) + len(value); residentBytes > residentBytesMax {
-				mapped.forgetPages()
-				residentBytes = 0
-			}
-			return fn(bucket, key, value)
-		})
+		return fn(key, value)
 	})
 }
 

@@ -18,7 +18,9 @@ func TestImportOfARowThatFaults(t *testing.T) {
 	db, err := bbolt.Open(path, 0o600, nil)
 	require.NoError(t, err)
 	require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
-		b, err := tx.CreateBucket([]byte(schema.Key))
+		_, err := tx.CreateBucket([]byte(schema.Key))
+		require.NoError(t, err)
+		b, err := tx.CreateBucket([]byte(schema.Lease))
 		require.NoError(t, err)
 		return b.Put([]byte("k"), []byte("v"))
 	}))
@@ -29,7 +31,7 @@ func TestImportOfARowThatFaults(t *testing.T) {
 	gone, err := syscall.Mmap(-1, 0, 4096, syscall.PROT_NONE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, syscall.Munmap(gone)) }()
-	err = f.Import(filepath.Join(t.TempDir(), "db"), Import{
+	_, err = f.Import(t.Context(), filepath.Join(t.TempDir(), "db"), Import{
 		Row: func(string, []byte, []byte) ([]byte, bool, error) { return gone, true, nil },
 		End: func() []Row { return nil }, ConfState: &raftpb.ConfState{},
 	})

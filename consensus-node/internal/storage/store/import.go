@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,18 +12,16 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
 // Import describes how to convert a Foreign database.
 type Import struct {
-	// Row returns the value to store for a row and whether to keep the row. An error aborts the
-	// import and is returned. It must not change a revision. If the import starts over, it gets the rows again.
+	// Row returns the value to store for a row outside the revision bucket, and whether to keep the row. An error
+	// aborts the import and is returned.
 	Row func(bucket string, key, value []byte) (stored []byte, keep bool, err error)
-	// Lost, if set, gets the values that cannot be expanded. They abort the import unless the operator
-	// has accepted the file; see Foreign.CheckValues. Row then gets a deletion in place of each.
-	Lost func([]LostValue)
 	// End returns additional rows to write after all source rows.
 	End func() []Row
 	// Index, Term and ConfState describe the snapshot record that the new log starts with. If ConfState is
@@ -29,7 +29,7 @@ type Import struct {
 	Index, Term uint64
 	ConfState   *raftpb.ConfState
 	// Expand stores all values plain. Otherwise they are compressed if the source has compressed ones, which
-	// raises the feature level. Row always gets them plain.
+	// raises the feature level.
 	Expand bool
 	// Verbatim keeps compressed values as the source stores them, so that they take no more space.
 	Verbatim bool
@@ -37,60 +37,62 @@ type Import struct {
 	MapBytes int
 }
 
+// Imported describes the result of an import.
+type Imported struct {
+	// Keys is the number of keys.
+	Keys int
+	// Lost lists the values that could not be expanded, and were stored as deletions. They abort the import unless
+	// the operator has accepted the file; see Foreign.CheckValues.
+	Lost []LostValue
+	// QuotaNeeded is as Store.QuotaNeeded for the new database.
+	QuotaNeeded int64
+}
+
 // importBatchBytes limits the size of one import transaction.
 const importBatchBytes = 8 << 20
 
 // Import durably writes the rows to a new Holdfast database at path, omitting the source's Holdfast
-// buckets and free pages. It returns ErrUnreadable for a corrupt source, an error from im.Row, or
-// an os error for the new file. The new file is not removed on error.
-func (f *Foreign) Import(path string, im Import) error {
-	err := f.importOnce(path, im)
+// buckets and free pages. It returns ErrUnreadable for a corrupt source, an error from ctx or im.Row,
+// or an os error for the new file. The new file is not removed on error.
+func (f *Foreign) Import(ctx context.Context, path string, im Import) (Imported, error) {
+	result, err := f.importOnce(ctx, path, im)
 	if !errors.Is(err, errOutgrown) {
-		return err
+		return result, err
 	}
 	if err := os.Remove(path); err != nil {
-		return err
+		return Imported{}, err
 	}
 	im.Verbatim = true
-	return f.importOnce(path, im)
+	return f.importOnce(ctx, path, im)
 }
 
-func (f *Foreign) importOnce(path string, im Import) error {
+func (f *Foreign) importOnce(ctx context.Context, path string, im Import) (Imported, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
-		return err
+		return Imported{}, err
 	}
-	if err := file.Close(); err != nil {
-		return err
-	}
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
-		Timeout: DefaultLockTimeout, NoSync: true, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType,
-		InitialMmapSize: im.MapBytes,
-	})
-	if err != nil {
-		return err
-	}
-	w := &importer{source: f, db: db, seal: initialSeal()}
-	err = f.view(func(tx *bbolt.Tx) error { return w.run(tx, im) })
+	w := &importer{source: f, file: file, seal: initialSeal()}
+	err = f.view(func(tx *bbolt.Tx) error { return w.run(ctx, tx, im) })
 	if w.tx != nil {
 		err = errors.Join(err, w.tx.Rollback())
 	}
+	if w.db != nil {
+		err = errors.Join(err, w.db.Close())
+	}
 	if err == nil {
-		err = db.Sync()
+		err = errors.Join(file.Sync(), syncDir(path))
 	}
-	if err = errors.Join(err, db.Close()); err != nil {
-		return err
-	}
-	return syncDir(path)
+	return w.result, errors.Join(err, file.Close())
 }
 
-// importer writes rows in transactions of bounded size.
+// importer writes the new database. It builds the pages of plain revisions directly, and writes all other rows in
+// transactions of bounded size.
 type importer struct {
 	source *Foreign
-	// lost is nil until the first lost value, and then lists all of them.
-	lost []LostValue
+	result Imported
 
-	db    *bbolt.DB
+	file  *os.File
+	db    *bbolt.DB // nil until the plain revisions are in file
 	tx    *bbolt.Tx // nil between transactions
 	bytes int
 	seal  seal
@@ -102,53 +104,121 @@ type importer struct {
 	bytesLeft int64
 }
 
-func (w *importer) run(source *bbolt.Tx, im Import) error {
-	if err := w.db.Update(initialize); err != nil {
+func (w *importer) run(ctx context.Context, source *bbolt.Tx, im Import) error {
+	writeRevisions := w.buildPlain
+	if !im.Expand && source.Bucket([]byte(schema.OwnBaseUses)) != nil {
+		writeRevisions = w.compress
+	}
+	if err := writeRevisions(ctx, source, im); err != nil {
 		return err
 	}
-	if !im.Expand && source.Bucket([]byte(schema.OwnBaseUses)) != nil {
-		var e encoder
-		e.followPermissions(source)
-		w.rewriter = delta.NewRewriter(&e.Encoder)
-		w.bytesLeft = rewrittenBytesMax(source)
-		if im.Verbatim {
-			w.verbatim = new(newFinder(source))
+	err := source.ForEach(func(name []byte, _ *bbolt.Bucket) error {
+		bucket := string(name)
+		if bucket == schema.Key || strings.HasPrefix(bucket, OwnPrefix) {
+			return ctx.Err()
 		}
-	}
-	revisions := newSourceRows(source)
-	err := forEachRow(source, func(string) error { return nil }, func(bucket string, key, value []byte) (err error) {
-		if strings.HasPrefix(bucket, OwnPrefix) {
-			return nil
-		}
-		var origin delta.Origin
-		if bucket == schema.Key {
-			row := value
-			if value, origin, err = revisions.read(key, row); err != nil {
-				if err := w.checkLost(source); err != nil {
-					return err
-				}
-				key, value = replacementOfLost(key, row)
+		return scanBucket(source, bucket, func(key, value []byte) error {
+			stored, keep, err := im.Row(bucket, key, value)
+			if err != nil || !keep {
+				return err
 			}
-		}
-		stored, keep, err := im.Row(bucket, key, value)
-		if err != nil || !keep {
-			return err
-		}
-		return w.put(bucket, key, stored, origin)
+			return w.put(bucket, key, stored, delta.Origin{})
+		})
 	})
 	if err != nil {
 		return err
 	}
-	if im.Lost != nil {
-		im.Lost(w.lost)
-	}
 	return w.end(im)
+}
+
+// buildPlain creates the database with the plain revisions of source.
+func (w *importer) buildPlain(ctx context.Context, source *bbolt.Tx, im Import) error {
+	builder := boltfile.NewBuilder(&syncingFile{file: w.file}, fillPercent)
+	err := w.readRevisions(ctx, source, func(key, value []byte, _ delta.Origin) error {
+		w.seal.add(schema.Key, key, value)
+		return builder.Add(key, value)
+	})
+	if err != nil {
+		return err
+	}
+	if err := builder.Finish(schema.Key); err != nil {
+		return err
+	}
+	return w.open(im)
+}
+
+// syncingFile syncs a file after every importBatchBytes. Unwritten pages count toward a container's memory limit,
+// and cannot be reclaimed.
+type syncingFile struct {
+	file     *os.File
+	unsynced int
+}
+
+func (f *syncingFile) WriteAt(data []byte, offset int64) (int, error) {
+	n, err := f.file.WriteAt(data, offset)
+	if f.unsynced += n; err == nil && f.unsynced >= importBatchBytes {
+		f.unsynced = 0
+		err = f.file.Sync()
+	}
+	return n, err
+}
+
+// compress creates the database with the compressed revisions of source. It inserts them one by one, because the
+// encoder looks up the rows that it has stored.
+func (w *importer) compress(ctx context.Context, source *bbolt.Tx, im Import) error {
+	var e encoder
+	e.followPermissions(source)
+	w.rewriter = delta.NewRewriter(&e.Encoder)
+	w.bytesLeft = rewrittenBytesMax(source)
+	if im.Verbatim {
+		w.verbatim = new(newFinder(source))
+	}
+	if err := w.open(im); err != nil {
+		return err
+	}
+	return w.readRevisions(ctx, source, func(key, value []byte, origin delta.Origin) error {
+		return w.put(schema.Key, key, value, origin)
+	})
+}
+
+// open opens the new file with bbolt, and adds what every database has.
+func (w *importer) open(im Import) (err error) {
+	w.db, err = bbolt.Open(w.file.Name(), 0o600, &bbolt.Options{
+		Timeout: DefaultLockTimeout, NoSync: true, FreelistType: bbolt.FreelistMapType, InitialMmapSize: im.MapBytes,
+	})
+	if err != nil {
+		return err
+	}
+	return w.db.Update(initialize)
+}
+
+// readRevisions passes each revision of source to write, in plain form and validated. The key and value are valid
+// as long as source.
+func (w *importer) readRevisions(
+	ctx context.Context, source *bbolt.Tx, write func(key, value []byte, origin delta.Origin) error,
+) error {
+	rows, census := newSourceRows(source), NewCensus()
+	err := scanBucket(source, schema.Key, func(key, row []byte) error {
+		value, origin, err := rows.read(key, row)
+		if err != nil {
+			if err := w.checkLost(source); err != nil {
+				return err
+			}
+			key, value = replacementOfLost(key, row)
+		}
+		if err := cmp.Or(ctx.Err(), census.Add(key, value)); err != nil {
+			return err
+		}
+		return write(key, value, origin)
+	})
+	w.result.Keys = census.Keys()
+	return err
 }
 
 // checkLost returns an error unless the import may continue without the lost values of source.
 func (w *importer) checkLost(source *bbolt.Tx) (err error) {
-	if w.lost == nil {
-		w.lost, err = w.source.checkValues(source)
+	if w.result.Lost == nil {
+		w.result.Lost, err = w.source.checkValues(source)
 	}
 	return err
 }
@@ -173,7 +243,13 @@ func (w *importer) end(im Import) error {
 	if err := w.commit(); err != nil {
 		return err
 	}
-	return w.db.Update(w.seal.write)
+	if err := w.db.Update(w.seal.write); err != nil {
+		return err
+	}
+	return w.db.View(func(tx *bbolt.Tx) error {
+		w.result.QuotaNeeded = quotaMin(w.db, sizeInUse(tx)) + restartBytes
+		return nil
+	})
 }
 
 // put adds a row to a bucket. origin matters only for a revision.

@@ -1,6 +1,10 @@
 package store
 
-import "fmt"
+import (
+	"fmt"
+
+	"go.etcd.io/bbolt"
+)
 
 // growthShare is the share by which a copy may exceed a source that is above the quota already. It allows for pages
 // that are filled differently.
@@ -15,8 +19,11 @@ func (s *Store) QuotaNeeded() int64 { return s.quotaMin(s.SizeInUse()) + restart
 // quotaMin returns the lowest quota for a database file of which inUse bytes are not free: enough for the uncommitted
 // changes, and for a write of one more page.
 func (s *Store) quotaMin(inUse int64) int64 {
-	return inUse + s.PendingStored() + int64(s.currentFile().db.Info().PageSize)
+	return quotaMin(s.currentFile().db, inUse+s.PendingStored())
 }
+
+// quotaMin is Store.quotaMin without uncommitted changes.
+func quotaMin(db *bbolt.DB, inUse int64) int64 { return inUse + int64(db.Info().PageSize) }
 
 // checkCopy returns ErrExpands if a copy with inUse bytes would take the database over its quota, or much further over
 // it. A copy that is no larger than the database is always accepted, because it may be needed to free disk space.

@@ -90,10 +90,11 @@ func (h *history) imported() *Store {
 	require.NoError(h.t, err)
 	defer source.Close()
 	path := filepath.Join(h.t.TempDir(), "db")
-	require.NoError(h.t, source.Import(path, Import{
+	_, err = source.Import(h.t.Context(), path, Import{
 		Row: func(_ string, _, value []byte) ([]byte, bool, error) { return value, true, nil },
 		End: func() []Row { return nil },
-	}))
+	})
+	require.NoError(h.t, err)
 	return open(h.t, path, compressing())
 }
 
