@@ -48,16 +48,11 @@ func (l *leaving) next() {
 	}
 }
 
-func (l *leaving) Value(mvcc.Revision) (*mvccpb.KeyValue, error) {
-	l.next()
-	return &mvccpb.KeyValue{Key: []byte("k")}, nil
-}
-
 func (*leaving) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
 
 func (l *leaving) Row(mvcc.Revision) ([]byte, error) {
 	l.next()
-	return []byte("any"), nil
+	return proto.Marshal(&mvccpb.KeyValue{Key: []byte("k")})
 }
 
 type unobserved struct{ backend.Observer }
@@ -136,10 +131,8 @@ type large struct{ node.Reader }
 
 func (large) Expand(dst, row []byte) ([]byte, error) { return append(dst, row...), nil }
 
-func (large) Row(mvcc.Revision) ([]byte, error) { return bytes.Repeat([]byte("v"), manyBytes), nil }
-
-func (large) Value(mvcc.Revision) (*mvccpb.KeyValue, error) {
-	return &mvccpb.KeyValue{Value: make([]byte, manyBytes)}, nil
+func (large) Row(mvcc.Revision) ([]byte, error) {
+	return proto.Marshal(&mvccpb.KeyValue{Value: bytes.Repeat([]byte("v"), manyBytes)})
 }
 
 // Keys may become many while a read waits for its view, and few may have large values.

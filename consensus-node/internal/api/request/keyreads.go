@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/mvcc"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
@@ -133,13 +134,13 @@ func (b *keyValues) ended() error {
 	return b.ctx.Err()
 }
 
+// Value returns a key-value that aliases the read snapshot, which outlives the encoding of the response.
 func (b *keyValues) Value(rev mvcc.Revision) (*mvccpb.KeyValue, error) {
-	if err := b.ended(); err != nil {
+	data, err := mvcc.Encoded(b, rev)
+	if err != nil {
 		return nil, err
 	}
-	kv, err := b.values.Value(rev)
-	b.bytes += len(kv.GetValue())
-	return kv, err
+	return dbformat.Decode(data)
 }
 
 func (b *keyValues) Row(rev mvcc.Revision) ([]byte, error) {

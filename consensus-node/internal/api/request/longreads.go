@@ -31,8 +31,8 @@ const (
 // partTimeout limits how long a read snapshot stays open for a proxy that does not take the next part.
 const partTimeout = 10 * timing.T
 
-// memoryBytes returns the memory that a read needs besides its response. Sorting by value loads the values,
-// so it takes a long read of its own to measure them.
+// memoryBytes returns the memory that a read needs besides its response. Sorting by value expands compressed values,
+// so it takes a long read of its own to measure them. Plain values stay in the read snapshot.
 func (d *Dispatcher) memoryBytes(ctx context.Context, call *consensusv1.Call, k keyRead) (bytes int64, err error) {
 	keys := d.backend.Node.Keys()
 	if keys == nil {
@@ -44,6 +44,8 @@ func (d *Dispatcher) memoryBytes(ctx context.Context, call *consensusv1.Call, k 
 			bytes += plainKeyBytes * keys.Collects(r)
 		case r.GetSortTarget() != pb.RangeRequest_VALUE:
 			bytes += builtKeyBytes * keys.Collects(r)
+		case !d.backend.Store.Compressible():
+			bytes += (builtKeyBytes + mvcc.DecodedKeyBytes) * keys.Collects(r)
 		case err == nil:
 			err = d.whenAdmitted(ctx, call, keyRead{}, func(view *node.View, turn *pacedRead) error {
 				size := view.KV.Paced(turn.Step).MeasureRange(r, view.Values)

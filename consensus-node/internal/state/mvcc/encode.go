@@ -239,10 +239,12 @@ const keyOnlyBytes = 64
 // find appends the revisions of the matching key-values to e.revs. If the index alone can answer the
 // request, it sets f.keys instead. Finishing the index scan before reading any value reduces memory stalls.
 func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows, f *found) (count int64, more bool, err error) {
-	if IsPlain(req) {
+	if !req.KeysOnly && !HasRevisionFilters(req) {
 		if err := e.refuseEarly(v, req, vals); err != nil {
 			return 0, false, err
 		}
+	}
+	if IsPlain(req) {
 		return e.findByKey(v, req)
 	}
 	if req.KeysOnly && e.BytesMax > 0 && !HasRevisionFilters(req) { // avoid building a response that is likely to be withheld
@@ -276,7 +278,7 @@ func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows, f *found) (coun
 const sampledKeysMin = 1024
 
 // refuseEarly returns a TooLargeError if a sample of a long range predicts a response of more than twice BytesMax. The caller
-// repeats such a read, which would otherwise scan the index twice. Other errors are left to the read itself.
+// repeats such a read, which would otherwise scan and sort twice. Other errors are left to the read itself.
 func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Rows) error {
 	if e.BytesMax == 0 || req.Limit > 0 && req.Limit < sampledKeysMin {
 		return nil

@@ -6,8 +6,8 @@ import (
 	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
-// estimateRange returns the approximate size of the key-values that a plain range of many keys returns. It
-// reads at most sampleValues of them, and returns 0 for a revision that cannot be read.
+// estimateRange returns the approximate size of the key-values that a range of many keys without filters
+// returns. It reads at most sampleValues of them, and returns 0 for a revision that cannot be read.
 func (v *View) estimateRange(req *pb.RangeRequest, vals Rows) int64 {
 	rev, err := v.readRevision(req.GetRevision())
 	keys := v.Collects(req)

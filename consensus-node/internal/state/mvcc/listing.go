@@ -27,6 +27,9 @@ func (v *View) List(req *pb.RangeRequest, vals Values, count bool) (*Listing, er
 	if err != nil {
 		return nil, err
 	}
+	for i := range hits {
+		hits[i].kv = nil // loaded for sorting, and possibly a part of the read snapshot
+	}
 	revision, err := v.readRevision(req.Revision)
 	return &Listing{Count: resp.Count, More: resp.More, hits: hits, keysOnly: req.KeysOnly, revision: revision}, err
 }

@@ -78,6 +78,12 @@ func TestALargeResponseIsRefusedWithoutAScan(t *testing.T) {
 	require.NoError(t, err)
 	require.InEpsilon(t, len(whole), large.Bytes, 0.02)
 
+	steps = 0
+	sorted := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, SortTarget: pb.RangeRequest_VALUE}
+	_, err = (&Encoder{BytesMax: 100_000}).Range(view, exactAllocator{}, sorted, b, header)
+	require.ErrorAs(t, err, &large)
+	require.Zero(t, steps)
+
 	all.Revision = 40 // keys that did not exist yet add nothing to the estimate
 	_, err = (&Encoder{BytesMax: 100_000}).Range(view, exactAllocator{}, all, b, header)
 	require.NoError(t, err)

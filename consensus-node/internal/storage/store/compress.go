@@ -72,7 +72,10 @@ func allowsCompression(tx *bbolt.Tx) bool {
 }
 
 // Compressing reports whether new values are compressed: Options.Compress is set and the committed feature level allows it.
-func (s *Store) Compressing() bool { return s.opts.Compress && s.base.Load().compressible }
+func (s *Store) Compressing() bool { return s.opts.Compress && s.Compressible() }
+
+// Compressible reports whether the committed feature level allows compressed rows.
+func (s *Store) Compressible() bool { return s.base.Load().compressible }
 
 // CompressionBytes estimates the memory that the compression of values has kept since the last commit.
 func (s *Store) CompressionBytes() int64 { return s.encoderSize.Load() }
