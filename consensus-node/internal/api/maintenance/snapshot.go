@@ -189,9 +189,6 @@ var _ io.Writer = (*snapshotWriter)(nil)
 // Write sends each chunk when it is full.
 func (w *snapshotWriter) Write(data []byte) (int, error) {
 	for remaining := data; len(remaining) > 0; {
-		if w.chunk == nil { // the receiver owns the previous chunk
-			w.chunk = make([]byte, 0, snapshotChunkBytes)
-		}
 		n := min(len(remaining), snapshotChunkBytes-len(w.chunk))
 		w.chunk, remaining = append(w.chunk, remaining[:n]...), remaining[n:]
 		if len(w.chunk) == snapshotChunkBytes {
@@ -210,7 +207,7 @@ func (w *snapshotWriter) flush() error {
 		return fmt.Errorf("database snapshot is %d bytes longer than its reported size", -w.left)
 	}
 	chunk := w.chunk
-	w.chunk = nil
+	w.chunk = chunk[:0] // send does not retain it
 	if err := w.send(&pb.SnapshotResponse{RemainingBytes: uint64(w.left), Blob: chunk, Version: w.version}, 0); err != nil {
 		return err
 	}
