@@ -18,12 +18,17 @@ import (
 // check is one of the checks of /livez and /readyz.
 type check struct {
 	name string
-	run  func(context.Context) error
+	run  func(context.Context, memberStatus) error
 }
+
+// memberStatus returns the result of API.member. The checks of one request share a single call.
+type memberStatus func() (*pb.StatusResponse, error)
+
+const linearizableRead = "linearizable_read"
 
 // livez returns etcd's liveness checks.
 func (a *API) livez() []check {
-	return []check{{"serializable_read", a.checkMember}}
+	return []check{{"serializable_read", checkMember}}
 }
 
 // readyz returns etcd's readiness checks, plus a failing one while the proxy drains and one while no
@@ -32,26 +37,28 @@ func (a *API) livez() []check {
 func (a *API) readyz() []check {
 	checks := []check{
 		{"data_corruption", a.checkCorruption},
-		{"serializable_read", a.checkMember},
-		{"linearizable_read", a.checkLinearizable},
+		{"serializable_read", checkMember},
+		{linearizableRead, a.checkLinearizable},
 		{"non_learner", a.checkVotes},
 	}
 	if condition, _ := a.config.Freshness.Health(); condition == freshness.NoHub {
-		checks = append(checks, check{"watch", a.checkWatches})
+		checks = append(checks, check{"watch", func(context.Context, memberStatus) error { return a.checkWatches() }})
 	}
 	if a.draining.Load() {
-		checks = append(checks, check{"shutdown", func(context.Context) error { return errors.New("process is shutting down") }})
+		checks = append(checks, check{"shutdown", func(context.Context, memberStatus) error {
+			return errors.New("process is shutting down")
+		}})
 	}
 	return checks
 }
 
-func (a *API) checkMember(ctx context.Context) error {
-	_, err := a.member(ctx)
+func checkMember(_ context.Context, getMember memberStatus) error {
+	_, err := getMember()
 	return err
 }
 
-func (a *API) checkCorruption(ctx context.Context) error {
-	member, err := a.member(ctx)
+func (a *API) checkCorruption(ctx context.Context, getMember memberStatus) error {
+	member, err := getMember()
 	if err != nil {
 		return err
 	}
@@ -67,9 +74,9 @@ func (a *API) checkCorruption(ctx context.Context) error {
 
 // checkLinearizable also fails for a member with a storage fault, although the leader answers its reads, and if
 // writes cannot succeed.
-func (a *API) checkLinearizable(ctx context.Context) error {
+func (a *API) checkLinearizable(ctx context.Context, getMember memberStatus) error {
 	if a.config.Topology.Table().Own != "" {
-		member, _ := a.member(ctx) // without a Status the read below fails
+		member, _ := getMember() // without a Status the read below fails
 		if fault := a.ownFault(member, nil); fault != "" {
 			return errors.New(fault)
 		}
@@ -82,7 +89,7 @@ func (a *API) checkLinearizable(ctx context.Context) error {
 }
 
 // checkWatches fails while the cluster has a quorum and hubs, but none delivers its changes to this proxy.
-func (a *API) checkWatches(context.Context) error {
+func (a *API) checkWatches() error {
 	condition, _ := a.config.Freshness.Health()
 	if condition != freshness.NoHub {
 		return nil
@@ -93,8 +100,8 @@ func (a *API) checkWatches(context.Context) error {
 	return errors.New(condition.String())
 }
 
-func (a *API) checkVotes(ctx context.Context) error {
-	member, err := a.member(ctx)
+func (a *API) checkVotes(_ context.Context, getMember memberStatus) error {
+	member, err := getMember()
 	if table := a.config.Topology.Table(); err == nil && member.GetIsLearner() && !table.Node(table.Own).Replica {
 		err = errors.New("not supported for learner")
 	}
@@ -102,8 +109,7 @@ func (a *API) checkVotes(ctx context.Context) error {
 }
 
 // serveChecks returns a handler that runs checks and reports them in etcd's format. Of the checks that
-// all returns, it runs the one named in the path, or those that the query does not exclude. They
-// run concurrently, because each may take a full request timeout.
+// all returns, it runs the one named in the path, or those that the query does not exclude.
 func (a *API) serveChecks(kind string, all func() []check) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		query, named := r.URL.Query(), r.PathValue("check")
@@ -137,9 +143,17 @@ func (a *API) serveChecks(kind string, all func() []check) http.HandlerFunc {
 // runChecks returns one line per check, and whether all checks passed.
 func (a *API) runChecks(ctx context.Context, kind string, checks []check) (lines string, well bool) {
 	errs := make([]error, len(checks))
+	getMember := sync.OnceValues(func() (*pb.StatusResponse, error) { return a.member(ctx) })
 	var running sync.WaitGroup
 	for i, one := range checks {
-		running.Go(func() { errs[i] = one.run(ctx) })
+		if one.name == linearizableRead { // it waits for the leader, while the others wait for one member
+			running.Go(func() { errs[i] = one.run(ctx, getMember) })
+		}
+	}
+	for i, one := range checks {
+		if one.name != linearizableRead {
+			errs[i] = one.run(ctx, getMember)
+		}
 	}
 	running.Wait()
 	well = true

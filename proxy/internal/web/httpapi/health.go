@@ -34,12 +34,12 @@ func (a *API) health(w http.ResponseWriter, r *http.Request) {
 	}
 	var reason string
 	if serializable := query.Get("serializable") == "true"; query.Get("cached") == "true" {
-		reason = a.knownFailure(r.Context(), serializable)
+		reason = a.knownFailure(serializable)
 	} else {
 		reason = a.failure(r.Context(), serializable, query["exclude"])
 	}
 	if healthy, err := strconv.ParseUint(query.Get("healthy-proxies"), 10, 32); err == nil {
-		if cause := a.stranded(r.Context(), healthy); cause != "" {
+		if cause := a.stranded(healthy); cause != "" {
 			reason, refusal = cause, http.StatusServiceUnavailable
 		}
 	}
@@ -75,7 +75,7 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 	}
 	err := a.read(ctx, serializable)
 	if err == nil && !serializable {
-		if err := cmp.Or(a.checkLeader(ctx), a.checkWatches(ctx)); err != nil {
+		if err := cmp.Or(a.checkLeader(ctx), a.checkWatches()); err != nil {
 			return err.Error()
 		}
 	}
@@ -87,7 +87,7 @@ func (a *API) failure(ctx context.Context, serializable bool, exclude []string) 
 
 // knownFailure is like failure, but makes no call and so never waits. It relies on the proxy's periodic checks,
 // which do not cover alarms and storage faults.
-func (a *API) knownFailure(ctx context.Context, serializable bool) string {
+func (a *API) knownFailure(serializable bool) string {
 	if a.Draining() {
 		return "DRAINING"
 	}
@@ -97,7 +97,7 @@ func (a *API) knownFailure(ctx context.Context, serializable bool) string {
 	if a.unanswered() {
 		return a.readFailure(rpctypes.ErrGRPCTimeout)
 	}
-	if err := a.checkWatches(ctx); err != nil {
+	if err := a.checkWatches(); err != nil {
 		return err.Error()
 	}
 	return ""

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"sync"
 	"time"
 
@@ -58,12 +57,12 @@ func (s *stranding) observe(now time.Time, f finding, model timing.Model) bool {
 
 // stranded returns why the clients of this proxy should move to one of the healthy ones, or "". A proxy that drains
 // moves its clients itself.
-func (a *API) stranded(ctx context.Context, healthy uint64) (reason string) {
+func (a *API) stranded(healthy uint64) (reason string) {
 	if a.Draining() {
 		return ""
 	}
 	state, _ := a.config.Topology.State()
-	reason = a.knownFailure(ctx, false)
+	reason = a.knownFailure(false)
 	found := finding{failing: reason != "", cutOff: state.Leader == 0 || state.LeaderErr() != nil, healthy: healthy}
 	if !a.stranding.observe(time.Now(), found, a.config.Topology.Timing()) {
 		return ""
