@@ -1,11 +1,13 @@
 package telemetry
 
 import (
+	"compress/gzip"
 	"net/http"
 	"runtime"
 	"strings"
 	"sync/atomic"
 
+	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -38,7 +40,7 @@ var hasExemplars atomic.Bool
 // MetricsHandler returns the /metrics handler for registry. It offers the OpenMetrics format, which has
 // exemplars, only if the process exports traces.
 func MetricsHandler(registry *prometheus.Registry) http.Handler {
-	plain := promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry})
+	plain := promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, DisableCompression: true})
 	withExemplars := openMetricsHandler(registry)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if hasExemplars.Load() && strings.Contains(r.Header.Get("Accept"), "application/openmetrics-text") {
@@ -47,5 +49,7 @@ func MetricsHandler(registry *prometheus.Registry) http.Handler {
 			plain.ServeHTTP(w, r)
 		}
 	})
-	return withWriteTimeout(promhttp.InstrumentMetricHandler(registry, handler), writeTimeout)
+	// promhttp has no option for the level of compression. NewWrapper fails only for an invalid option.
+	compress, _ := gzhttp.NewWrapper(gzhttp.CompressionLevel(gzip.BestSpeed), gzhttp.EnableZstd(false))
+	return withWriteTimeout(compress(promhttp.InstrumentMetricHandler(registry, handler)), writeTimeout)
 }

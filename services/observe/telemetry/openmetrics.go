@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
@@ -21,11 +20,11 @@ var wholeBound = regexp.MustCompile(`(le="-?[0-9]+)\.0"}`)
 func openMetricsHandler(registry *prometheus.Registry) http.Handler {
 	encode := promhttp.HandlerFor(distinctFamilies{registry},
 		promhttp.HandlerOpts{Registry: registry, EnableOpenMetrics: true, DisableCompression: true})
-	return gzhttp.GzipHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		page := &bufferedPage{ResponseWriter: w}
 		encode.ServeHTTP(page, r)
 		_, _ = w.Write(wholeBound.ReplaceAll(page.body.Bytes(), []byte(`$1"}`))) // the scraper reports a failure
-	}))
+	})
 }
 
 // distinctFamilies keeps the name of every series valid in OpenMetrics. That format names the family of a counter
