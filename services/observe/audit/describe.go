@@ -3,6 +3,7 @@ package audit
 import (
 	"slices"
 	"strings"
+	"sync"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -61,7 +62,7 @@ func (l *line) describe(c Call) (changes bool) {
 // decodeRequest returns nil if the request is malformed or of an unknown type. It uses the full
 // decoder, so that the log shows what the node saw even if a field is repeated.
 func decodeRequest(c Call) proto.Message {
-	prototype := requestTypes[[2]string{c.Method.Service, c.Method.Name}]
+	prototype := requestTypes()[[2]string{c.Method.Service, c.Method.Name}]
 	if prototype == nil {
 		return nil
 	}
@@ -166,8 +167,9 @@ func (l *line) addDetails(request protoreflect.Message) {
 	}
 }
 
-// requestTypes maps the service and name of each method to its request type.
-var requestTypes = func() map[[2]string]protoreflect.MessageType {
+// requestTypes maps the service and name of each method to its request type. It parses descriptors, which would
+// slow down the start of every command.
+var requestTypes = sync.OnceValue(func() map[[2]string]protoreflect.MessageType {
 	types := map[[2]string]protoreflect.MessageType{}
 	for m := range api.Methods() {
 		found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(m.Service + "." + m.Name))
@@ -176,4 +178,4 @@ var requestTypes = func() map[[2]string]protoreflect.MessageType {
 		}
 	}
 	return types
-}()
+})

@@ -16,7 +16,8 @@ import (
 
 // tree returns the program's commands and those that every program has, and lists them in the server's help.
 func (p Program) tree(src config.Source) *cobra.Command {
-	root := newNode(InstalledName(p.Name), p.Summary, p.Settings.Flags())
+	settings := p.Settings.Flags()
+	root := newNode(InstalledName(p.Name), p.Summary, settings)
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 || isHelp(args[0]) { // from the help command
@@ -25,10 +26,10 @@ func (p Program) tree(src config.Source) *cobra.Command {
 		return unknownCommand(cmd, args[0])
 	}
 	for _, c := range p.Commands {
-		root.AddCommand(p.node(c, nil, src))
+		root.AddCommand(p.node(c, nil, settings, src))
 	}
 	if p.Health != nil {
-		root.AddCommand(p.node(*p.Health, nil, src))
+		root.AddCommand(p.node(*p.Health, nil, settings, src))
 	}
 	help := helpCommand()
 	root.SetHelpCommand(help)
@@ -38,17 +39,18 @@ func (p Program) tree(src config.Source) *cobra.Command {
 	return root
 }
 
-// node converts a command and its subcommands. parent is the words before its name.
-func (p Program) node(c Command, parent []string, src config.Source) *cobra.Command {
+// node converts a command and its subcommands. parent is the words before its name, and settings has the
+// server's flags.
+func (p Program) node(c Command, parent []string, settings *pflag.FlagSet, src config.Source) *cobra.Command {
 	path, flags := slices.Concat(parent, []string{c.Name}), c.flags()
 	for _, name := range c.ServerFlags {
-		if flag := p.Settings.Flags().Lookup(name); flag != nil {
+		if flag := settings.Lookup(name); flag != nil {
 			flags.AddFlag(flag)
 		}
 	}
 	cmd := newNode(c.use(), c.Summary, flags)
 	for _, sub := range c.Commands {
-		cmd.AddCommand(p.node(sub, path, src))
+		cmd.AddCommand(p.node(sub, path, settings, src))
 	}
 	if c.RunWithSettings != nil {
 		cmd.Long = c.Details
