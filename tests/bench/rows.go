@@ -138,7 +138,7 @@ func rows() []row {
 		r.name, r.about, r.nodes = r.name+oneNode, r.about+"; one node", 1
 		all = append(all, r)
 	}
-	return all
+	return append(all, featureRows()...)
 }
 
 // chooseRows returns the rows whose names match. A pattern that matches everything leaves out those that run on request.

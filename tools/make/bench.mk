@@ -2,7 +2,7 @@
 
 ## bench: Benchmark against etcd; ROW=put-1000 runs one workload, BENCH_FLAGS='-runs=5' adds flags
 .PHONY: bench
-bench: build bin/cluster bin/nats-server bin/etcd bin/haproxy $(RELEASED) $(if $(findstring shipped,$(ROW)),bin/jaeger) \
+bench: build bin/cluster bin/nats-server bin/etcd bin/etcdctl bin/etcdutl bin/haproxy $(RELEASED) $(if $(findstring shipped,$(ROW)),bin/jaeger) \
 	$(if $(findstring kubectl,$(ROW)),bin/kube-apiserver)
 	cd tests && go run ./bench -row='$(ROW)' $(BENCH_FLAGS)
 
