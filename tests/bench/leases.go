@@ -354,7 +354,7 @@ func (k *takeover) reset(context.Context, *target) error {
 	return nil
 }
 
-// load renews each lease continuously and moves to the next endpoint when a stream breaks.
+// load renews each lease continuously.
 func (k *takeover) load(ctx context.Context, t *target, clients int, m *meter) error {
 	group, calling := errgroup.WithContext(context.WithoutCancel(ctx))
 	for client := range clients {
@@ -363,30 +363,44 @@ func (k *takeover) load(ctx context.Context, t *target, clients int, m *meter) e
 			if err != nil {
 				return err
 			}
-			last := time.Now()
-			for at := client; ctx.Err() == nil; at++ {
-				err := k.keep(ctx, calling, t.conn(at), granted.ID, &last, m)
-				m.failed(err)
-				if errors.Is(err, errLost) {
-					return err
-				}
-			}
-			return nil
+			return k.renew(ctx, calling, t, client, func(int64) int64 { return granted.ID }, m)
 		})
 	}
 	return group.Wait()
 }
 
+// renewer is the state of a client that has one keepalive in flight at a time.
+type renewer struct {
+	// lease returns the lease that is next after the given number of renewals.
+	lease   func(renewed int64) int64
+	renewed int64
+	// last is the time of the latest response.
+	last time.Time
+}
+
+// renew runs one client until ctx ends. It moves to the next endpoint when its stream breaks.
+func (k *takeover) renew(ctx, calling context.Context, t *target, client int, lease func(renewed int64) int64, m *meter) error {
+	r := &renewer{lease: lease, last: time.Now()}
+	for at := client; ctx.Err() == nil; at++ {
+		err := k.keep(ctx, calling, t.conn(at), r, m)
+		m.failed(err)
+		if errors.Is(err, errLost) {
+			return err
+		}
+	}
+	return nil
+}
+
 var errLost = errors.New("a lease is lost")
 
-// keep renews a lease over one stream until the stream breaks.
-func (k *takeover) keep(ctx, calling context.Context, conn *grpc.ClientConn, id int64, last *time.Time, m *meter) error {
+// keep renews leases over one stream until the stream breaks.
+func (k *takeover) keep(ctx, calling context.Context, conn *grpc.ClientConn, r *renewer, m *meter) error {
 	calling, cancel := context.WithCancel(calling)
 	defer cancel()
 	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(calling)
 	for err == nil && ctx.Err() == nil {
 		began := time.Now()
-		if err = stream.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
+		if err = stream.Send(&pb.LeaseKeepAliveRequest{ID: r.lease(r.renewed)}); err != nil {
 			return err
 		}
 		timer := time.AfterFunc(keptTimeout, cancel)
@@ -401,12 +415,13 @@ func (k *takeover) keep(ctx, calling context.Context, conn *grpc.ClientConn, id 
 		}
 		now := time.Now()
 		m.record(now.Sub(began))
-		for gap := int64(now.Sub(*last)); ; {
+		for gap := int64(now.Sub(r.last)); ; {
 			if old := k.longest.Load(); gap <= old || k.longest.CompareAndSwap(old, gap) {
 				break
 			}
 		}
-		*last = now
+		r.last = now
+		r.renewed++
 		err = pause(ctx, keptEvery)
 	}
 	return err

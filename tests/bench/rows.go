@@ -119,7 +119,7 @@ func rows() []row {
 	three = append(three, kubectlRows()...)
 	three = append(three, cheapDiskRows()...)
 	three = append(three, replaceRows()...)
-	three = append(three, leaseRows()...)
+	three = slices.Concat(three, leaseRows(), leaderChangeRows(), sessionRows())
 	three = append(append(three, backupRows()...), undoRows()...)
 	three = append(three, secureRows()...)
 	three = append(three, jsonRows()...)
