@@ -65,11 +65,18 @@ func (s *Service) fromOwner(ctx context.Context, call *calls.Call, known int64) 
 		return nil
 	}
 	defer stage.Begin(ctx, stage.Stage{Name: stage.LeaseOwner, Instance: to.name})()
-	ctx, cancel := context.WithTimeout(ctx, table.Timing.Of(suspectAfter))
-	defer cancel()
+	chosen := route.chosen.Load()
+	if chosen.path == (path{hopNone, table.Own}) {
+		// The owner in this process answers from memory, and without a timeout it does so in this goroutine.
+		ctx = context.WithoutCancel(ctx)
+	} else {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, table.Timing.Of(suspectAfter))
+		defer cancel()
+	}
 	request := to.remainingRequest(lease)
 	request.WithoutRead = true
-	response, err := route.chosen.Load().remaining(ctx, s.instances.pool, request)
+	response, err := chosen.remaining(ctx, s.instances.pool, request)
 	if err != nil || len(response.GetRemaining()) != 1 || response.GetRemaining()[0].GetGrantedTtlS() == 0 {
 		return nil
 	}

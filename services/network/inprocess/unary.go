@@ -7,8 +7,8 @@ import (
 )
 
 // Invoke performs a unary call and moves the response into out; generated code calls it. The
-// handler takes ownership of in, even if the call fails. The handler runs in its own goroutine, so
-// that Invoke returns as soon as ctx ends.
+// handler takes ownership of in, even if the call fails. If ctx can end, the handler runs in its
+// own goroutine, so that Invoke returns as soon as that happens. Otherwise it runs in the caller's.
 func (c *Conn) Invoke(ctx context.Context, fullMethod string, in, out any, opts ...grpc.CallOption) error {
 	r := &reply{method: fullMethod}
 	err := c.invoke(ctx, r, in, out, opts)
@@ -35,9 +35,12 @@ func (c *Conn) invoke(ctx context.Context, r *reply, in, out any, opts []grpc.Ca
 	if err != nil {
 		return err
 	}
+	if ctx.Done() == nil {
+		return c.settle(ctx, c.serveUnary(ctx, m, r, in), out)
+	}
 	// Buffered, so that a handler that outlives its caller does not block.
 	answered := make(chan outcome, 1)
-	go c.serveUnary(ctx, m, r, in, answered)
+	go func() { answered <- c.serveUnary(ctx, m, r, in) }()
 	select {
 	case o := <-answered:
 		return c.settle(ctx, o, out)
@@ -48,13 +51,13 @@ func (c *Conn) invoke(ctx context.Context, r *reply, in, out any, opts []grpc.Ca
 	}
 }
 
-func (c *Conn) serveUnary(client context.Context, m method, r *reply, in any, answered chan<- outcome) {
+func (c *Conn) serveUnary(client context.Context, m method, r *reply, in any) outcome {
 	defer c.running.Done()
 	ctx, release := c.serverContext(client, r)
 	defer release()
 	msg, err := m.unary.Handler(m.impl, ctx, func(dst any) error { return move(dst, in) }, nil)
 	r.end()
-	answered <- outcome{msg, err}
+	return outcome{msg, err}
 }
 
 // settle moves the handler's response into out, or returns the error for the caller.
