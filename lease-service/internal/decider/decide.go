@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// TickEvery is the longest time between two calls of Tick.
+	// TickEvery is the longest time between two calls of Tick, except after Sleep.
 	TickEvery = 100 * time.Millisecond
 	// outage is the minimum time for which the instance must be unable to acknowledge keepalives before that
 	// time is given back to its leases. Clients could not renew during it, and may not retry until they learn
@@ -35,6 +35,16 @@ func (c *Core) Tick(now time.Duration) (late bool) {
 		c.ownership.Void(now)
 	}
 	return late
+}
+
+// Sleep reports whether the caller may stop calling Tick until a lease is known, which is the case while there is
+// none. The next tick is then not late.
+func (c *Core) Sleep() bool {
+	if c.Known() > 0 {
+		return false
+	}
+	c.ticked = 0
+	return true
 }
 
 // Decide selects up to limit overdue leases to expire. It selects none without the ownership lease,

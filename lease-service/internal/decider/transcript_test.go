@@ -252,6 +252,8 @@ func (s *script) ask(now time.Duration, name, command string, a args) string {
 	case "clears":
 		epoch, ids := core.Clears(10)
 		return fmt.Sprintf("epoch=%d %v", epoch, ids)
+	case "sleep":
+		return fmt.Sprint(core.Sleep())
 	case "tick":
 		late := core.Tick(now)
 		d := core.Decide(now, 10)

@@ -32,26 +32,48 @@ const (
 	proposeRetry   = 100 * time.Millisecond
 )
 
-// runTicks drives the timers until the context ends, then waits for the calls that it started.
+// runTicks drives the timers until the context ends, then waits for the calls that it started. It sleeps
+// while there is no lease and no request waits.
 func (s *Service) runTicks(ctx context.Context) error {
 	defer s.work.Wait()
-	ticker := s.cfg.Clock.NewTicker(decider.TickEvery)
-	defer ticker.Stop()
 	for {
+		s.tickUntilIdle(ctx)
 		select {
-		case <-ticker.C():
 		case <-s.tickNow:
 		case <-ctx.Done():
 			return nil
 		}
-		s.tick(ctx)
 	}
 }
 
-func (s *Service) tick(ctx context.Context) {
+// tickUntilIdle ticks now and then periodically, until nothing depends on time or the context ends.
+func (s *Service) tickUntilIdle(ctx context.Context) {
+	ticker := s.cfg.Clock.NewTicker(decider.TickEvery)
+	defer ticker.Stop()
+	for !s.tick(ctx) {
+		select {
+		case <-ticker.C():
+		case <-s.tickNow:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// wakeLocked resumes the ticks if they have stopped. The caller holds the lock.
+func (s *Service) wakeLocked() {
+	if s.asleep {
+		s.asleep = false
+		await.Notify(s.tickNow)
+	}
+}
+
+// tick does the work that is due, and reports whether the ticks may stop until wakeLocked is called.
+func (s *Service) tick(ctx context.Context) (asleep bool) {
 	now := s.cfg.Clock.Now()
 	state, _ := s.cfg.Nodes.State()
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.expiries.followProxies(state)
 	if s.core.Tick(now) {
 		s.cfg.Logger.Warn("process was paused; keepalives are suspended until a new heartbeat is confirmed")
@@ -78,7 +100,9 @@ func (s *Service) tick(ctx context.Context) {
 	s.revisitLocked()
 	s.announceLocked(events)
 	s.measureLocked()
-	s.mu.Unlock()
+	requestsWait := s.usage.keepAlives.Load() > 0
+	s.asleep = !requestsWait && s.core.Sleep()
+	return s.asleep
 }
 
 // decideLocked selects leases to expire, unless an ExpireLeases call is in flight. The caller holds the lock.
@@ -207,6 +231,7 @@ func (s *Service) settle(ctx context.Context, began time.Duration, ids []int64, 
 func (s *Service) awaitChanges(ctx context.Context, sequence uint64) {
 	s.mu.Lock()
 	s.follower.NoteHead(sequence)
+	s.followedLocked(s.cfg.Clock.Now())
 	s.mu.Unlock()
 	for waited := time.Duration(0); waited < s.wait(fetchTimeout) && ctx.Err() == nil; waited += changesCheckInterval {
 		if position := s.position(); position != nil && *position >= sequence {

@@ -247,5 +247,8 @@ func (s *Service) followedLocked(now time.Duration) {
 	if behind && (!s.behind || position >= s.owed) {
 		s.behindSince, s.owed = now, s.follower.Head()
 	}
+	if behind && !s.behind {
+		await.Notify(s.fixNow) // it starts the timer of the repair
+	}
 	s.behind = behind
 }

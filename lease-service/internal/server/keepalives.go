@@ -157,6 +157,7 @@ func (s *Service) keepAlives(now time.Duration, st *stream, batch []*leasev1.Kee
 			questions[i].doubt()
 		}
 	}
+	s.wakeLocked()
 	if over || s.core.Clearing() {
 		await.Notify(s.tickNow) // a renewal block or a checkpoint needs clearing
 	}

@@ -12,8 +12,9 @@ import (
 
 const (
 	// gapTimeout is how long to wait for a missing change before repairing the gap.
-	gapTimeout          = timing.T * 15 / 100
-	repairCheckInterval = 100 * time.Millisecond
+	gapTimeout = timing.T * 15 / 100
+	// repairRetry is the time from the start of one repair to the next.
+	repairRetry = 100 * time.Millisecond
 	// pageMax is the number of leases per table page.
 	pageMax     = 10_000
 	pageTimeout = 2 * timing.T
@@ -21,19 +22,25 @@ const (
 
 // runRepairs reads the lease table at startup and then fills gaps in the feed until the context
 // ends. It fetches missing changes from a node's memory, and reads the table again only if that
-// fails.
+// fails. It sleeps while nothing is missing.
 func (s *Service) runRepairs(ctx context.Context) error {
-	ticker := s.cfg.Clock.NewTicker(repairCheckInterval)
-	defer ticker.Stop()
+	timer := s.cfg.Clock.NewTimer(0)
+	defer timer.Stop()
 	for {
-		if s.needsRepair() {
-			s.repair(ctx)
-		}
 		select {
-		case <-ticker.C():
+		case <-timer.C():
 		case <-s.fixNow:
 		case <-ctx.Done():
 			return nil
+		}
+		switch wait, behind := s.untilRepair(); {
+		case !behind:
+			timer.Stop()
+		case wait > 0:
+			timer.Reset(wait)
+		default:
+			timer.Reset(repairRetry)
+			s.repair(ctx)
 		}
 	}
 }
@@ -58,13 +65,16 @@ func (s *Service) repair(ctx context.Context) {
 	}
 }
 
-func (s *Service) needsRepair() bool {
+// untilRepair reports whether the table or a change is missing, and how much longer to wait for the feed.
+func (s *Service) untilRepair() (wait time.Duration, behind bool) {
 	now := s.cfg.Clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.followedLocked(now)
-	_, loaded := s.follower.Position()
-	return !loaded || s.behind && now-s.behindSince >= s.wait(gapTimeout)
+	if _, loaded := s.follower.Position(); !loaded {
+		return 0, true
+	}
+	return s.behindSince + s.wait(gapTimeout) - now, s.behind
 }
 
 // readTable reads and applies the whole table.

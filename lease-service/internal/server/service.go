@@ -79,6 +79,8 @@ type Service struct {
 	deciding, settling, clearing, recording bool
 	pacing                                  pace
 	expiries                                expiryTracer
+	// asleep is set while the ticks have stopped.
+	asleep bool
 
 	// learner is set while the instance stays passive because the member in its process is a learner.
 	learner atomic.Bool
@@ -167,6 +169,9 @@ func (s *Service) LeaseMembership() *feedv1.View {
 // only if the epoch has changed and otherwise leaves them to the next tick. The caller holds the lock.
 func (s *Service) changedLocked() {
 	now := s.cfg.Clock.Now()
+	if s.core.Known() > 0 {
+		s.wakeLocked()
+	}
 	s.existenceChecks = s.parkGrantedLocked(s.existenceChecks)
 	s.checking = s.parkGrantedLocked(s.checking)
 	if s.core.Current(now) || s.core.Epoch() != s.revisited {

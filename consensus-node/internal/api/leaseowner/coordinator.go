@@ -36,11 +36,18 @@ func New(b *backend.Backend, silence func(ctx context.Context, member, term uint
 	return &Coordinator{backend: b, tracker: newTracker(clock.Boottime{}.Now, b.Limits.Timing), silence: silence}
 }
 
+const (
+	// checkEvery is the interval at which RunLeases looks for silent instances and dates the lease changes.
+	checkEvery = liveness.Margin / 2
+	// idleCheckEvery replaces it while there is no lease and no instance can time out before the next check.
+	idleCheckEvery = liveness.Removal / 2
+)
+
 // RunLeases tracks this node's leadership and, while it leads, proposes the changes of the lease-service
 // membership that are due. It runs until ctx ends.
 func (c *Coordinator) RunLeases(ctx context.Context) error {
-	ticker := clock.Boottime{}.NewTicker(liveness.Margin / 2)
-	defer ticker.Stop()
+	timer := clock.Boottime{}.NewTimer(checkEvery)
+	defer timer.Stop()
 	runner := &termRunner{}
 	defer runner.end()
 	for {
@@ -48,18 +55,39 @@ func (c *Coordinator) RunLeases(ctx context.Context) error {
 		term := c.backend.LedTerm()
 		c.tracker.observeCurrent(c.backend.Node, c.backend.Raft.Status().Leader != 0)
 		runner.follow(ctx, term, c.inherit)
+		var err error
 		if term != 0 {
-			_ = c.changeMembership(ctx, term) // the next tick retries
+			err = c.changeMembership(ctx, term) // the next check retries
 		} else {
 			c.tracker.at(0, func(*liveness.Detector, time.Duration) {})
 		}
+		every := checkEvery
+		if err == nil && c.idle(term) {
+			every = idleCheckEvery
+		}
+		timer.Reset(clock.Next(every))
 		select {
-		case <-ticker.C():
+		case <-timer.C():
 		case <-changed:
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// idle reports whether the next check can wait for idleCheckEvery. term is 0 if this node does not lead.
+func (c *Coordinator) idle(term uint64) (idle bool) {
+	state := c.backend.Node.State()
+	if state == nil || state.Leases.Len() > 0 {
+		return false
+	}
+	if term == 0 {
+		return true
+	}
+	c.tracker.at(term, func(detector *liveness.Detector, now time.Duration) {
+		idle = detector.Lasts(now+idleCheckEvery, state.Leases.Cluster())
+	})
+	return idle
 }
 
 // termRunner runs a function once per term in which this node leads, and cancels it when that ends.

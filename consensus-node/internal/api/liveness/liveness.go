@@ -162,6 +162,15 @@ func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewC
 	return change
 }
 
+// Lasts reports whether no instance of view can time out by the given time. It is false while this leader has not
+// heard from one of them, because Inherit may bring that timeout forward.
+func (k *Detector) Lasts(until time.Duration, view *feedv1.View) bool {
+	return !slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool {
+		h, ok := k.heard[processOf(i)]
+		return !ok || until-h.at > k.silence+Margin
+	})
+}
+
 func (k *Detector) unreachable(instance *feedv1.Instance) bool {
 	return k.heard[processOf(instance)].unreachable
 }

@@ -50,6 +50,8 @@ func TestTranscripts(t *testing.T) {
 				if trip := 0; d.MaybeScanArgs(t, "trip-ms", &trip) {
 					detector.Measured(instance, time.Duration(trip)*time.Millisecond)
 				}
+			case "lasts":
+				return fmt.Sprintln(detector.Lasts(now, view))
 			case "decide":
 				change := detector.Decide(now, view)
 				if change == nil {
