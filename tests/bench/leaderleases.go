@@ -31,7 +31,8 @@ func leaderChangeRows() (rows []row) {
 		rows = append(rows, row{
 			name: r.name, clients: 40, connections: len(nodeNames()), prepare: c.grant, load: c.load, steps: c.steps,
 			threeOnly: true, onRequest: true,
-			about: "40 clients renew 100,000 leases in turn while " + r.about + "; gap_ms is the longest time without a response",
+			about: "40 clients renew 100,000 leases in turn while " + r.about +
+				"; gap_ms is the longest time without a response",
 		})
 	}
 	return rows

@@ -379,7 +379,9 @@ type renewer struct {
 }
 
 // renew runs one client until ctx ends. It moves to the next endpoint when its stream breaks.
-func (k *takeover) renew(ctx, calling context.Context, t *target, client int, lease func(renewed int64) int64, m *meter) error {
+func (k *takeover) renew(
+	ctx, calling context.Context, t *target, client int, lease func(renewed int64) int64, m *meter,
+) error {
 	r := &renewer{lease: lease, last: time.Now()}
 	for at := client; ctx.Err() == nil; at++ {
 		err := k.keep(ctx, calling, t.conn(at), r, m)

@@ -37,14 +37,14 @@ func TestLeasesEndWhileOwnersRestart(t *testing.T) {
 			events := client.Watch(t.Context(), "lock/", clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithRev(1))
 			began := time.Now()
 			for i := range 20 {
-				lease, err := client.Grant(bounded(t), int64(ttl.Seconds()))
+				lease, err := harness.GrantAnywhere(bounded(t), client, int64(ttl.Seconds()))
 				require.NoError(t, err)
 				_, err = client.Put(bounded(t), fmt.Sprint("lock/", i), "", clientv3.WithLease(lease.ID))
 				require.NoError(t, err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), test.within)
 			defer cancel()
-			renewed, err := client.Grant(bounded(t), int64(ttl.Seconds()))
+			renewed, err := harness.GrantAnywhere(bounded(t), client, int64(ttl.Seconds()))
 			require.NoError(t, err)
 			_, err = client.KeepAlive(t.Context(), renewed.ID)
 			require.NoError(t, err)

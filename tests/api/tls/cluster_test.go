@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
+	"github.com/holdfastdb/holdfast/tests/internal/harness"
 	"github.com/holdfastdb/holdfast/tests/internal/need"
 	"github.com/holdfastdb/holdfast/tests/internal/testctx"
 )
@@ -49,7 +50,7 @@ func exercise(t *testing.T, client *clientv3.Client) {
 	require.NoError(t, events.Err())
 	require.NotEmpty(t, events.Events)
 	for range 8 {
-		lease, err := client.Grant(ctx, 60)
+		lease, err := harness.GrantAnywhere(ctx, client, 60)
 		require.NoError(t, err)
 		renewed, err := client.KeepAliveOnce(ctx, lease.ID)
 		require.NoError(t, err)

@@ -67,7 +67,7 @@ func (r *rig) keep(ttls []int64, through ...string) *leases {
 }
 
 func (l *leases) grant(client *clientv3.Client, ttl int64) error {
-	granted, err := client.Grant(l.t.Context(), ttl)
+	granted, err := harness.GrantAnywhere(l.t.Context(), client, ttl)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (r *rig) abandon(through string) (expired func()) {
 	const ttl = 4
 	client := r.ClientAt(r.t, r.ClientURL(through))
 	for i := range 12 {
-		granted, err := client.Grant(r.t.Context(), ttl)
+		granted, err := harness.GrantAnywhere(r.t.Context(), client, ttl)
 		require.NoError(r.t, err)
 		_, err = client.Put(r.t.Context(), fmt.Sprint("abandoned/", i), "", clientv3.WithLease(granted.ID))
 		require.NoError(r.t, err)

@@ -194,7 +194,7 @@ func TestAWatchFromNowDoesNotWaitForAResumedOne(t *testing.T) {
 	})
 }
 
-// Between near members, each site owns a share of the leases.
+// Between near members, each site can own leases.
 func TestTheFirstKeepAliveTakesOneRoundTrip(t *testing.T) {
 	eachShape(t, func(t *testing.T, start startFunc) {
 		s := startSites(t, start, 4*time.Millisecond)
@@ -203,6 +203,21 @@ func TestTheFirstKeepAliveTakesOneRoundTrip(t *testing.T) {
 			for range 3 {
 				assert.Less(t, s.tripsOf(client, "session"), s.tripsOf(client, "grant")+1.3, name)
 			}
+		}
+	})
+}
+
+// A near member owns the leases that its clients grant, so only their writes leave it.
+func TestALeaseStaysAtTheMemberOfItsClient(t *testing.T) {
+	sim.Parallel(t, func(t *testing.T) {
+		s := startSites(t, framework.StandaloneCluster, 8*time.Millisecond)
+		for site, name := range s.serving {
+			client, before := s.lone(s.client(site)), s.owned(name)
+			grant := s.tripsOf(client, "grant")
+			assert.InDelta(t, 0, s.tripsOf(client, "ttl"), slack, name)
+			assert.Equal(t, before+14, s.owned(name), "%s owns the seven leases of each measurement", name)
+			assert.InDelta(t, grant, s.tripsOf(client, "session"), slack, name)
+			assert.InDelta(t, grant, s.tripsOf(client, "revoke"), slack, name)
 		}
 	})
 }

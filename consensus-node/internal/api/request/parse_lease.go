@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/quota"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/network/codec"
@@ -24,7 +26,7 @@ func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (w
 		return work{}, err
 	}
 	if request.GetID() == 0 {
-		request.ID = p.ids.leaseID()
+		request.ID = p.newLeaseID(call.GetPreferredOwner())
 	}
 	request.TTL = max(request.GetTTL(), p.backend.Limits.LeaseTTLMinS)
 	data, err := proto.Marshal(request)
@@ -32,6 +34,19 @@ func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (w
 		return work{}, fmt.Errorf("encoding a lease grant: %w", err)
 	}
 	return p.write(call, &journalv1.Command{Command: &journalv1.Command_LeaseGrant{LeaseGrant: data}}, false, quota.Grant())
+}
+
+// newLeaseID returns an unused ID. If the lease-service membership has an instance of the given name, that owns it.
+func (p *parser) newLeaseID(owner string) int64 {
+	id, state := p.ids.leaseID(), p.backend.Node.State()
+	named := func(i *feedv1.Instance) bool { return i.GetName() == owner }
+	if state == nil || !slices.ContainsFunc(state.Leases.Cluster().GetInstances(), named) {
+		return id
+	}
+	for !named(state.Leases.Owner(id)) { // on average, as many attempts as there are instances
+		id = p.ids.leaseID()
+	}
+	return id
 }
 
 // revoke does not check for free space, because a revoke frees space.
