@@ -29,8 +29,14 @@ func featureRows() []row {
 		ofCommand = "; CPU time and memory are the command's"
 	)
 	all := []row{
-		{name: "range-sorted", about: "lists sorted by value" + large, prepare: fillDistinct, load: closedLoop(rangeByValue)},
-		{name: "snapshot-stream", about: "snapshots" + large, prepare: fillDistinct, load: closedLoop(streamSnapshot)},
+		{
+			name: "range-sorted", about: "lists sorted by value" + large,
+			prepare: fillDistinct, load: closedLoop(rangeByValue), steps: whole,
+		},
+		{
+			name: "snapshot-stream", about: "snapshots" + large,
+			prepare: fillDistinct, load: closedLoop(streamSnapshot), steps: whole,
+		},
 		{name: "hashkv", about: "HashKV of an empty database", load: closedLoop(hashKV)},
 		{name: "lease-list", about: "lists of the leases, of which there are none", load: closedLoop(listLeases)},
 		{name: "http-metrics", about: "GET /metrics with gzip", load: closedLoop(getPage("/metrics"))},
