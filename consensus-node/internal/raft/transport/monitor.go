@@ -98,6 +98,9 @@ func (s *Server) Monitor(stream peerv1.Peer_MonitorServer) error {
 		case next.GetUnchanged():
 			request.Hints = next.GetHints()
 		default:
+			if err := s.cfg.checkHello(next.GetHello()); err != nil {
+				return err // the request is retained only for a member; other callers can use Identify
+			}
 			request = next
 		}
 		response := s.identify(request)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -80,3 +81,25 @@ func TestHashesAndHintsAreExchangedWhetherOrNotTheyChange(t *testing.T) {
 		})
 	}
 }
+
+func TestMonitorRetainsNothingForAStranger(t *testing.T) {
+	t.Parallel()
+	server := NewServer(withFakes(Config{ID: 2, ClusterID: cluster}), &fakeNode{})
+	require.Error(t, server.Monitor(&strangerStream{}))
+}
+
+// strangerStream sends one request without a hello.
+type strangerStream struct {
+	peerv1.Peer_MonitorServer
+	sent bool
+}
+
+func (s *strangerStream) Recv() (*peerv1.IdentifyRequest, error) {
+	if s.sent {
+		return nil, io.EOF
+	}
+	s.sent = true
+	return &peerv1.IdentifyRequest{}, nil
+}
+
+func (*strangerStream) Send(*peerv1.IdentifyResponse) error { return nil }
