@@ -16,7 +16,6 @@ import (
 
 // bbolt's layout of meta and freelist pages; see also pages.go.
 const (
-	metaFlag     = 0x04
 	freelistFlag = 0x10
 	// longFreelist as the element count means that the first element holds the count.
 	longFreelist = 0xffff
@@ -30,8 +29,6 @@ const (
 	// Offsets in a meta page.
 	metaMagic    = pageHeader
 	metaVersion  = pageHeader + 4
-	metaPageSize = pageHeader + 8
-	metaRoot     = pageHeader + 16
 	metaFreelist = pageHeader + 32
 	metaPages    = pageHeader + 40
 	metaTx       = pageHeader + 48
@@ -47,17 +44,6 @@ func (s PageSet) add(id uint64) { s[id/64] |= 1 << (id % 64) }
 
 // Meta is one of the two pages that describe a committed transaction.
 type Meta []byte
-
-// newMeta returns the meta page of a new database with the given root page. It is valid after advance.
-func newMeta(pageSize int, root uint64) Meta {
-	m, order := make(Meta, pageSize), binary.NativeEndian
-	copy(m, appendPageHeader(nil, 0, metaFlag, 0, 1))
-	order.PutUint32(m[metaMagic:], boltMagic)
-	order.PutUint32(m[metaVersion:], boltVersion)
-	order.PutUint32(m[metaPageSize:], uint32(pageSize))
-	m.set(metaRoot, root)
-	return m
-}
 
 // Tx returns the ID of the transaction.
 func (m Meta) Tx() uint64 { return m.get(metaTx) }
@@ -209,8 +195,10 @@ func planFreelist(file io.ReaderAt, meta Meta, used PageSet) (first uint64, list
 // encodeFreelist returns a freelist without the padding of its last page.
 func encodeFreelist(id, pages uint64, free []uint64) []byte {
 	order := binary.NativeEndian
-	data := make([]byte, 0, pageHeader+(1+len(free))*pageIDBytes)
-	data = appendPageHeader(data, id, freelistFlag, min(len(free), longFreelist), int(pages))
+	data := order.AppendUint64(make([]byte, 0, pageHeader+(1+len(free))*pageIDBytes), id)
+	data = order.AppendUint16(data, freelistFlag)
+	data = order.AppendUint16(data, uint16(min(len(free), longFreelist)))
+	data = order.AppendUint32(data, uint32(pages-1))
 	if len(free) >= longFreelist {
 		data = order.AppendUint64(data, uint64(len(free)))
 	}

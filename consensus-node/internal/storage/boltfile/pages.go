@@ -1,7 +1,6 @@
-// Package boltfile reads and writes the pages of a bbolt database file directly, for three tasks that
+// Package boltfile reads and writes the pages of a bbolt database file directly, for two tasks that
 // bbolt has no API for. It checks pages for damage with ordinary reads instead of through bbolt's
-// memory map. It writes the freelist, which is the list of unused pages. And it builds a new file
-// from sorted rows.
+// memory map, and it writes the freelist, which is the list of unused pages.
 //
 // It is the only code that knows bbolt's file layout, so review it at each upgrade of bbolt. The
 // tests of package store run bbolt's own consistency check on the files that it writes.

@@ -48,7 +48,7 @@ func createFile(path string, opts Options) (f *file, err error) {
 
 func initialize(tx *bbolt.Tx) error {
 	for _, name := range append(etcdBuckets(), schema.OwnMeta) {
-		if _, err := tx.CreateBucketIfNotExists([]byte(name)); err != nil {
+		if _, err := tx.CreateBucket([]byte(name)); err != nil {
 			return fmt.Errorf("bucket %s: %w", name, err)
 		}
 	}

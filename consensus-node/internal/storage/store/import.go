@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/boltfile"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/delta"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
@@ -71,28 +70,35 @@ func (f *Foreign) importOnce(ctx context.Context, path string, im Import) (Impor
 	if err != nil {
 		return Imported{}, err
 	}
-	w := &importer{source: f, file: file, seal: initialSeal()}
+	if err := file.Close(); err != nil {
+		return Imported{}, err
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{
+		Timeout: DefaultLockTimeout, NoSync: true, FreelistType: bbolt.FreelistMapType, InitialMmapSize: im.MapBytes,
+	})
+	if err != nil {
+		return Imported{}, err
+	}
+	w := &importer{source: f, db: db, seal: initialSeal()}
 	err = f.view(func(tx *bbolt.Tx) error { return w.run(ctx, tx, im) })
 	if w.tx != nil {
 		err = errors.Join(err, w.tx.Rollback())
 	}
-	if w.db != nil {
-		err = errors.Join(err, w.db.Close())
-	}
 	if err == nil {
-		err = errors.Join(file.Sync(), syncDir(path))
+		err = db.Sync()
 	}
-	return w.result, errors.Join(err, file.Close())
+	if err = errors.Join(err, db.Close()); err != nil {
+		return Imported{}, err
+	}
+	return w.result, syncDir(path)
 }
 
-// importer writes the new database. It builds the pages of plain revisions directly, and writes all other rows in
-// transactions of bounded size.
+// importer writes rows in transactions of bounded size.
 type importer struct {
 	source *Foreign
 	result Imported
 
-	file  *os.File
-	db    *bbolt.DB // nil until the plain revisions are in file
+	db    *bbolt.DB
 	tx    *bbolt.Tx // nil between transactions
 	bytes int
 	seal  seal
@@ -105,11 +111,19 @@ type importer struct {
 }
 
 func (w *importer) run(ctx context.Context, source *bbolt.Tx, im Import) error {
-	writeRevisions := w.buildPlain
-	if !im.Expand && source.Bucket([]byte(schema.OwnBaseUses)) != nil {
-		writeRevisions = w.compress
+	if err := w.db.Update(initialize); err != nil {
+		return err
 	}
-	if err := writeRevisions(ctx, source, im); err != nil {
+	if !im.Expand && source.Bucket([]byte(schema.OwnBaseUses)) != nil {
+		var e encoder
+		e.followPermissions(source)
+		w.rewriter = delta.NewRewriter(&e.Encoder)
+		w.bytesLeft = rewrittenBytesMax(source)
+		if im.Verbatim {
+			w.verbatim = new(newFinder(source))
+		}
+	}
+	if err := w.putRevisions(ctx, source); err != nil {
 		return err
 	}
 	err := source.ForEach(func(name []byte, _ *bbolt.Bucket) error {
@@ -131,72 +145,8 @@ func (w *importer) run(ctx context.Context, source *bbolt.Tx, im Import) error {
 	return w.end(im)
 }
 
-// buildPlain creates the database with the plain revisions of source.
-func (w *importer) buildPlain(ctx context.Context, source *bbolt.Tx, im Import) error {
-	builder := boltfile.NewBuilder(&syncingFile{file: w.file}, fillPercent)
-	err := w.readRevisions(ctx, source, func(key, value []byte, _ delta.Origin) error {
-		w.seal.add(schema.Key, key, value)
-		return builder.Add(key, value)
-	})
-	if err != nil {
-		return err
-	}
-	if err := builder.Finish(schema.Key); err != nil {
-		return err
-	}
-	return w.open(im)
-}
-
-// syncingFile syncs a file after every importBatchBytes. Unwritten pages count toward a container's memory limit,
-// and cannot be reclaimed.
-type syncingFile struct {
-	file     *os.File
-	unsynced int
-}
-
-func (f *syncingFile) WriteAt(data []byte, offset int64) (int, error) {
-	n, err := f.file.WriteAt(data, offset)
-	if f.unsynced += n; err == nil && f.unsynced >= importBatchBytes {
-		f.unsynced = 0
-		err = f.file.Sync()
-	}
-	return n, err
-}
-
-// compress creates the database with the compressed revisions of source. It inserts them one by one, because the
-// encoder looks up the rows that it has stored.
-func (w *importer) compress(ctx context.Context, source *bbolt.Tx, im Import) error {
-	var e encoder
-	e.followPermissions(source)
-	w.rewriter = delta.NewRewriter(&e.Encoder)
-	w.bytesLeft = rewrittenBytesMax(source)
-	if im.Verbatim {
-		w.verbatim = new(newFinder(source))
-	}
-	if err := w.open(im); err != nil {
-		return err
-	}
-	return w.readRevisions(ctx, source, func(key, value []byte, origin delta.Origin) error {
-		return w.put(schema.Key, key, value, origin)
-	})
-}
-
-// open opens the new file with bbolt, and adds what every database has.
-func (w *importer) open(im Import) (err error) {
-	w.db, err = bbolt.Open(w.file.Name(), 0o600, &bbolt.Options{
-		Timeout: DefaultLockTimeout, NoSync: true, FreelistType: bbolt.FreelistMapType, InitialMmapSize: im.MapBytes,
-	})
-	if err != nil {
-		return err
-	}
-	return w.db.Update(initialize)
-}
-
-// readRevisions passes each revision of source to write, in plain form and validated. The key and value are valid
-// as long as source.
-func (w *importer) readRevisions(
-	ctx context.Context, source *bbolt.Tx, write func(key, value []byte, origin delta.Origin) error,
-) error {
+// putRevisions validates and writes each revision of source.
+func (w *importer) putRevisions(ctx context.Context, source *bbolt.Tx) error {
 	rows, census := newSourceRows(source), NewCensus()
 	err := scanBucket(source, schema.Key, func(key, row []byte) error {
 		value, origin, err := rows.read(key, row)
@@ -209,7 +159,7 @@ func (w *importer) readRevisions(
 		if err := cmp.Or(ctx.Err(), census.Add(key, value)); err != nil {
 			return err
 		}
-		return write(key, value, origin)
+		return w.put(schema.Key, key, value, origin)
 	})
 	w.result.Keys = census.Keys()
 	return err
@@ -261,14 +211,15 @@ func (w *importer) put(bucket string, key, value []byte, origin delta.Origin) er
 		}
 		w.tx, w.revisions = tx, newRevisionWriter(tx, &w.seal.Sum)
 	}
-	b, err := w.tx.CreateBucketIfNotExists([]byte(bucket))
-	if err != nil {
-		return err
-	}
-	b.FillPercent = fillPercent // rows come in order
 	w.seal.advance(bucket, key, value)
+	var err error
 	switch {
 	case bucket != schema.Key:
+		var b *bbolt.Bucket
+		if b, err = w.tx.CreateBucketIfNotExists([]byte(bucket)); err != nil {
+			return err
+		}
+		b.FillPercent = fillPercent // rows come in order
 		err = w.seal.Sum.write(b.Cursor(), &Row{Bucket: bucket, Key: key, Value: value})
 	case w.verbatim != nil:
 		err = w.revisions.keep(key, value, w.verbatim)
