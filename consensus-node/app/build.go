@@ -338,7 +338,7 @@ func (n *Node) buildAPI() {
 		Replica: n.cfg.auto.Replica, Zone: n.cfg.Zone, Absence: &n.absence,
 		Unverified: n.verifier.Err, UnlistedURLs: n.unlistedURLs, InitialPeerURLs: n.cfg.initialPeerURLs(),
 		Compared: n.hashChecker.Compared(), Disputed: n.disputed, Conflict: n.conflict, RanAsReplica: n.transport.Replica, Compress: n.cfg.storage.compress,
-		InitialRoot: n.cfg.Auth.rootPassword != "",
+		InitialRoot: n.cfg.Auth.rootPassword != "", PeerAddress: n.cfg.AdvertisePeerURLs.DialAddresses()[0],
 	}
 	n.describe = &describe.Service{
 		Backend: member, Registry: n.registry, Bus: n.deps.Bus, InitialCluster: n.cfg.listedCluster, AutoCompaction: n.cfg.Space.retention > 0,

@@ -43,17 +43,6 @@ func describeCompact(call *calls.Call, _ *routing.Table) {
 	call.Class, call.NoServerTimeout = routing.Write, wire.CompactPhysical(call.Request)
 }
 
-// describeGrant asks for a lease that the lease-service in this process owns. A client usually stays with its
-// member, so its keepalives and the block before its revoke then need no other member.
-func describeGrant(call *calls.Call, table *routing.Table) {
-	call.Class = routing.Write
-	for _, instance := range table.LeaseMembership.GetInstances() {
-		if table.Own != "" && instance.GetAddress() == table.Own {
-			call.PreferredOwner = instance.GetName()
-		}
-	}
-}
-
 func describeLeases(call *calls.Call, _ *routing.Table) {
 	call.Class, call.Large = routing.Linearizable, true
 }

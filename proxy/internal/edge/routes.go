@@ -36,7 +36,7 @@ func (e *Edge) routes() map[string]route {
 		"Txn":         {describe: describeTxn, serve: e.txn()},
 		"Compact":     {describe: describeCompact, serve: e.answer(e.compact)},
 
-		"LeaseGrant":      {describe: describeGrant},
+		"LeaseGrant":      {describe: writes},
 		"LeaseRevoke":     {describe: writes, serve: e.answer(e.permitted(e.config.Leases.Revoke))},
 		"LeaseTimeToLive": {describe: describeTimeToLive, serve: e.answer(e.timeToLive)},
 		"LeaseLeases":     {describe: describeLeases, serve: e.answer(e.config.Calls.DoOrLocal)},

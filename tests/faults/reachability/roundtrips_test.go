@@ -207,16 +207,17 @@ func TestTheFirstKeepAliveTakesOneRoundTrip(t *testing.T) {
 	})
 }
 
-// A near member owns the leases that its clients grant, so only their writes leave it.
-func TestALeaseStaysAtTheMemberOfItsClient(t *testing.T) {
+func TestANearLeaderOwnsTheLeasesThatItGrants(t *testing.T) {
 	sim.Parallel(t, func(t *testing.T) {
 		s := startSites(t, framework.StandaloneCluster, 8*time.Millisecond)
+		leader := s.serving[0]
 		for site, name := range s.serving {
-			client, before := s.lone(s.client(site)), s.owned(name)
+			client, before := s.lone(s.client(site)), s.owned(leader)
 			grant := s.tripsOf(client, "grant")
-			assert.InDelta(t, 0, s.tripsOf(client, "ttl"), slack, name)
-			assert.Equal(t, before+14, s.owned(name), "%s owns the seven leases of each measurement", name)
-			assert.InDelta(t, grant, s.tripsOf(client, "session"), slack, name)
+			toLeader := float64(min(site, 1))
+			assert.InDelta(t, toLeader, s.tripsOf(client, "ttl"), slack, name)
+			assert.Equal(t, before+14, s.owned(leader), "the leader owns the seven leases of each measurement")
+			assert.InDelta(t, grant+toLeader, s.tripsOf(client, "session"), slack, name)
 			assert.InDelta(t, grant, s.tripsOf(client, "revoke"), slack, name)
 		}
 	})

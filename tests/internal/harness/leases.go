@@ -9,10 +9,13 @@ import (
 	"google.golang.org/grpc"
 )
 
-// GrantAnywhere grants a lease with a random ID, so that any lease-service may own it. A generated ID would belong
-// to the client's member.
+// GrantAnywhere grants a lease that any lease-service may own. Most get a random ID, because a generated one belongs
+// to a standalone leader.
 func GrantAnywhere(ctx context.Context, client *clientv3.Client, ttlS int64) (*clientv3.LeaseGrantResponse, error) {
-	request := &pb.LeaseGrantRequest{ID: rand.Int64N(1<<62) + 1, TTL: ttlS}
+	request := &pb.LeaseGrantRequest{TTL: ttlS}
+	if rand.IntN(8) > 0 {
+		request.ID = rand.Int64N(1<<62) + 1
+	}
 	granted, err := clientv3.RetryLeaseClient(client).LeaseGrant(ctx, request, grpc.WaitForReady(true))
 	if err != nil {
 		return nil, clientv3.ContextError(ctx, err)

@@ -102,6 +102,8 @@ type Backend struct {
 	RoundTrip func(id uint64) time.Duration
 	// Name is the member's name, for the slow log.
 	Name string
+	// PeerAddress is the member's first peer address. The lease-service of a standalone member announces it too.
+	PeerAddress string
 	// RanAsReplica reports whether a member had --replica when this node last reached it.
 	RanAsReplica func(id uint64) bool
 	// InitialRoot is set if the member has an initial root password.

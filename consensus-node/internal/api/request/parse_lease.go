@@ -26,7 +26,7 @@ func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (w
 		return work{}, err
 	}
 	if request.GetID() == 0 {
-		request.ID = p.newLeaseID(call.GetPreferredOwner())
+		request.ID = p.newLeaseID()
 	}
 	request.TTL = max(request.GetTTL(), p.backend.Limits.LeaseTTLMinS)
 	data, err := proto.Marshal(request)
@@ -36,14 +36,14 @@ func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (w
 	return p.write(call, &journalv1.Command{Command: &journalv1.Command_LeaseGrant{LeaseGrant: data}}, false, quota.Grant())
 }
 
-// newLeaseID returns an unused ID. If the lease-service membership has an instance of the given name, that owns it.
-func (p *parser) newLeaseID(owner string) int64 {
+// newLeaseID returns an unused ID. If the lease-service of this member's process owns leases, it owns this one.
+func (p *parser) newLeaseID() int64 {
 	id, state := p.ids.leaseID(), p.backend.Node.State()
-	named := func(i *feedv1.Instance) bool { return i.GetName() == owner }
-	if state == nil || !slices.ContainsFunc(state.Leases.Cluster().GetInstances(), named) {
+	own := func(i *feedv1.Instance) bool { return i.GetAddress() == p.backend.PeerAddress }
+	if state == nil || !slices.ContainsFunc(state.Leases.Cluster().GetInstances(), own) {
 		return id
 	}
-	for !named(state.Leases.Owner(id)) { // on average, as many attempts as there are instances
+	for !own(state.Leases.Owner(id)) { // on average, as many attempts as there are instances
 		id = p.ids.leaseID()
 	}
 	return id

@@ -567,12 +567,9 @@ type Call struct {
 	OutcomeOf []byte `protobuf:"bytes,31,opt,name=outcome_of,json=outcomeOf,proto3" json:"outcome_of,omitempty"`
 	// With METHOD_LEASE_REVOKE: if not 0, the epoch of the lease-service membership in which the renewals are blocked.
 	// If that epoch has ended or is ending, nothing is proposed and the call fails with Aborted.
-	BlockedEpoch uint64 `protobuf:"varint,32,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
-	// With METHOD_LEASE_GRANT: the name of the lease-service in the caller's process, or empty. If the node generates
-	// the ID, it takes one that this instance owns.
-	PreferredOwner string `protobuf:"bytes,33,opt,name=preferred_owner,json=preferredOwner,proto3" json:"preferred_owner,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	BlockedEpoch  uint64 `protobuf:"varint,32,opt,name=blocked_epoch,json=blockedEpoch,proto3" json:"blocked_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Call) Reset() {
@@ -778,13 +775,6 @@ func (x *Call) GetBlockedEpoch() uint64 {
 		return x.BlockedEpoch
 	}
 	return 0
-}
-
-func (x *Call) GetPreferredOwner() string {
-	if x != nil {
-		return x.PreferredOwner
-	}
-	return ""
 }
 
 // Credentials identify the caller. The first field that is set decides.
@@ -3929,7 +3919,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\x121\n" +
 	"\x05calls\x18\x03 \x03(\v2\x1b.holdfast.consensus.v1.CallR\x05calls\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x03(\x04R\tcancelled\x12/\n" +
-	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xa5\a\n" +
+	"\x13compressed_requests\x18\x05 \x01(\fR\x12compressedRequests\"\xfc\x06\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\x06method\x18\x02 \x01(\x0e2\x1d.holdfast.consensus.v1.MethodR\x06method\x12\x18\n" +
@@ -3960,8 +3950,7 @@ const file_holdfast_consensus_v1_consensus_proto_rawDesc = "" +
 	"\bwrite_id\x18\x1e \x01(\fR\awriteId\x12\x1d\n" +
 	"\n" +
 	"outcome_of\x18\x1f \x01(\fR\toutcomeOf\x12#\n" +
-	"\rblocked_epoch\x18  \x01(\x04R\fblockedEpoch\x12'\n" +
-	"\x0fpreferred_owner\x18! \x01(\tR\x0epreferredOwner\"\xaf\x01\n" +
+	"\rblocked_epoch\x18  \x01(\x04R\fblockedEpoch\"\xaf\x01\n" +
 	"\vCredentials\x12\x1a\n" +
 	"\binternal\x18\x01 \x01(\bR\binternal\x128\n" +
 	"\asession\x18\x02 \x01(\v2\x1e.holdfast.consensus.v1.SessionR\asession\x12\x14\n" +

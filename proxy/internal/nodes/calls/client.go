@@ -61,12 +61,11 @@ type Call struct {
 	IfNeeded bool
 	// Checked is the method that a METHOD_CHECK or METHOD_AUTHORIZE is about. PrimaryCheck also sets it.
 	Checked consensusv1.Method
-	// Client, ResponseBytesMax, PageKeys, BlockedEpoch and PreferredOwner are the fields of consensusv1.Call.
+	// Client, ResponseBytesMax, PageKeys and BlockedEpoch are the fields of consensusv1.Call.
 	Client           memory.Client
 	ResponseBytesMax int64
 	PageKeys         int64
 	BlockedEpoch     uint64
-	PreferredOwner   string
 	// Began, if set, is when the call began to wait in the proxy. The request timeout counts from then.
 	Began time.Time
 	// Local asks the member to answer from its own state. Class still decides which member that is.
