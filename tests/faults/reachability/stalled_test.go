@@ -210,7 +210,8 @@ func cutOffDuringAStall(t *testing.T) {
 	s.network.Set(relay.Held, relay.Link{From: members[1], To: members[0]})
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
-	require.Error(t, errorOf(s.client(0).Put(ctx, "other", "in flight")))
+	// The follower still receives entries and may commit this one early, so it must not change the revision.
+	require.Error(t, errorOf(s.client(0).Delete(ctx, "absent")))
 
 	var calls sync.WaitGroup
 	callAll(t, &calls, "the follower", firstAnswerMax, want.localCalls(t, s.client(1)))
