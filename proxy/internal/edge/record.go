@@ -94,7 +94,7 @@ func (rr *recorder) arrive(ctx context.Context, op *operation) *record {
 		r.Began = stage.Now()
 	}
 	r.Context = ctx
-	if r.caller == nil { // the steps of a lock are of interest if it waits later
+	if r.caller == nil || rr.config.Tracer == nil { // a trace shows the quick steps of a lock too, if it waits later
 		r.DetailFrom = r.Began.Add(rr.config.SlowAfter / 10 * 9) // the rest is for the way to a node and back
 	}
 	return r
