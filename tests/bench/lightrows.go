@@ -19,7 +19,7 @@ func lightRows() []row {
 		},
 		{
 			name: "light-watch", about: "60 open watches and no write; each second counts as one operation", clients: lightWatches, connections: 6,
-			load: watchInVain, steps: withRates, starts: true, relayed: true, threeOnly: true, onRequest: true,
+			load: watchInVain, steps: withRates, starts: true, relayed: true, onRequest: true,
 		},
 	}
 }

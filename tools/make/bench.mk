@@ -8,7 +8,8 @@ bench: build bin/cluster bin/nats-server bin/etcd bin/etcdctl bin/etcdutl bin/ha
 
 ## figures: Measure the figures of docs/performance.md and the README, and write their tables; ONLY=calls,idle repeats parts
 .PHONY: figures
-figures: build bin/cluster bin/nats-server bin/etcd bin/haproxy bin/jaeger bin/recording.jsonl
+figures: build bin/cluster bin/nats-server bin/etcd bin/haproxy bin/jaeger bin/recording.jsonl \
+	bin/etcdctl bin/etcdutl bin/kube-apiserver
 	go build -o bin/bench ./tests/bench
 	go run ./tests/bench/figures -only='$(ONLY)'
 

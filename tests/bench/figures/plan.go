@@ -29,20 +29,29 @@ const (
 
 // parts returns what is measured. No row may be in two parts, or a ratio could compare runs that were not paired.
 func parts() []part {
-	const short = "-seconds=2 -warmup=0.6"
+	const short, twoSystems = "-seconds=2 -warmup=0.6", " -systems=etcd,standalone"
 	return []part{
 		{"calls", "put-1000-equal|range-1000|(put|range)-shipped|put-small-heap", short},
 		{"streams", "(watch|keepalive)-1000|watch-create", short + " -systems=etcd,standalone,split"},
 		{"one-client", "lone-(0|2)-.*|lone-resume.*", short},
 		{"one-client-far", "lone-50-(leader|follower)", short + " -pin=false"},
-		{"one-client-shared", "lone-50-.*-shared", short + " -pin=false -systems=etcd,standalone"},
+		{"one-client-shared", "lone-50-.*-shared", short + " -pin=false" + twoSystems},
 		{"replay", "replay-highest(-compressed)?", ""},
 		{"control-plane", "control-plane(-flood)?", ""}, // a shorter run would end before the first compaction
+		{"control-plane-300", "control-plane-300", "-seconds=8" + twoSystems},
+		{"kubectl", "kubectl-get-.*", "-seconds=3" + twoSystems},
+		{"locks", "(lock(-contended)?|election|time-to-live)-100", short + twoSystems},
+		{"long-lists", "list-(pages|count)-one", short + twoSystems + " -runs=1"}, // etcd takes most of a minute
+		{
+			"other-calls",
+			"(range-sorted|snapshot-(stream|restore)|hashkv|lease-list|http-.*|ctl-get)-one",
+			"-seconds=1 -warmup=0.3" + twoSystems,
+		},
 		{"idle", "light-watch", "-warmup=6 -seconds=10"},
-		{"cheap-disk", "cheap-disk-(5|30|150)", "-systems=etcd,standalone"},
+		{"cheap-disk", "cheap-disk-(5|30|150)", twoSystems},
 		{"slow-leader", "sick-disk", ""},
 		{"restart", "large", "-large-gb=1 -runs=1"},
-		{"dev", "dev-start(-one)?", "-systems=etcd,standalone"},
+		{"dev", "dev-start(-one)?", twoSystems},
 		{"backup", "backup", "-seconds=10 -systems=standalone"},
 		{"recovery", "standby|undo|cutover", short + " -systems=standalone"},
 		{"tracing", "put-(1000|traced|traced-all)", short + " -systems=compose"},
@@ -95,6 +104,13 @@ func tables() map[string]table {
 			versus("Memory during that flood", "control-plane-flood", memory, " MB"),
 			versus("CPU time to create a watch", "watch-create", cpu, " µs"),
 		}},
+		"kubernetes": {head: "Measure | etcd | Standalone", lines: []line{
+			standaloneVersus("CPU time per call at 300 a second", "control-plane-300", cpu, " µs"),
+			standaloneVersus("Median latency of a list", "control-plane-300", "list_ms", " ms"),
+			standaloneVersus("`kubectl get` at the leader", "kubectl-get-leader", "p50_ms", " ms"),
+			standaloneVersus("`kubectl get` at a follower", "kubectl-get-follower", "p50_ms", " ms"),
+		}},
+		"other-calls": otherCalls(),
 		"idle": {head: systems, lines: []line{
 			versus("CPU time per second", "light-watch", "cpu_ms_per_s", " ms"),
 			versus("Traffic between servers", "light-watch", "peer_kb_per_s", " kB/s"),
@@ -174,17 +190,18 @@ func asShipped(row, system string) string {
 	return call + "-shipped"
 }
 
-// firstStart compares holdfast dev with a new cluster of etcd.
-func firstStart(label, row string) line {
-	base := series{row, etcd, "start_ms"}
-	return line{label: label, unit: " ms", cells: []cell{{value: base}, {series{row, standalone, "start_ms"}, base}}}
+// standaloneVersus compares standalone members with etcd.
+func standaloneVersus(label, row, field, unit string) line {
+	base := series{row, etcd, field}
+	return line{label: label, unit: unit, cells: []cell{{value: base}, {series{row, standalone, field}, base}}}
 }
+
+// firstStart compares holdfast dev with a new cluster of etcd.
+func firstStart(label, row string) line { return standaloneVersus(label, row, "start_ms", " ms") }
 
 // onCheapDisk compares standalone members with etcd, at a number of puts per second.
 func onCheapDisk(label, perSecond, field, unit string) line {
-	row := "cheap-disk-" + perSecond
-	base := series{row, etcd, field}
-	return line{label: label, unit: unit, cells: []cell{{value: base}, {series{row, standalone, field}, base}}}
+	return standaloneVersus(label, "cheap-disk-"+perSecond, field, unit)
 }
 
 // withSmallHeap shows what GOGC=33 changes for standalone members.
