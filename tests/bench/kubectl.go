@@ -36,8 +36,9 @@ func kubectlRows() (rows []row) {
 		place placement
 	}{{"leader", atSiteOne}, {"follower", atSiteTwo}} {
 		rows = append(rows, row{
-			name:    "kubectl-get-" + at.name,
-			about:   fmt.Sprintf("the request of kubectl get for one object, to an API server at the %s's site, with round trips of 10 ms", at.name),
+			name: "kubectl-get-" + at.name,
+			about: "the request of kubectl get for one object, to an API server at the " + at.name +
+				"'s site, with round trips of 10 ms",
 			clients: 1, connections: 1, place: at.place, threeOnly: true, onRequest: true,
 			relayed: true, roundTrip: 10 * time.Millisecond, load: idle, steps: getObjects,
 		})
@@ -102,7 +103,8 @@ func startAPIServer(ctx context.Context, bin, dir, endpoint string) (*apiServer,
 	}
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: x509.NewCertPool()}
 	config.RootCAs.AddCert(certificate.Leaf)
-	port, certFile, keyFile := strconv.Itoa(plan["n1"].Peer), filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key")
+	port := strconv.Itoa(plan["n1"].Peer)
+	certFile, keyFile := filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key")
 	server := &apiServer{
 		url:    "https://" + host + ":" + port,
 		client: &http.Client{Transport: &http.Transport{TLSClientConfig: config.Clone(), ForceAttemptHTTP2: true}},

@@ -98,8 +98,8 @@ func (p *pacer) adjust(live uint64) {
 
 // Garbage collection may use 1/shareOfTime of the process's CPU time. Above that target, the headroom grows
 // by a quarter. It shrinks by a fifth if collection would then still meet the target, or if an interval lasted
-// at least the constant long and collection took under half that share of its wall time. The headroom changes by one step
-// per cpuSecondsPerStep of CPU time, so that a short burst does not leave a heap sized for sustained load.
+// at least the constant long and collection took under half that share of its wall time. The headroom changes by one
+// step per cpuSecondsPerStep of CPU time, so that a short burst does not leave a heap sized for sustained load.
 const (
 	shareOfTime       = 6
 	cpuSecondsPerStep = 0.1
