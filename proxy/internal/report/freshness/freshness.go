@@ -23,7 +23,7 @@ import (
 
 const (
 	// checkInterval is the interval between updates of the condition. Every second one takes a read barrier while
-	// all is well, and otherwise each. An update that cannot change the condition is skipped; see settled.
+	// all is well, and otherwise each.
 	checkInterval = 250 * time.Millisecond
 	// lostAfter is how long the source of the watches may go unconfirmed. With the time to learn of a write and
 	// to check, a watch that misses one ends within 5 T.
@@ -84,7 +84,7 @@ type verdict struct {
 	resumed, restored time.Time
 }
 
-// update must be called every checkInterval, or every second one while the evidence is recent.
+// update must be called at least every checkInterval.
 func (v *verdict) update(now time.Time, e evidence) {
 	recoveryTime, lostAfter := v.timing.Of(recoveryTime), v.timing.Of(lostAfter)
 	quorumLimit := max(lostAfter, v.timing.Elections(lostElections))
@@ -218,28 +218,22 @@ func (f *Checker) Run(ctx context.Context) {
 	defer reading.Wait()
 	var routed, hedged atomic.Bool // whether a barrier is in progress, at the usual node and at any voter
 	var stalled atomic.Bool        // whether askStalledLeader is running
-	confirmed := make(chan struct{}, 1)
 	start := func(running *atomic.Bool, work routing.Work, periodic bool) bool {
 		if running.Swap(true) {
 			return false
 		}
 		reading.Go(func() {
+			defer running.Store(false)
 			barrier := calls.Barrier(work)
 			barrier.Periodic = periodic
 			asked := time.Now()
-			answer, err := f.config.Calls.Do(ctx, barrier)
-			if err == nil {
+			if answer, err := f.config.Calls.Do(ctx, barrier); err == nil {
 				f.confirm(answer.GetRevision(), asked, work == routing.Control)
-			}
-			running.Store(false)
-			if err == nil && periodic {
-				await.Notify(confirmed)
 			}
 		})
 		return true
 	}
-	settled := func() bool { return !routed.Load() && f.settled() }
-	for range checks(ctx, f.config.Topology.Changed, confirmed, settled) {
+	for range await.Ticks(ctx, checkInterval) {
 		condition, _ := f.Condition()
 		skip := condition == Current && !routed.Load() && clock.Next(2*checkInterval) <= checkInterval
 		if f.check() && !skip && !start(&routed, routing.Control, condition == Current) {
@@ -252,15 +246,6 @@ func (f *Checker) Run(ctx context.Context) {
 			})
 		}
 	}
-}
-
-// settled reports whether, just after a successful read barrier, only a change of the topology could require an
-// update before the next one. All other limits are then more than T away.
-func (f *Checker) settled() bool {
-	condition, _ := f.Condition()
-	table := f.config.Topology.Table()
-	_, leaderless := table.QuorumLostAt()
-	return condition == Current && !leaderless && !table.LeaderStalled && f.config.Hubs.CaughtUp()
 }
 
 // askStalledLeader learns the revision of a leader that cannot commit, so that watches leave the hub of a member

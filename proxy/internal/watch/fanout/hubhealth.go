@@ -75,13 +75,6 @@ func (h *Hubs) CurrentAt() time.Time {
 	return h.staleSince
 }
 
-// CaughtUp reports whether a hub is healthy, and every known revision has come from a hub.
-func (h *Hubs) CaughtUp() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.present) > 0 && h.reached.Load() >= h.known.Load()
-}
-
 // Missed returns how long a revision has been known that no hub has reached. It is 0 while a hub is healthy.
 func (h *Hubs) Missed() time.Duration {
 	h.mu.Lock()
