@@ -94,7 +94,8 @@ func (s *session) run(ctx context.Context) {
 			}
 			return state
 		})
-		if wrongProcess(err) { // see Pool.Check
+		// See Pool.Check. Another member refuses the token that was meant for the right one.
+		if wrongProcess(err) || errors.Is(err, errUnproven) {
 			s.disconnect()
 		}
 		if joined && time.Since(started) > backoffMax {
