@@ -31,8 +31,10 @@ type setup struct {
 	// replica is the name of the replica, if there is one, and preferred that of the voter with a priority.
 	replica, preferred string
 	clusterToken       string
-	placed             []string
-	starved            *starvation
+	// secretFlag, if set, gives standalone members the cluster secret.
+	secretFlag string
+	placed     []string
+	starved    *starvation
 }
 
 // startConfigured starts the voters and services of a configuration. The members that do not vote are only defined.
@@ -44,6 +46,9 @@ func startConfigured(t *testing.T, kind string, c config, seed uint64) *setup {
 	}[kind], "s"
 	if kind == "split" {
 		prefix = "n"
+	}
+	if kind == "standalone" && c.on("auto-membership") && !c.on("tls") {
+		u.secretFlag = framework.SecretFlag(t) // with auth, a process that the members do not list needs it to join
 	}
 	// The framework starts a fixed shape, whose processes are stopped and become the templates of the real ones.
 	s := startRelayed(t, start, framework.Options{TLS: c.on("tls"), Data: t.TempDir()})
@@ -201,6 +206,9 @@ func (u *setup) settings(name string) []string {
 	}
 	if name == u.replica {
 		flags = append(flags, "--replica=true")
+	}
+	if u.secretFlag != "" {
+		flags = append(flags, u.secretFlag)
 	}
 	return flags
 }
