@@ -3,6 +3,7 @@ package robustness
 import (
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -64,7 +65,9 @@ func (c *clone) start(t *testing.T, x *trial, list, token string) {
 	args := withFlags(original.Args, "--data-dir", c.dir, "--listen-peer-urls", c.peer, "--initial-advertise-peer-urls", c.peer,
 		"--listen-client-urls", c.client, "--advertise-client-urls", c.client, "--listen-admin-urls", c.client,
 		"--listen-metrics-urls", c.metrics, "--initial-cluster", list, "--initial-cluster-token", token)
-	c.process = launch.Start(t, exec.Command(original.Path, args...), recoverTimeout)
+	cmd := exec.Command(original.Path, args...)
+	cmd.Env = append(os.Environ(), original.Env...) // it has the cluster secret
+	c.process = launch.Start(t, cmd, recoverTimeout)
 }
 
 func (c *clone) healthy(t *testing.T, x *trial) bool {
