@@ -86,6 +86,7 @@ func tables() map[string]table {
 		"streams": {head: systems, variation: manyClientsVariation, lines: []line{
 			versus("CPU time per event", "watch-1000", cpu, " µs"),
 			versus("CPU time per keepalive", "keepalive-1000", cpu, " µs"),
+			versus("CPU time to create a watch", "watch-create", cpu, " µs"),
 		}},
 		"replay": {head: systems, lines: []line{
 			versus("Writes per second", "replay-highest", rate, ""),
@@ -102,10 +103,9 @@ func tables() map[string]table {
 			versus("Memory", "control-plane", memory, " MB"),
 			versus("p99 of a write during a flood of lists", "control-plane-flood", p99, " ms"),
 			versus("Memory during that flood", "control-plane-flood", memory, " MB"),
-			versus("CPU time to create a watch", "watch-create", cpu, " µs"),
 		}},
 		"kubernetes": {head: "Measure | etcd | Standalone", lines: []line{
-			standaloneVersus("CPU time per call at 300 a second", "control-plane-300", cpu, " µs"),
+			standaloneVersus("CPU time per call", "control-plane-300", cpu, " µs"),
 			standaloneVersus("Median latency of a list", "control-plane-300", "list_ms", " ms"),
 			standaloneVersus("`kubectl get` at the leader", "kubectl-get-leader", "p50_ms", " ms"),
 			standaloneVersus("`kubectl get` at a follower", "kubectl-get-follower", "p50_ms", " ms"),
