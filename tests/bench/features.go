@@ -38,6 +38,10 @@ func featureRows() []row {
 			prepare: fillDistinct, load: closedLoop(streamSnapshot), steps: whole,
 		},
 		{name: "hashkv", about: "HashKV of an empty database", load: closedLoop(hashKV)},
+		{
+			name: "defragment", about: "defragmentations of an empty database, of which the split system skips most",
+			load: closedLoop(defragment),
+		},
 		{name: "lease-list", about: "lists of the leases, of which there are none", load: closedLoop(listLeases)},
 		{name: "http-metrics", about: "GET /metrics with gzip", load: closedLoop(getPage("/metrics"))},
 		{name: "http-health", about: "GET /health", load: closedLoop(getPage("/health"))},
@@ -46,7 +50,15 @@ func featureRows() []row {
 		{name: "ctl-get", about: "holdfast ctl get, or etcdctl get" + ofCommand, load: idle, steps: ctlGets},
 		{
 			name: "snapshot-restore", about: "holdfast snapshot restore, or etcdutl's" + large + ofCommand,
-			prepare: fillDistinct, load: idle, steps: restores,
+			prepare: fillDistinct, load: idle, steps: withSnapshot(restores),
+		},
+		{
+			name: "snapshot-status", about: "holdfast snapshot status, or etcdutl's, of an empty database" + ofCommand,
+			load: idle, steps: withSnapshot(statuses),
+		},
+		{
+			name: "snapshot-save", about: "ctl snapshot save of an empty database" + ofCommand,
+			load: idle, steps: withSnapshot(saves),
 		},
 	}
 	for i := range all {
@@ -79,6 +91,10 @@ func rangeByValue(conn *grpc.ClientConn, _ *rand.Rand) call {
 
 func hashKV(conn *grpc.ClientConn, _ *rand.Rand) call {
 	return unary(pb.NewMaintenanceClient(conn).HashKV, &pb.HashKVRequest{})
+}
+
+func defragment(conn *grpc.ClientConn, _ *rand.Rand) call {
+	return unary(pb.NewMaintenanceClient(conn).Defragment, &pb.DefragmentRequest{})
 }
 
 func listLeases(conn *grpc.ClientConn, _ *rand.Rand) call {
@@ -134,24 +150,39 @@ func ctlGets(ctx context.Context, st *stage) error {
 	return st.repeatCommand(ctx, st.ctl("get", "key"), func() error { return nil })
 }
 
-// restores saves a snapshot, and restores it repeatedly.
-func restores(ctx context.Context, st *stage) (err error) {
-	dir, err := os.MkdirTemp(st.data, "restore")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	snapshot, restored := filepath.Join(dir, "snapshot.db"), filepath.Join(dir, "restored")
-	if _, err := st.runOnce(ctx, st.ctl("snapshot", "save", snapshot)); err != nil {
-		return err
-	}
+// utl returns the system's command line for a command of etcdutl.
+func (st *stage) utl(args ...string) []string {
 	program := "holdfast"
 	if st.system == etcd {
 		program = "etcdutl"
 	}
-	line := []string{program, "snapshot", "restore", snapshot, "--data-dir", restored}
-	return st.repeatCommand(ctx, line, func() error { return os.RemoveAll(restored) })
+	return append([]string{program}, args...)
 }
+
+// withSnapshot returns steps that save a snapshot, and then repeat a command. line returns that command, which may
+// create output.
+func withSnapshot(line func(st *stage, snapshot, output string) []string) steps {
+	return func(ctx context.Context, st *stage) (err error) {
+		dir, err := os.MkdirTemp(st.data, "snapshot")
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+		snapshot, output := filepath.Join(dir, "snapshot.db"), filepath.Join(dir, "output")
+		if _, err := st.runOnce(ctx, st.ctl("snapshot", "save", snapshot)); err != nil {
+			return err
+		}
+		return st.repeatCommand(ctx, line(st, snapshot, output), func() error { return os.RemoveAll(output) })
+	}
+}
+
+func restores(st *stage, snapshot, output string) []string {
+	return st.utl("snapshot", "restore", snapshot, "--data-dir", output)
+}
+
+func statuses(st *stage, snapshot, _ string) []string { return st.utl("snapshot", "status", snapshot) }
+
+func saves(st *stage, _, output string) []string { return st.ctl("snapshot", "save", output) }
 
 // repeatCommand runs a command line and then cleanUp for -seconds. It reports the command's usage as the servers'.
 func (st *stage) repeatCommand(ctx context.Context, line []string, cleanUp func() error) error {

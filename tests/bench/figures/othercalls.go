@@ -13,12 +13,15 @@ func otherCalls() table {
 		{"range-sorted-one", "Sorted lists"},
 		{"snapshot-stream-one", "Snapshots"},
 		{"hashkv-one", "`HashKV`"},
+		{"defragment-one", "`Defragment`"},
 		{"lease-list-one", "Lease lists"},
 		{"http-metrics-one", "`/metrics`"},
 		{"http-health-one", "`/health`"},
 		{"http-readyz-one", "`/readyz`"},
 		{"http-livez-one", "`/livez`"},
 		{"ctl-get-one", "`ctl get`"},
+		{"snapshot-save-one", "`ctl snapshot save`"},
+		{"snapshot-status-one", "`snapshot status`"},
 		{"snapshot-restore-one", "`snapshot restore`"},
 	} {
 		ratio := cell{series{call[0], standalone, cpu}, series{call[0], etcd, cpu}}

@@ -44,7 +44,7 @@ func parts() []part {
 		{"long-lists", "list-(pages|count)-one", short + twoSystems + " -runs=1"}, // etcd takes most of a minute
 		{
 			"other-calls",
-			"(range-sorted|snapshot-(stream|restore)|hashkv|lease-list|http-.*|ctl-get)-one",
+			"(range-sorted|snapshot-.*|hashkv|defragment|lease-list|http-.*|ctl-get)-one",
 			"-seconds=1 -warmup=0.3" + twoSystems,
 		},
 		{"idle", "light-watch", "-warmup=6 -seconds=10"},
