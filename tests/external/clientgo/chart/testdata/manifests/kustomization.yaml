@@ -1,7 +1,7 @@
 # The plain manifests with the test's images, on one node with two CPUs.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [../../../../../deploy/kubernetes]
+resources: [../../../../../../deploy/kubernetes]
 images:
   - {name: holdfast/consensus-node, newTag: test}
   - {name: holdfast/proxy, newTag: test}
