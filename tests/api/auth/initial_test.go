@@ -57,6 +57,22 @@ func TestInitialRootPasswordClosesANewCluster(t *testing.T) {
 	})
 }
 
+func TestInitialRootPasswordIsAudited(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "audit.log")
+	flags := []string{initialPassword(t, "first secret"), "--bcrypt-cost=4", "--audit-log=" + path}
+	c := framework.Standalone(t, framework.Options{Args: flags})
+	requireClosed(t, c, c.Endpoints()[0], "first secret")
+	stop(t, c, "s1")
+
+	log, err := os.ReadFile(path)
+	require.NoError(t, err)
+	for _, method := range []string{"UserAdd", "RoleAdd", "UserGrantRole", "AuthEnable"} {
+		require.Regexp(t, `"method":"`+method+`".*"outcome":"ok"`, string(log))
+	}
+	require.NotContains(t, string(log), "first secret")
+}
+
 // Hashing at a high cost keeps the member between its election and the enabling of auth.
 func TestNoCallIsServedBeforeTheInitialRootPassword(t *testing.T) {
 	t.Parallel()

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/observe/audit"
 )
 
 // initialRootRetry is the pause after a failed attempt, and between checks for the end of an import.
@@ -94,7 +95,7 @@ type step struct {
 	request proto.Message
 }
 
-// take makes a call. It succeeds if the user or role to add exists already.
+// take makes a call and adds it to the audit log. It succeeds if the user or role to add exists already.
 func (r InitialRoot) take(ctx context.Context, s step) error {
 	request, err := proto.Marshal(s.request)
 	if err != nil {
@@ -106,6 +107,9 @@ func (r InitialRoot) take(ctx context.Context, s step) error {
 	if err == nil {
 		err = status.Error(codes.Code(answer.GetCode()), answer.GetMessage())
 	}
+	r.Backend.Audit.Call(audit.Call{
+		Method: api.MethodByID(s.method), Request: request, Revision: answer.GetRevision(), Err: err,
+	})
 	if err == nil || errors.Is(err, rpctypes.ErrGRPCUserAlreadyExist) || errors.Is(err, rpctypes.ErrGRPCRoleAlreadyExist) {
 		return nil
 	}
