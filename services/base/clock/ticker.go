@@ -11,8 +11,10 @@ import (
 // Next returns the time until the next multiple of every since a process-wide epoch. The result is
 // at most every. Scheduling periodic work at these instants coalesces wakeups; waking an idle
 // process costs far more than the work itself.
-func Next(every time.Duration) time.Duration {
-	into := time.Since(timing.TickOrigin()) % every
+func Next(every time.Duration) time.Duration { return next(host.Current(), every) }
+
+func next(h *host.Host, every time.Duration) time.Duration {
+	into := (time.Since(timing.TickOrigin()) - h.TickOffset) % every
 	if into < 0 { // possible with a test's fake time
 		into += every
 	}
@@ -37,7 +39,7 @@ func newTicker(every time.Duration) *ticker {
 	t := &ticker{host: host.Current(), every: every, c: make(chan time.Time, 1)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.timer = time.AfterFunc(Next(every), t.tick)
+	t.timer = time.AfterFunc(next(t.host, every), t.tick)
 	return t
 }
 
@@ -52,7 +54,7 @@ func (t *ticker) tick() {
 	case t.c <- now:
 	default:
 	}
-	t.timer.Reset(Next(t.every))
+	t.timer.Reset(next(t.host, t.every))
 }
 
 // C implements Ticker.

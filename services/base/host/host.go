@@ -34,6 +34,9 @@ type Host struct {
 	Now func() time.Time
 	// Uptime reads a clock that never decreases and that includes time spent in suspend.
 	Uptime func() time.Duration
+	// TickOffset shifts the ticks of package clock, which count from the start of the program. Simulated processes
+	// share that start.
+	TickOffset time.Duration
 
 	// Sync calls sync, which waits until data is on the disk, and returns its error.
 	Sync func(sync func() error) error

@@ -19,11 +19,18 @@ const SyncDefault = 300 * time.Microsecond
 // last one at each start.
 const DiskBytes = 256 << 20
 
+// tickStep is how much later each machine ticks than the one before it. It is the golden section of Raft's default
+// tick, so any number of machines are spread evenly over that tick. Members that ticked together would split the
+// vote in every tenth election.
+const tickStep = 61803 * time.Microsecond
+
 // Machine is a simulated host. It outlives its processes.
 type Machine struct {
 	world *World
 	name  string
 	ip    netip.Addr
+	// tickOffset is the TickOffset of its processes.
+	tickOffset time.Duration
 	// skew and sync are durations.
 	skew, sync atomic.Int64
 	freeBytes  atomic.Int64
@@ -39,6 +46,7 @@ func (w *World) Machine(name string) *Machine {
 	if m == nil {
 		number := len(w.machines) + 1
 		m = &Machine{world: w, name: name, ip: netip.AddrFrom4([4]byte{127, 1, byte(number >> 8), byte(number)})}
+		m.tickOffset = time.Duration(number) * tickStep
 		m.SetClock(rand.N(time.Millisecond))
 		m.SetSyncTime(SyncDefault)
 		m.SetFreeSpace(DiskBytes)

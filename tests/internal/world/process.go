@@ -51,6 +51,7 @@ func (w *World) newProcess(machine string) *Process {
 		ProcDir: os.DevNull,
 		// All processes share one heap, so the others would take the memory back at once.
 		FreeMemory: func() {},
+		TickOffset: p.machine.tickOffset,
 	}
 	return p
 }
