@@ -3,6 +3,7 @@ package app_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
@@ -13,6 +14,8 @@ type leaseServer struct {
 	leasev1.UnimplementedKeeperServer
 	world *world
 	name  string
+	// distance is the time.Duration that a probe takes.
+	distance atomic.Int64
 
 	mu     sync.Mutex
 	decide func(lease int64) *leasev1.KeepAliveAnswer
@@ -82,6 +85,7 @@ func (k *leaseServer) revoking(one *leasev1.KeepAlive) *leasev1.KeepAliveAnswer 
 
 func (k *leaseServer) Remaining(_ context.Context, request *leasev1.RemainingRequest) (*leasev1.RemainingResponse, error) {
 	if len(request.GetLeases()) == 0 { // a proxy that looks whether it is reached
+		time.Sleep(time.Duration(k.distance.Load()))
 		return &leasev1.RemainingResponse{}, nil
 	}
 	id := request.GetLeases()[0]

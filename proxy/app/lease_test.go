@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	leasev1 "github.com/holdfastdb/holdfast/proto/holdfast/lease/v1"
 	"github.com/holdfastdb/holdfast/proxy/app"
@@ -277,6 +278,33 @@ func TestRevokeBlocksRenewalsFirst(t *testing.T) {
 			"it is looked for, and then has the time after which it acknowledges nothing that it does not know to be there")
 		_, err = leases.LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: 3})
 		require.Equal(t, codes.Unavailable, status.Code(err))
+	})
+}
+
+// A proxy leaves both steps of a revoke to the leader if the owner is far. If the leader cannot reach that owner,
+// the proxy takes them itself.
+func TestRevokeAtAFarOwnerThatTheLeaderCannotReach(t *testing.T) {
+	eachBinding(t, func(t *testing.T, r *rig) {
+		r.addNodes(1)
+		l1, _, _ := r.addLeaseServer("l1")
+		l1.distance.Store(int64(5 * time.Millisecond))
+		var leaderAsked atomic.Bool
+		r.nodes[0].on(func(call *consensusv1.Call) (*consensusv1.Answer, bool) {
+			if call.GetMethod() == consensusv1.Method_METHOD_BLOCK_AND_REVOKE {
+				leaderAsked.Store(true)
+			}
+			return nil, false
+		})
+		r.ready()
+
+		// The proxy learns the distance from its first probe.
+		for deadline := time.Now().Add(within); !leaderAsked.Load(); time.Sleep(10 * time.Millisecond) {
+			require.True(t, time.Now().Before(deadline), "the leader was never asked to block the renewals")
+			before := len(r.world.notes())
+			_, err := pb.NewLeaseClient(r.client).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7})
+			require.NoError(t, err)
+			require.Equal(t, []string{"l1 stop 7", "n1 LEASE_REVOKE"}, r.world.notes()[before:])
+		}
 	})
 }
 
