@@ -13,7 +13,7 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
 
-// If members ticked together, two of them would campaign at the same instant in every tenth election and split the vote.
+// If members ticked together, two of them would campaign at the same instant in every tenth election.
 func TestMachinesTickAtDifferentInstants(t *testing.T) {
 	const machines, tick, vote = 20, 100 * time.Millisecond, 2 * time.Millisecond
 	sim.Parallel(t, func(t *testing.T) {
