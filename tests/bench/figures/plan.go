@@ -56,8 +56,9 @@ func parts() []part {
 		{"recovery", "standby|undo|cutover", short + " -systems=standalone"},
 		{"tracing", "put-(1000|traced|traced-all)", short + " -systems=compose"},
 		{
+			// A short run gives a limited proxy so little CPU time that it understates the rate of a single one.
 			"scaling", "scale-(events|keepalives|lists)-.*",
-			short + " -event-seconds=20 -data=/dev/shm -chart=docs/images/scaling.svg",
+			"-seconds=10 -warmup=2 -event-seconds=20 -data=/dev/shm -chart=docs/images/scaling.svg",
 		},
 		{"sizing", "list-(fleet|distinct)|idle-(streams|watches)", short + " -systems=split -runs=1"},
 	}
