@@ -29,8 +29,12 @@ func devCommand(t *testing.T, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, append([]string{"dev"}, args...)...)
 	cmd.Env = []string{"TMPDIR=" + tmp, "PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH")}
 	t.Cleanup(func() {
-		require.EventuallyWithT(t, func(ct *assert.CollectT) { assert.Empty(ct, processesWith(cmd.Env[0])) }, timeout, poll)
-		require.NoError(t, os.Remove(tmp))
+		// A process shows no variables while it becomes another program, as the guard's shell does to delete the
+		// data. So an empty list of processes does not yet mean that the deletion is over.
+		require.EventuallyWithT(t, func(ct *assert.CollectT) {
+			require.Empty(ct, processesWith(cmd.Env[0]))
+			require.NoError(ct, os.Remove(tmp))
+		}, timeout, poll)
 	})
 	return cmd
 }
