@@ -5,12 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 released=$1/proto
 
-# buf exits with 100 if it finds changes. Two RPCs may go: a proxy of 0.9 tries them only as a detour to a
-# lease-service, and Forwarder is another.
-changes=$(bin/buf breaking proto --against "$released") || [ $? = 100 ]
-if grep . <<<"$changes" | grep -vE 'RPC "Pass(KeepAlives|Remaining)" on service "Keeper" was deleted'; then
-	exit 1
-fi
+bin/buf breaking proto --against "$released"
 
 # External subscribers compile feed.proto, so its names must stay too.
 work=$(mktemp -d)

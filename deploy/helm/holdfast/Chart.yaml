@@ -2,7 +2,7 @@ apiVersion: v2
 name: holdfast
 description: A distributed key-value store that speaks etcd's v3 API
 type: application
-version: 0.10.0
+version: 0.11.0
 # The default image tag. `make images` builds this one; a release replaces both versions with its own.
 appVersion: dev
 # The proxies use a sleep action in their preStop hook.

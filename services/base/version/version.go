@@ -21,7 +21,7 @@ const ClusterAPI = "3.7.0"
 // These variables are set by the linker and never modified at run time.
 var (
 	// Holdfast is the version of this build.
-	Holdfast = "0.10.0-dev"
+	Holdfast = "0.11.0-dev"
 	// GitSHA is the commit of this build, or empty if the linker did not set it.
 	GitSHA = ""
 )

@@ -68,7 +68,8 @@ func openStored(t *testing.T, name, dir string, args ...string) *framework.Clust
 func TestStoredData(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []string{
-		"8cfe286f", "159de185", "d3c38e6b", "4f5e04ee", "ab96be0f", "99730ecd", "bde1a334", framework.ReleasedCommit(),
+		"8cfe286f", "159de185", "d3c38e6b", "4f5e04ee", "ab96be0f", "99730ecd", "bde1a334", "6f842678",
+		framework.ReleasedCommit(),
 	} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()

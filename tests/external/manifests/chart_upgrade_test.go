@@ -102,8 +102,8 @@ func TestChartRejectsUnsafeChanges(t *testing.T) {
 
 // With --reuse-values, a Helm release keeps the defaults of the chart that installed it through every upgrade.
 func TestChartWithReusedValues(t *testing.T) {
-	for _, commit := range []string{ // 0.2 to 0.9
-		"8cfe286f", "159de185", "d3c38e6b", "4f5e04ee", "ab96be0f", "99730ecd", "bde1a334", "6f842678",
+	for _, commit := range []string{ // 0.2 to 0.10
+		"8cfe286f", "159de185", "d3c38e6b", "4f5e04ee", "ab96be0f", "99730ecd", "bde1a334", "6f842678", "8dfaf827",
 	} {
 		released, err := exec.Command("git", "show", commit+":deploy/helm/holdfast/values.yaml").Output()
 		if err != nil {

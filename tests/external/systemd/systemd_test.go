@@ -170,7 +170,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	m := boot(t, withoutEtcd)
 	install, _, start := installation(t)
 	docker(t, "cp", *earlier, m.id+":/srv/earlier.deb")
-	const installEarlier, earlierVersion = "apt install --allow-downgrades ./earlier.deb", "0.9.0-dev"
+	const installEarlier, earlierVersion = "apt install --allow-downgrades ./earlier.deb", "0.10.0-dev"
 	m.run(installEarlier + "\n" + start)
 	m.serves("", earlierVersion)
 	const state = "systemctl show holdfast --property MainPID,UnitFileState,NeedDaemonReload; cat /etc/holdfast/*"

@@ -14,8 +14,8 @@ import (
 
 const (
 	chartDir = repository + "/deploy/helm/holdfast"
-	// latestChartDir is the chart of 0.9, which most users upgrade from.
-	latestChartDir = repository + "/bin/source-6f842678/deploy/helm/holdfast"
+	// latestChartDir is the chart of 0.10, which most users upgrade from.
+	latestChartDir = repository + "/bin/source-8dfaf827/deploy/helm/holdfast"
 	rootPassword   = "test-only"
 )
 
