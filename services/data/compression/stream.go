@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -29,6 +30,8 @@ type Encoder struct {
 	encoder *zstd.Encoder
 	out     bytes.Buffer
 	backoff Backoff
+	// started is set once the frame has a message, and failed once the library has failed on one.
+	started, failed bool
 }
 
 // Wants reports whether to compress a message of the given size. It declines most messages while they do not shrink.
@@ -38,42 +41,67 @@ func (e *Encoder) Wants(size int) bool {
 
 // Bound returns the most bytes that Encode returns for a message of the given size.
 func Bound(size int) int {
-	const frameHeader, blockHeader, blockBytes = 32, 3, 32 << 10
-	return size + frameHeader + blockHeader*(1+size/blockBytes)
+	const frameHeader, blockHeader = 32, 3
+	return size + frameHeader + blockHeader*(1+size/storedBlockBytes)
 }
 
 // Encode returns the compressed concatenation of parts, which is valid until the next call. The caller must deliver it
-// even if it is larger.
-func (e *Encoder) Encode(parts ...[]byte) (_ []byte, err error) {
+// even if it is larger. Encode returns an error only for a message of more than MessageBytesMax.
+//
+// Compression only saves space, so it must not fail a write. If the library fails or panics, Encode
+// stores this message and the rest of the frame uncompressed.
+func (e *Encoder) Encode(parts ...[]byte) ([]byte, error) {
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	if size > MessageBytesMax {
+		return nil, fmt.Errorf("cannot compress a message of %d bytes: the limit is %d", size, MessageBytesMax)
+	}
+	if e.out.Reset(); e.out.Cap() > keptBytesMax {
+		e.out = bytes.Buffer{}
+	}
+	if !e.failed && !e.compress(parts) {
+		e.failed, e.encoder = true, nil // its state is unknown, and no longer matches the receiver's
+	}
+	data := e.out.Bytes()
+	if e.failed {
+		data = nil
+		if !e.started {
+			data = appendFrameHeader(data)
+		}
+		data = appendStoredBlocks(data, slices.Concat(parts...))
+	}
+	e.started = e.started || len(data) > 0
+	e.backoff.Useful(size, len(data))
+	return data, nil
+}
+
+// compress writes a message to e.out with the library's encoder, and reports whether that has worked.
+func (e *Encoder) compress(parts [][]byte) (ok bool) {
+	defer func() { _ = recover() }() // ok stays false
 	if e.encoder == nil {
+		var err error
 		e.encoder, err = zstd.NewWriter(&e.out,
 			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(windowBytes),
 			zstd.WithLowerEncoderMem(true), zstd.WithEncoderConcurrency(1),
 			zstd.WithNoEntropyCompression(true), // both sides would build a Huffman table for each write
 			zstd.WithEncoderCRC(false))          // the frame never ends, so no checksum would be sent
 		if err != nil {
-			return nil, err
+			return false
 		}
 	}
-	if e.out.Reset(); e.out.Cap() > keptBytesMax {
-		e.out = bytes.Buffer{}
-	}
-	size := 0
 	for _, part := range parts {
 		if _, err := e.encoder.Write(part); err != nil {
-			return nil, err
+			return false
 		}
-		size += len(part)
 	}
-	if err := e.encoder.Flush(); err != nil {
-		return nil, err
-	}
-	e.backoff.Useful(size, e.out.Len())
-	return e.out.Bytes(), nil
+	return e.encoder.Flush() == nil
 }
 
 // Restart makes the next message start a new frame.
 func (e *Encoder) Restart() {
+	e.started, e.failed = false, false
 	if e.encoder != nil {
 		e.encoder.Reset(&e.out)
 	}

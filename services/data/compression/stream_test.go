@@ -41,8 +41,8 @@ func TestFramesAreZstandard(t *testing.T) {
 		var all []byte
 		encoder.Restart()
 		for len(all) < 2<<20 { // several windows
-			size := randomSize(rng, 19)
-			all = extend(rng, all, size)
+			size := testutil.Size(rng, 19)
+			all = testutil.Extend(rng, all, size)
 			message, cut := all[len(all)-size:], rng.IntN(size+1)
 			data, err := encoder.Encode(message[:cut], message[cut:])
 			require.NoError(t, err)
@@ -114,26 +114,4 @@ func FuzzDecode(f *testing.F) {
 			require.LessOrEqual(t, size, compression.MessageBytesMax)
 		}
 	})
-}
-
-// randomSize returns a number from 1 to 1<<bitsMax, in which each order of magnitude is equally likely.
-func randomSize(rng *mathrand.Rand, bitsMax int) int { return 1 + rng.IntN(1<<rng.IntN(bitsMax+1)) }
-
-// extend appends size bytes to data. They are a mix of random bytes and of copies of earlier ones, with lengths and
-// offsets of all magnitudes.
-func extend(rng *mathrand.Rand, data []byte, size int) []byte {
-	const bitsMax = 20
-	literalBits, copyBits, offset := rng.IntN(bitsMax), rng.IntN(bitsMax), 1
-	for end := len(data) + size; len(data) < end; {
-		for range min(randomSize(rng, literalBits)-min(len(data), 1), end-len(data)) {
-			data = append(data, byte(rng.Uint32()))
-		}
-		if rng.IntN(3) > 0 {
-			offset = min(randomSize(rng, bitsMax), len(data))
-		}
-		for range min(randomSize(rng, copyBits), end-len(data)) {
-			data = append(data, data[len(data)-offset])
-		}
-	}
-	return data
 }

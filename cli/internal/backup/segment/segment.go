@@ -11,10 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
-
-	"github.com/klauspost/compress/zstd"
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 )
@@ -110,18 +107,6 @@ type Segment struct {
 	TakeoverTimeout time.Duration
 }
 
-// The options are constant and valid, so the constructors cannot fail.
-var (
-	compressor = sync.OnceValue(func() *zstd.Encoder {
-		encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
-		return encoder
-	})
-	decompressor = sync.OnceValue(func() *zstd.Decoder {
-		decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(bodyBytesMax))
-		return decoder
-	})
-)
-
 // Encode returns the stored form of s, encrypted if keys is not nil.
 func (s *Segment) Encode(keys *Keys) ([]byte, error) {
 	var out bytes.Buffer
@@ -138,7 +123,7 @@ func (s *Segment) Encode(keys *Keys) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = sealed.Write(compressor().EncodeAll(body, s.encodeNotes()))
+	_, err = sealed.Write(appendFrame(s.encodeNotes(), body))
 	if err := errors.Join(err, sealed.Close()); err != nil {
 		return nil, err
 	}

@@ -21,12 +21,27 @@ func EncodeSnapshot(to io.Writer, file io.Reader, keys *Keys) error {
 	if err != nil {
 		return err
 	}
-	packed, err := zstd.NewWriter(sealed, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
-	if err != nil {
-		return err
+	return errors.Join(writeFrames(sealed, file), sealed.Close())
+}
+
+// frameBytes is how much of a snapshot file one frame holds. It equals the encoder's window, so larger frames
+// would save little.
+const frameBytes = 4 << 20
+
+// writeFrames compresses a file as a sequence of frames, so that appendFrame has all the data of each.
+func writeFrames(to io.Writer, file io.Reader) error {
+	plain := bytes.NewBuffer(make([]byte, 0, frameBytes+bytes.MinRead))
+	var frame []byte
+	for {
+		plain.Reset()
+		if n, err := plain.ReadFrom(io.LimitReader(file, frameBytes)); n == 0 || err != nil {
+			return err
+		}
+		frame = appendFrame(frame[:0], plain.Bytes())
+		if _, err := to.Write(frame); err != nil {
+			return err
+		}
 	}
-	_, err = io.Copy(packed, file)
-	return errors.Join(err, packed.Close(), sealed.Close())
 }
 
 // DecodeSnapshot writes the database of a stored snapshot, without the SHA-256 that ends a snapshot

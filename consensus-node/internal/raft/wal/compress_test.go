@@ -1,7 +1,9 @@
 package wal_test
 
 import (
+	"bytes"
 	"encoding/binary"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs/faultfs"
+	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
 func TestCompression(t *testing.T) {
@@ -63,3 +66,35 @@ func TestACompressedSegmentWantsItsSuccessorHalfway(t *testing.T) {
 	require.Len(t, log.Wanted(), 1)
 	require.NoError(t, log.Close())
 }
+
+// requireValuesSurvive appends each value to a compressed log, and reads them after a restart.
+func requireValuesSurvive(t *testing.T, values [][]byte) {
+	fsys, opts := faultfs.New(1), wal.Options{SegmentBytes: 1 << 20}
+	log, err := wal.Create(fsys, dir, wal.Metadata{}, opts)
+	require.NoError(t, err)
+	log.Compress()
+	for i, value := range values {
+		require.NoError(t, log.Append([]*raftpb.Entry{entry(uint64(i+1), 1, string(value))}, hardState(1, 1, 0), false))
+	}
+	require.NoError(t, log.Close())
+	log, state, err := wal.Open(fsys, dir, opts)
+	require.NoError(t, err)
+	require.Len(t, state.Entries, len(values))
+	for i, e := range state.Entries {
+		require.True(t, bytes.Equal(values[i], e.GetData()), "entry %d", i+1)
+	}
+	require.NoError(t, log.Close())
+}
+
+func TestRandomRecordsAreLogged(t *testing.T) {
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
+	for range 10 {
+		var values [][]byte
+		for range 20 {
+			values = append(values, testutil.RandomRecordValues(rng)...)
+		}
+		requireValuesSurvive(t, values)
+	}
+}
+
+func FuzzLoggedRecords(f *testing.F) { testutil.FuzzRecordValues(f, requireValuesSurvive) }
