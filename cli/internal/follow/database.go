@@ -72,11 +72,14 @@ func EventKey(sub int, event *mvccpb.Event) []byte {
 }
 
 // ViewDatabase calls read with a transaction on a snapshot file that has schema.Key. It returns an
-// error, instead of panicking, if a page is damaged.
+// error, instead of panicking, if a page is damaged. A panic that is a bug continues.
 func ViewDatabase(file *os.File, read func(*bbolt.Tx) error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if problem := recover(); problem != nil {
+			if !schema.PanicShowsDamage(problem) {
+				panic(problem)
+			}
 			err = fmt.Errorf("the snapshot's database is damaged: %v", problem)
 		}
 	}()

@@ -7,6 +7,8 @@ package delta
 
 import (
 	"bytes"
+	"fmt"
+	"runtime/debug"
 	"slices"
 
 	"github.com/klauspost/compress/s2"
@@ -14,14 +16,15 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/dbformat"
 	"github.com/holdfastdb/holdfast/services/data/compression"
+	"github.com/holdfastdb/holdfast/services/data/schema"
 	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
 const (
 	// valueBytesMin is the smallest value that can shrink by more than the header of a compressed row.
 	valueBytesMin = 96
-	// dictionaries is how many bases are kept ready for encoding. Each takes its value and an index.
-	dictionaries = 64
+	// dictionaries is how many bases are kept ready for encoding. Each takes the size of its value.
+	dictionaries = 128
 	// baseSizeFactor limits how much larger than a row its base may be, because a read may have to expand both.
 	baseSizeFactor = 4
 	// A base suits a value that shrinks to 1/goodShare with it.
@@ -33,7 +36,11 @@ const (
 //
 // What it remembers is only a hint, so it stays valid when rows are deleted or a transaction is rolled back.
 type Encoder struct {
+	// OnFailure, if not nil, is called when a bug leaves a row plain. The error has the stack trace.
+	OnFailure func(error)
+
 	candidates candidates
+	blocks     compressed.Encoder
 	decoder    compressed.Decoder
 	backoff    compression.Backoff
 	together   func(key, baseKey []byte) bool // nil allows every base
@@ -51,7 +58,8 @@ func (e *Encoder) Restrict(together func(key, baseKey []byte) bool) {
 }
 
 // Encode returns the form in which to store the plain row at rev, and the base that it needs, if any. The result is plain
-// itself or a new slice. find is as in compressed.Decoder, and must see the rows that were encoded earlier.
+// itself, also if compression fails, or a new slice. find is as in compressed.Decoder, and must see the rows that were
+// encoded earlier.
 func (e *Encoder) Encode(rev compressed.Revision, plain []byte, find func(compressed.Revision) []byte) (row []byte, base compressed.Revision) {
 	if len(plain) < valueBytesMin || !e.backoff.Try() {
 		return plain, compressed.Revision{}
@@ -71,6 +79,12 @@ type hint struct {
 // encode is Encode without the backoff. It also returns the candidate that it has used or added, if any.
 func (e *Encoder) encode(rev compressed.Revision, plain []byte, h hint, find func(compressed.Revision) []byte) (row []byte, base compressed.Revision, chosen *candidate) {
 	defer e.release()
+	defer func() {
+		if p := recover(); p != nil {
+			e.failed(rev, p)
+			row, base, chosen = plain, compressed.Revision{}, nil
+		}
+	}()
 	if dbformat.DecodeInto(&e.kv, plain) != nil || len(e.kv.GetValue()) < valueBytesMin {
 		return plain, compressed.Revision{}, nil
 	}
@@ -87,6 +101,19 @@ func (e *Encoder) encode(rev compressed.Revision, plain []byte, h hint, find fun
 	return bytes.Clone(e.row), base, chosen
 }
 
+// failed handles a panic that the caller has just recovered from. Compression only saves space, so a bug
+// in it must not fail the write: every member would hit it, and again at each replay. A damaged page
+// that find has read is not the Encoder's to hide, so that panic continues.
+func (e *Encoder) failed(rev compressed.Revision, p any) {
+	if schema.PanicShowsDamage(p) {
+		panic(p)
+	}
+	*e = Encoder{OnFailure: e.OnFailure, together: e.together} // the rest may be half updated
+	if e.OnFailure != nil {
+		e.OnFailure(fmt.Errorf("compress revision %d_%d: panic: %v\n%s", rev.Main, rev.Sub, p, debug.Stack()))
+	}
+}
+
 // encodeValue sets e.block to the encoding of the current value, and returns its base. If that is nil, the row can
 // become a base.
 func (e *Encoder) encodeValue(rowBytes int, h hint) (best *candidate) {
@@ -99,11 +126,11 @@ func (e *Encoder) encodeValue(rowBytes int, h hint) (best *candidate) {
 		if !e.usable(c, rowBytes) {
 			continue
 		}
-		dictionary, err := e.decoder.Dictionary(c.rev)
+		block, err := e.blocks.Block(e.other, value, c.rev, &e.decoder)
 		if err != nil {
 			continue // the checksum of the database reports a damaged base
 		}
-		if e.other = dictionary.Encode(e.other, value); best == nil || len(e.other) < len(e.block) {
+		if e.other = block; best == nil || len(e.other) < len(e.block) {
 			best, e.block, e.other = c, e.other, e.block
 		}
 		if len(e.block) <= good {
@@ -159,6 +186,7 @@ const keptBytesMax = 256 << 10
 func (e *Encoder) release() {
 	if len(e.kv.GetValue()) > keptBytesMax {
 		e.block, e.other, e.row, e.back = nil, nil, nil, nil
+		e.blocks = compressed.Encoder{}
 	}
 	e.kv.Key, e.kv.Value, e.decoder.Find = nil, nil, nil
 }

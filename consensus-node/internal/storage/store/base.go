@@ -126,7 +126,7 @@ func (b *base) get(rev mvcc.Revision) ([]byte, error) {
 	defer b.lookups.Put(l)
 	key := mvcc.AppendBucketKey(l.key[:0], rev, false)
 	var found, data []byte
-	if err := b.file.guard(func() { found, data = l.keys.Seek(key) }); err != nil {
+	if err := b.guard(func() { found, data = l.keys.Seek(key) }); err != nil {
 		return nil, err
 	}
 	if !bytes.HasPrefix(found, key) {
@@ -156,7 +156,7 @@ func (b *base) expand(dst, row []byte) (plain []byte, err error) {
 	}
 	l := b.lookup()
 	defer b.lookups.Put(l)
-	if damage := b.file.guard(func() { plain, err = l.decoder.Expand(dst, row) }); damage != nil {
+	if damage := b.guard(func() { plain, err = l.decoder.Expand(dst, row) }); damage != nil {
 		return nil, damage
 	}
 	if err == nil {
@@ -188,8 +188,8 @@ func (b *base) scan(from, to mvcc.Revision, fn func(rev mvcc.Revision, tombstone
 	c := b.keys.Cursor()
 	var k, v []byte
 	next := func() { k, v = c.Next() }
-	err := b.file.guard(func() { k, v = c.Seek(mvcc.AppendBucketKey(buf[:0], from, false)) })
-	for ; err == nil && k != nil; err = b.file.guard(next) {
+	err := b.guard(func() { k, v = c.Seek(mvcc.AppendBucketKey(buf[:0], from, false)) })
+	for ; err == nil && k != nil; err = b.guard(next) {
 		rev, tombstone, err := mvcc.ParseBucketKey(k)
 		if err != nil {
 			return b.damaged(schema.Key, k, err)

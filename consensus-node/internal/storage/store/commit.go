@@ -209,7 +209,7 @@ func (s *Store) write(b *base, g *generation) (times CommitTimes, sums checksums
 	if s.notes != nil {
 		sums.dropped = []dropped{}
 	}
-	if damage := b.file.guard(func() { times, err = s.transact(b.file, g, b.tx.ID(), &sums) }); damage != nil {
+	if damage := b.guard(func() { times, err = s.transact(b.file, g, b.tx.ID(), &sums) }); damage != nil {
 		return times, sums, damage
 	}
 	return times, sums, err

@@ -48,7 +48,7 @@ func (s *Store) EstimateCompression() (share float64, err error) {
 	var scratch []byte
 	b, bases := r.v.base, map[compressed.Revision][]byte{}
 	var e encoder // any user may ask for the result, so it must not depend on bases with other readers either
-	damage := b.file.guard(func() {
+	damage := b.guard(func() {
 		err = b.file.db.View(func(tx *bbolt.Tx) error { e.followPermissions(tx); return nil })
 	})
 	if err := cmp.Or(damage, err); err != nil {

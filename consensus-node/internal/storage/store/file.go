@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,6 +46,8 @@ type file struct {
 	// ending is set when the Store is closing, to abort long scans.
 	ending    atomic.Bool
 	readahead readahead
+	// findingDamage admits one base.findDamage at a time.
+	findingDamage sync.Mutex
 }
 
 // sizeMax returns the size that the file should stay below; see Store.SizeMax.
@@ -223,20 +226,12 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 		return nil, openError(path, err)
 	}
 	f = &file{db: db, handle: handle, path: path, onDamage: opts.OnDamage, closed: make(chan struct{}), mapBytes: mapBytes}
+	f.encoder.OnFailure = func(err error) {
+		opts.Logger.Error("a value is stored uncompressed because of a bug; no data is lost; please report this",
+			slog.Any("error", err))
+	}
 	f.refs.Store(1)
 	return f, nil
-}
-
-// recoverDamage returns a function to defer that converts bbolt panics and memory faults on corrupt
-// pages into ErrCorrupt.
-func recoverDamage(path string, err *error) func() {
-	before := debug.SetPanicOnFault(true)
-	return func() {
-		debug.SetPanicOnFault(before)
-		if p := recover(); p != nil {
-			*err = damaged(path, fmt.Errorf("%v", p))
-		}
-	}
 }
 
 func openError(path string, err error) error {

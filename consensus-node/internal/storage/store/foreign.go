@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"runtime/debug"
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
@@ -174,16 +173,4 @@ func scanBucket(tx *bbolt.Tx, bucket string, fn func(key, value []byte) error) e
 func (f *Foreign) view(fn func(tx *bbolt.Tx) error) (err error) {
 	defer recoverUnreadable(f.path, &err)()
 	return f.db.View(fn)
-}
-
-// recoverUnreadable returns a function to defer that converts bbolt panics and memory faults on
-// corrupt pages into ErrUnreadable.
-func recoverUnreadable(path string, err *error) func() {
-	before := debug.SetPanicOnFault(true)
-	return func() {
-		debug.SetPanicOnFault(before)
-		if p := recover(); p != nil {
-			*err = fmt.Errorf("%s: %w (%v)", path, ErrUnreadable, p)
-		}
-	}
 }

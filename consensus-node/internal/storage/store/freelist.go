@@ -17,15 +17,13 @@ import (
 func (f *file) commitSeal(s seal, lastTx int) (err error) {
 	f.db.NoFreelistSync = false
 	defer func() { f.db.NoFreelistSync = true }()
-	damage := f.guard(func() {
-		err = f.db.Update(func(tx *bbolt.Tx) error {
-			if err := f.checkFollows(tx, lastTx); err != nil {
-				return err
-			}
-			return s.write(tx)
-		})
+	defer onDamagePanic(func(cause error) { err = f.markDamaged(cause) })()
+	return f.db.Update(func(tx *bbolt.Tx) error {
+		if err := f.checkFollows(tx, lastTx); err != nil {
+			return err
+		}
+		return s.write(tx)
 	})
-	return errors.Join(damage, err)
 }
 
 // lacksSpace reports whether a commit failed because the disk or the memory map is full.

@@ -58,7 +58,7 @@ func (s *Store) Hash(ctx context.Context) (uint32, error) {
 			})
 		})
 	}
-	if damage := f.guard(func() { err = f.db.View(hash) }); damage != nil {
+	if damage := r.v.base.guard(func() { err = f.db.View(hash) }); damage != nil {
 		return 0, damage
 	}
 	return sum.Sum32(), err

@@ -55,7 +55,7 @@ func (b *base) searchLost(stopped func() error) (err error) {
 	l := b.lookup()
 	defer b.lookups.Put(l)
 	decoder := &compressed.Decoder{Find: l.find, Dictionaries: scanDictionaries}
-	damage := b.file.guard(func() {
+	damage := b.guard(func() {
 		if b.compressible {
 			lost, err = findLost(b.keys, decoder, func() error {
 				if b.file.ending.Load() {

@@ -3,10 +3,8 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"runtime/debug"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -180,18 +178,4 @@ func (f *file) markDamaged(cause error) error {
 	f.damage.Store(&err)
 	f.onDamage()
 	return err
-}
-
-// guard runs read, which uses the memory map, and turns a panic or fault on a damaged page into an
-// error that Store.Damage reports too.
-func (f *file) guard(read func()) (err error) {
-	before := debug.SetPanicOnFault(true)
-	defer func() {
-		debug.SetPanicOnFault(before)
-		if p := recover(); p != nil {
-			err = f.markDamaged(fmt.Errorf("%v", p))
-		}
-	}()
-	read()
-	return nil
 }

@@ -21,7 +21,8 @@ type Decoder struct {
 type dictionary struct {
 	*s2.Dict
 
-	base Revision
+	base  Revision
+	value []byte // the content of Dict
 }
 
 // Expand appends the plain form of a row to dst. It returns an error if the row or its base is damaged or missing.
@@ -33,31 +34,31 @@ func (d *Decoder) Expand(dst, row []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var dictionary *s2.Dict
+	var base dictionary
 	if parsed.Base != (Revision{}) {
-		if dictionary, err = d.Dictionary(parsed.Base); err != nil {
+		if base, err = d.dictionary(parsed.Base); err != nil {
 			return nil, err
 		}
 	}
-	return parsed.expand(dst, dictionary)
+	return parsed.expand(dst, base.Dict)
 }
 
-// Dictionary returns the dictionary of a base: the first 64 KiB of its value. A cached one is returned even if the
+// dictionary returns the dictionary of a base: the first 64 KiB of its value. A cached one is returned even if the
 // row is gone.
-func (d *Decoder) Dictionary(base Revision) (*s2.Dict, error) {
+func (d *Decoder) dictionary(base Revision) (dictionary, error) {
 	at := slices.IndexFunc(d.cache, func(cached dictionary) bool { return cached.base == base })
 	if at < 0 {
 		value, err := load(d.Find(base))
 		if err != nil {
-			return nil, fmt.Errorf("base %d_%d: %w", base.Main, base.Sub, err)
+			return dictionary{}, fmt.Errorf("base %d_%d: %w", base.Main, base.Sub, err)
 		}
 		at = min(len(d.cache), max(d.Dictionaries, 1)-1)
-		d.cache = append(d.cache[:at], dictionary{s2.MakeDict(value, nil), base})
+		d.cache = append(d.cache[:at], dictionary{s2.MakeDict(value, nil), base, value})
 	}
 	found := d.cache[at]
 	copy(d.cache[1:], d.cache[:at])
 	d.cache[0] = found
-	return found.Dict, nil
+	return found, nil
 }
 
 // dictionarySlack is the spare capacity with which S2 uses a dictionary's bytes instead of copying them.
