@@ -30,7 +30,8 @@
 //     available.
 //   - DBSnapshot.Verify and VerifyFile check every page, every row and the checksum. Scrub checks
 //     the open file in the background. Store.Damage returns the corruption that Open, Scrub, a
-//     verification or a read has found in that file.
+//     verification or a read has found in that file. A panic that is a bug is never reported as
+//     damage: it continues, unless it comes from compression, in which case the row is stored plain.
 //
 // # Caller requirements
 //
