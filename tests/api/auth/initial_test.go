@@ -108,7 +108,7 @@ func TestInitialRootPasswordNeedsOnlyAQuorum(t *testing.T) {
 	requireClosed(t, c, c.ClientURL("s3"), "first")
 }
 
-// The leader is of the last release, which ignores the variable.
+// Only the upgraded follower gets the variable. The leader runs the latest release without it.
 func TestFirstUpgradedMemberAppliesTheInitialRootPassword(t *testing.T) {
 	t.Parallel()
 	c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released, Args: []string{"--bcrypt-cost=4"}})

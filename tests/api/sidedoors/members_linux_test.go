@@ -18,51 +18,46 @@ import (
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 )
 
-// feedOf opens a stream of all changes as a caller without a proof, and returns the result of its first message.
-func feedOf(t *testing.T, c *framework.Cluster, name string) (consensusv1.Consensus_FeedClient, error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
-	t.Cleanup(cancel)
-	node := consensusv1.NewConsensusClient(c.Conn(t, c.PeerURL(name)))
-	feed, err := node.Feed(ctx, &consensusv1.FeedRequest{})
-	if err == nil {
-		_, err = feed.Recv()
-	}
-	return feed, err
-}
-
-func TestThePortClosesWithTheLastUpgradeAndOpensForARollback(t *testing.T) {
+// The members of both builds prove themselves to each other, so no step opens the port to a stranger.
+func TestThePortStaysClosedDuringAnUpgradeAndARollback(t *testing.T) {
 	t.Parallel()
 	c := framework.StandaloneCluster(t, framework.Options{Build: framework.Released})
 	replace := func(name string, build func(testing.TB, string) string) {
 		stop(t, c, name)
 		c.UseBuild(t, name, build)
 		c.Start(t, name)
-		for _, endpoint := range c.Endpoints() {
-			requireWatchedWrite(t, c.ClientAt(t, endpoint))
+		for _, member := range []string{"s1", "s2", "s3"} {
+			requireWatchedWrite(t, c.ClientAt(t, c.ClientURL(member)))
+			require.ErrorIs(t, readFeed(t, c, member), peerauth.ErrUnproven, "%s after replacing %s", member, name)
 		}
 	}
 	replace("s1", framework.Program)
 	replace("s2", framework.Program)
-	feed, err := feedOf(t, c, "s1")
-	require.NoError(t, err)
-
 	replace("s3", framework.Program)
-	for err == nil {
-		_, err = feed.Recv()
-	}
-	require.ErrorIs(t, err, peerauth.ErrUnproven, "the open stream ends")
 
 	// A member does not know the release of one that is down.
 	stop(t, c, "s3")
 	stop(t, c, "s1")
 	c.Start(t, "s1")
-	_, err = feedOf(t, c, "s1")
-	require.ErrorIs(t, err, peerauth.ErrUnproven)
+	require.ErrorIs(t, readFeed(t, c, "s1"), peerauth.ErrUnproven)
 
 	c.UseBuild(t, "s3", framework.Released)
 	c.Start(t, "s3")
 	requireWatchedWrite(t, c.ClientAt(t, c.ClientURL("s3")))
+	require.ErrorIs(t, readFeed(t, c, "s1"), peerauth.ErrUnproven)
+}
+
+// readFeed opens a stream of all changes as a caller without a proof, and returns the error of its first message.
+func readFeed(t *testing.T, c *framework.Cluster, name string) error {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	node := consensusv1.NewConsensusClient(c.Conn(t, c.PeerURL(name)))
+	feed, err := node.Feed(ctx, &consensusv1.FeedRequest{})
+	if err == nil {
+		_, err = feed.Recv()
+	}
+	return err
 }
 
 // A member gets each token from its owner. If the owner cannot dial it, a third member passes the token on.

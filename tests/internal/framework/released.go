@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/holdfastdb/holdfast/deploy/cluster/runner"
-	"github.com/holdfastdb/holdfast/tests/internal/strict"
 )
 
 // releaseHash is the commit of the latest release. The Makefile reads the same file.
@@ -27,7 +26,6 @@ var building sync.Mutex
 // git history if necessary.
 func Released(tb testing.TB, name string) string {
 	tb.Helper()
-	strict.AllowReleases()
 	root, err := Root()
 	if err != nil {
 		tb.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"bytes"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc/encoding"
@@ -24,14 +23,8 @@ func init() {
 	}
 }
 
-var releasesAllowed atomic.Bool
-
-// AllowReleases turns the checks off for the rest of this process, because released builds do not pass them.
-// It does not affect simulations, which have their own processes.
-func AllowReleases() { releasesAllowed.Store(true) }
-
 func enforce(violation error) {
-	if violation != nil && !releasesAllowed.Load() {
+	if violation != nil {
 		panic(violation)
 	}
 }
