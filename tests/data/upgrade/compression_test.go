@@ -209,13 +209,9 @@ func TestCompressedDataOfTheRelease(t *testing.T) {
 	c := framework.Standalone(t, framework.Options{Build: framework.Released, Args: []string{compressFlag}})
 	awaitStatus(t, c, "Compression stores")
 	client, dir := c.Client(t), filepath.Join(c.Data, "s1")
-	backUpTo := func(program string, last *clientv3.PutResponse) {
-		runUntil(t, program, []string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
-			[]string{"backup", "list", "--from", bucket, "--write-out", "json"}, fmt.Sprintf(`"last_revision": ?%d,`, last.Header.Revision))
-	}
 	compacted := fill(t, client)
-	backUpTo(old, putSiblings(t, client)) // in the backup's snapshot
-	backUpTo(old, putSiblings(t, client)) // in a segment
+	backUpTo(t, old, c, bucket, putSiblings(t, client)) // in the backup's snapshot
+	backUpTo(t, old, c, bucket, putSiblings(t, client)) // in a segment
 	snapshot, backedUp := save(t, c), read(t, c, compacted)
 	_, err := client.Put(bounded(t), "last", strings.Repeat("v", 10_000)) // only in the log: the database commits later
 	require.NoError(t, err)
@@ -243,7 +239,7 @@ func TestCompressedDataOfTheRelease(t *testing.T) {
 	require.Equal(t, backedUp, open(restore(current)))
 
 	// The release reads what the current build has added to its backup and its data directory.
-	backUpTo(current, putSiblings(t, c.Client(t)))
+	backUpTo(t, current, c, bucket, putSiblings(t, c.Client(t)))
 	want = read(t, c, compacted)
 	require.Equal(t, want, open(restore(old)))
 	restartWith(t, c, "s1", framework.Released)

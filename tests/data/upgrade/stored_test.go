@@ -7,9 +7,11 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -64,6 +66,9 @@ func openStored(t *testing.T, name, dir string, args ...string) *framework.Clust
 	return framework.Standalone(t, framework.Options{Data: unpack(t, name, dir), Args: args})
 }
 
+// plainDir is the directory for a member that has never compressed, which the archives have from 0.10 on.
+const plainDir = "plain"
+
 // TestStoredData opens a data directory, a snapshot and a backup of each release from 0.2 on.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
@@ -75,9 +80,16 @@ func TestStoredData(t *testing.T) {
 			t.Parallel()
 			file := filepath.Join("testdata", commit+".zip")
 			if _, err := os.Stat(file); err != nil && *record && commit == framework.ReleasedCommit() {
-				writeArchive(t, file, recordData(t))
+				dir := t.TempDir()
+				recordData(t, dir, true)
+				recordData(t, filepath.Join(dir, plainDir), false)
+				writeArchive(t, file, dir)
 			}
-			storedDataOpens(t, unpack(t, commit, "."), recorded(t, commit, "."))
+			dir := unpack(t, commit, ".")
+			storedDataOpens(t, dir, recorded(t, commit, "."))
+			if _, err := os.Stat(filepath.Join(dir, plainDir)); err == nil {
+				storedDataOpens(t, unpack(t, commit, plainDir), recorded(t, commit, plainDir))
+			}
 		})
 	}
 }
@@ -109,29 +121,39 @@ func storedDataOpens(t *testing.T, dir string, want stored) {
 	require.Len(t, listed.Ranges, 1)
 }
 
-// recordData runs the latest release until it is killed, and returns the directory of all that it has written.
-func recordData(t *testing.T) (dir string) {
-	dir = t.TempDir()
+// backUpTo has the program copy the cluster into the bucket, up to a put.
+func backUpTo(t *testing.T, program string, c *framework.Cluster, bucket string, last *clientv3.PutResponse) {
+	t.Helper()
+	runUntil(t, program, []string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
+		[]string{"backup", "list", "--from", bucket, "--write-out", "json"},
+		fmt.Sprintf(`"last_revision": ?%d,`, last.Header.Revision))
+}
+
+// recordData runs the latest release until it is killed, and leaves all that it has written in dir.
+func recordData(t *testing.T, dir string, compress bool) {
+	bucket := filepath.Join(dir, "backup")
+	require.NoError(t, os.MkdirAll(bucket, 0o700))
 	c := framework.Standalone(t, framework.Options{
 		Build: framework.Released, Data: dir, Args: []string{"--bcrypt-cost=4"},
 	})
 	want := stored{Compacted: fill(t, c.Client(t))}
-	c.Kill(t, "s1", syscall.SIGTERM)
-	c.Wait(t, "s1")
-	c.Redefine("s1", func(p *runner.Process) { p.Args = append(p.Args, compressFlag) })
-	c.Start(t, "s1")
-	awaitStatus(t, c, "Compression stores")
-	client := c.Client(t)
-	bucket := filepath.Join(dir, "backup")
-	require.NoError(t, os.Mkdir(bucket, 0o700))
-	backUpTo := func(last *clientv3.PutResponse) {
-		runUntil(t, framework.Released(t, "holdfast"),
-			[]string{"backup", "run", "--endpoints", c.Endpoints()[0], "--to", bucket},
-			[]string{"backup", "list", "--from", bucket, "--write-out", "json"},
-			fmt.Sprintf(`"last_revision": ?%d,`, last.Header.Revision))
+	if compress {
+		c.Kill(t, "s1", syscall.SIGTERM)
+		c.Wait(t, "s1")
+		c.Redefine("s1", func(p *runner.Process) { p.Args = append(p.Args, compressFlag) })
+		c.Start(t, "s1")
+		awaitStatus(t, c, "Compression stores")
+		// These give the archive all kinds of elements that the release's encoder writes. The last value is larger
+		// than the part that may refer to its base.
+		values := editedValues(rand.New(rand.NewPCG(0, 0)))[:4]
+		for _, value := range append(values, slices.Concat(values...)) {
+			_, err := c.Client(t).Put(bounded(t), "edited", string(value))
+			require.NoError(t, err)
+		}
 	}
-	backUpTo(putSiblings(t, client)) // in the backup's snapshot
-	backUpTo(putSiblings(t, client)) // in a segment
+	client, released := c.Client(t), framework.Released(t, "holdfast")
+	backUpTo(t, released, c, bucket, putSiblings(t, client)) // in the backup's snapshot
+	backUpTo(t, released, c, bucket, putSiblings(t, client)) // in a segment
 	require.NoError(t, os.Rename(save(t, c), filepath.Join(dir, "snapshot.db")))
 	want.Saved = read(t, c, want.Compacted)
 
@@ -146,7 +168,6 @@ func recordData(t *testing.T) (dir string) {
 	encoded, err := json.Marshal(want)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "stored.json"), encoded, 0o600))
-	return dir
 }
 
 func etcdctl(t *testing.T, c *framework.Cluster, commands ...string) {
