@@ -25,7 +25,7 @@ func (n *Node) Parts() []lifecycle.Part {
 	compaction := background.Compactor{
 		Mode:      background.CompactionMode(n.cfg.Space.CompactMode.String()),
 		Retention: n.cfg.Space.retention, Timeout: n.cfg.limits().RequestTimeout, Timing: n.cfg.timing(),
-		Leads: n.leads, Views: n.views, Times: &n.machine.Times, Packer: n.packer, Log: n.log,
+		Leads: n.leads, Views: n.views, Readable: n.machine.Readable, Dir: n.dir, Packer: n.packer, Log: n.log,
 	}
 	feed := outbox.BusPublisher{
 		Bus: n.deps.Bus, Ring: n.ring, Interest: n.interest, Origin: n.origin, Always: n.deps.SpeakAlways,

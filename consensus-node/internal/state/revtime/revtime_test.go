@@ -138,7 +138,7 @@ func TestTheMapIsBounded(t *testing.T) {
 	require.Len(t, batch.Rows, dropsMax)
 }
 
-// Automatic compaction needs the revision of a week ago, if that is its retention.
+// A history that is not compacted may be asked for the revision of a week ago.
 func TestOldRevisionsAreKnownToAnHour(t *testing.T) {
 	const hour = 3600 // seconds, each of which has one revision
 	const last = spansMax + 3*hour
