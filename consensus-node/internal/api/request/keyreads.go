@@ -66,6 +66,21 @@ func (k keyRead) eachRange(fn func(*pb.RangeRequest)) {
 	}
 }
 
+// cost returns the cost of the range, or the total for the costlier branch of the transaction.
+func (k keyRead) cost(of func(*pb.RangeRequest) int64) (cost int64) {
+	if k.one != nil {
+		return of(k.one)
+	}
+	for _, branch := range [][]*pb.RequestOp{k.txn.GetSuccess(), k.txn.GetFailure()} {
+		var total int64
+		for _, op := range branch {
+			total += of(op.GetRequestRange())
+		}
+		cost = max(cost, total)
+	}
+	return cost
+}
+
 // encodeKeys runs a keyRead and returns the encoded response. turn is set for a long read; any other may fail
 // with errLong. bytesMax and send are the fields of mvcc.Encoder.
 func (d *Dispatcher) encodeKeys(

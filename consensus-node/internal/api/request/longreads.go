@@ -31,30 +31,51 @@ const (
 // partTimeout limits how long a read snapshot stays open for a proxy that does not take the next part.
 const partTimeout = 10 * timing.T
 
-// memoryBytes returns the memory that a read needs besides its response. Sorting by value expands compressed values,
-// so it takes a long read of its own to measure them. Plain values stay in the read snapshot.
+// memoryBytes returns the memory that a read needs besides its response. Unless a quick upper limit is small, it takes
+// a long read of its own to count the keys that the read holds, which may be few of those in the index.
 func (d *Dispatcher) memoryBytes(ctx context.Context, call *consensusv1.Call, k keyRead) (bytes int64, err error) {
 	keys := d.backend.Node.Keys()
 	if keys == nil {
 		return 0, rpctypes.ErrGRPCStopped
 	}
-	k.eachRange(func(r *pb.RangeRequest) {
-		switch {
-		case mvcc.IsPlain(r):
-			bytes += plainKeyBytes * keys.Collects(r)
-		case r.GetSortTarget() != pb.RangeRequest_VALUE:
-			bytes += builtKeyBytes * keys.Collects(r)
-		case !d.backend.Store.Compressible():
-			bytes += (builtKeyBytes + mvcc.DecodedKeyBytes) * keys.Collects(r)
-		case err == nil:
-			err = d.whenAdmitted(ctx, call, keyRead{}, func(view *node.View, turn *pacedRead) error {
-				size := view.KV.Paced(turn.Step).MeasureRange(r, view.Values)
-				bytes += builtKeyBytes*size.Collected + size.SortedBytes
-				return turn.Err()
-			})
+	// Sorting by value expands compressed values, which must be measured. Plain values stay in the read snapshot.
+	expands := func(r *pb.RangeRequest) bool {
+		return r.GetSortTarget() == pb.RangeRequest_VALUE && d.backend.Store.Compressible()
+	}
+	mustMeasure := false
+	k.eachRange(func(r *pb.RangeRequest) { mustMeasure = mustMeasure || expands(r) })
+	atMost := k.cost(func(r *pb.RangeRequest) int64 { return keyBytes(r) * keys.CollectsAtMost(r) })
+	if atMost <= unreservedBytes && !mustMeasure {
+		return atMost, nil
+	}
+	err = d.whenAdmitted(ctx, call, keyRead{}, func(view *node.View, turn *pacedRead) error {
+		paced := view.KV.Paced(turn.Step)
+		measure := func(r *pb.RangeRequest) int64 {
+			if expands(r) {
+				size := paced.MeasureRange(r, view.Values)
+				return builtKeyBytes*size.Collected + size.SortedBytes
+			}
+			return keyBytes(r) * paced.Collects(r)
 		}
+		// A transaction reserves its larger branch if it can, because its comparisons may change before it runs.
+		if bytes = k.cost(measure); k.txn != nil && bytes > d.LongReads.Memory.Capacity() {
+			taken := keyRead{txn: &pb.TxnRequest{Success: paced.TakenBranch(k.txn, view.Values)}}
+			bytes = taken.cost(measure)
+		}
+		return turn.Err()
 	})
 	return bytes, err
+}
+
+// keyBytes returns the memory that a range needs for each key that it holds, without expanded values.
+func keyBytes(r *pb.RangeRequest) int64 {
+	switch {
+	case mvcc.IsPlain(r):
+		return plainKeyBytes
+	case r.GetSortTarget() == pb.RangeRequest_VALUE:
+		return builtKeyBytes + mvcc.DecodedKeyBytes
+	}
+	return builtKeyBytes
 }
 
 // claimOf returns the claim of a call for the given memory.

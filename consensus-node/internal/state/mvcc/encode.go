@@ -248,8 +248,10 @@ func (e *Encoder) find(v *View, req *pb.RangeRequest, vals Rows, f *found) (coun
 		return e.findByKey(v, req)
 	}
 	if req.KeysOnly && e.BytesMax > 0 && !HasRevisionFilters(req) { // avoid building a response that is likely to be withheld
-		if keys := v.Collects(req); keys*keyOnlyBytes > 2*int64(e.BytesMax) {
-			return 0, false, &TooLargeError{Bytes: keys * keyOnlyBytes}
+		if keysMax := 2 * int64(e.BytesMax) / keyOnlyBytes; v.CollectsAtMost(req) > keysMax {
+			if keys := v.returnedKeys(req); keys > keysMax {
+				return 0, false, &TooLargeError{Bytes: keys * keyOnlyBytes}
+			}
 		}
 	}
 	resp, hits, err := v.rangeHits(req, vals, true)
@@ -283,7 +285,7 @@ func (e *Encoder) refuseEarly(v *View, req *pb.RangeRequest, vals Rows) error {
 	if e.BytesMax == 0 || req.Limit > 0 && req.Limit < sampledKeysMin {
 		return nil
 	}
-	if v.Collects(req) < sampledKeysMin {
+	if v.CollectsAtMost(req) < sampledKeysMin {
 		return nil
 	}
 	if estimate := v.estimateRange(req, vals); estimate > 2*int64(e.BytesMax) {

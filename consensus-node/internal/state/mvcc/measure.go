@@ -98,6 +98,14 @@ func (v *View) MeasureTakenBranch(req *pb.TxnRequest, vals Rows) Size {
 	return (&txnMeasure{view: v, vals: vals, evaluatesRanges: true}).txn(req)
 }
 
+// TakenBranch returns the operations that a transaction would run now. It leaves errors to the transaction itself.
+func (v *View) TakenBranch(req *pb.TxnRequest, vals Rows) []*pb.RequestOp {
+	if holds, _, _ := v.compareAll(req.GetCompare(), vals); holds {
+		return req.GetSuccess()
+	}
+	return req.GetFailure()
+}
+
 type txnMeasure struct {
 	view            *View
 	vals            Rows
@@ -114,10 +122,7 @@ func (m *txnMeasure) txn(req *pb.TxnRequest) Size {
 		size.Undecided = true
 		return size
 	}
-	if holds, _, _ := m.view.compareAll(req.GetCompare(), m.vals); holds { // apply reports an error
-		return m.branch(req.GetSuccess())
-	}
-	return m.branch(req.GetFailure())
+	return m.branch(m.view.TakenBranch(req, m.vals))
 }
 
 func (m *txnMeasure) branch(ops []*pb.RequestOp) (size Size) {

@@ -26,8 +26,9 @@ func (s *snapshot) scan(keys span, fn func(string, history) bool) {
 	})
 }
 
-// Collects returns an upper limit on the keys that a range request holds in memory. It does not scan the index.
-func (s *snapshot) Collects(req *pb.RangeRequest) int64 {
+// CollectsAtMost returns an upper limit on Collects. It does not scan the index, and so also counts the keys that are
+// deleted, that were created after the requested revision, or that a filter drops.
+func (s *snapshot) CollectsAtMost(req *pb.RangeRequest) int64 {
 	keys := span{req.GetKey(), req.GetRangeEnd()}
 	switch {
 	case req.GetCountOnly():
@@ -40,4 +41,23 @@ func (s *snapshot) Collects(req *pb.RangeRequest) int64 {
 		end = s.tree.rank(borrow(keys.end))
 	}
 	return min(int64(max(0, end-s.tree.rank(borrow(keys.key)))), collectLimit(req))
+}
+
+// Collects returns the number of keys that a range request holds in memory, which is 0 for a compacted revision. A
+// future revision counts as the latest, because it may exist when the request runs. Collects may scan the index for a
+// request with filters or an earlier revision; see View.Paced.
+func (s *snapshot) Collects(req *pb.RangeRequest) int64 {
+	rev, err := s.readRevision(min(req.GetRevision(), s.rev))
+	if err != nil || req.GetCountOnly() {
+		return 0
+	}
+	keys := span{req.GetKey(), req.GetRangeEnd()}
+	if keep := revisionFilter(req); keep != nil {
+		return s.countMatches(keys, rev, keep)
+	}
+	counted := *s
+	if rev >= s.tree.root.stable { // the count visits at most two leaves
+		counted.step = nil
+	}
+	return min(counted.count(keys, rev), collectLimit(req))
 }

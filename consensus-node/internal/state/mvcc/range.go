@@ -108,9 +108,11 @@ func (s *snapshot) collect(req *pb.RangeRequest, rev int64) (hits []hit) {
 			return true
 		}
 		if len(hits) == sampledKeysMin { // growing step by step would take five times the memory
-			remaining := s.Collects(req) - sampledKeysMin
-			if keep != nil { // few of those keys may match
+			var remaining int64
+			if keep != nil { // Collects would visit the earlier keys again
 				remaining = s.countMatches(span{[]byte(key), req.RangeEnd}, rev, keep)
+			} else {
+				remaining = max(0, s.Collects(req)-sampledKeysMin) // a count that is stopped is too low
 			}
 			hits = append(make([]hit, 0, sampledKeysMin+remaining), hits...)
 		}
