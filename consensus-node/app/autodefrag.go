@@ -22,7 +22,7 @@ type autoDefragConfig struct {
 func (c *autoDefragConfig) declare(set *config.Set) {
 	set.Group("Automatic defragmentation", func(f *pflag.FlagSet) {
 		f.BoolVar(&c.enabled, "auto-defrag", false,
-			"Defragment when enough of the database file is free, one member at a time, and clear NOSPACE when there is space again.")
+			"Defragment when enough of the database file is free, one member at a time.")
 		f.Int64Var(&c.threshold.Percent, "auto-defrag-free-percent", 50, "Minimum free share of the database file for --auto-defrag, from 1 to 99.")
 		f.Int64Var(&c.threshold.Bytes, "auto-defrag-free-bytes", 64<<20, "Minimum free bytes in the database file for --auto-defrag.")
 		f.DurationVar(&c.delay, "auto-defrag-delay", time.Minute, "How long the free space must stay above both thresholds before --auto-defrag starts.")
@@ -46,20 +46,16 @@ func (c *autoDefragConfig) check() error {
 func (n *Node) buildAutoDefrag() {
 	local := autodefrag.Local{
 		ClusterID: n.clusterID, MemberID: n.memberID, RequestBytesMax: int64(n.cfg.RequestBytesMax),
-		Node: n.machine, Views: n.views, Raft: n.raft, Packer: n.packer, Store: n.disk.Store, Disk: n.volume, Guard: n.space, Client: n.client,
+		Node: n.machine, Views: n.views, Raft: n.raft, Store: n.disk.Store, Disk: n.volume, Guard: n.space,
+		Client: n.client,
 	}
 	n.defrag = &autodefrag.Loop{Member: local, Threshold: n.cfg.autoDefrag.threshold, Delay: n.cfg.autoDefrag.delay, Log: n.log}
-	n.alarms = &autodefrag.Alarms{
-		MemberID: n.memberID, Active: n.views.Alarms, Removed: func(id uint64) bool { return n.views.Members().IsRemoved(id) },
-		HasSpace: local.HasSpace, Disarm: local.Disarm, Log: n.log,
-	}
 }
 
-// autoDefragParts returns defragmentation and alarm clearing as separate parts, so that a long copy of the
-// database does not delay the clearing of an alarm.
+// autoDefragParts returns no part without --auto-defrag.
 func (n *Node) autoDefragParts() []lifecycle.Part {
 	if !n.cfg.autoDefrag.enabled {
 		return nil
 	}
-	return []lifecycle.Part{{Name: "defragmentation", Run: n.defrag.Run}, {Name: "space alarms", Run: n.alarms.Run}}
+	return []lifecycle.Part{{Name: "defragmentation", Run: n.defrag.Run}}
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/config"
 )
 
-func TestAutoDefragKeepsTheAlarmWhileACauseRemains(t *testing.T) {
+func TestTheAlarmStaysWhileACauseRemains(t *testing.T) {
 	t.Parallel()
-	cfg := testConfig(t, t.TempDir(), "--quota-backend-bytes=600000", "--auto-defrag")
+	cfg := testConfig(t, t.TempDir(), "--quota-backend-bytes=600000")
 	var free atomic.Int64
 	free.Store(math.MaxInt64)
 	cfg.diskFree = func() (int64, error) { return free.Load(), nil }
@@ -25,7 +25,7 @@ func TestAutoDefragKeepsTheAlarmWhileACauseRemains(t *testing.T) {
 		require.Less(t, i, 30)
 		require.NoError(t, n.disk.Store.Flush(t.Context())) // so that no estimate of pending writes counts
 	}
-	require.False(t, n.alarms.HasSpace(), "the database is at its quota")
+	require.False(t, n.alarms.Member.HasRoom(), "the database is at its quota")
 
 	free.Store(8 << 20)
 	await(t, "the disk is low on space", func() bool { return n.raft.Fault() != nil })
@@ -34,7 +34,7 @@ func TestAutoDefragKeepsTheAlarmWhileACauseRemains(t *testing.T) {
 		Revision: deleted.GetHeader().GetRevision(), Physical: true,
 	}))
 	await(t, "the quota has space", func() bool { return n.space.Usage().Recovered(n.space.QuotaBytes, int64(cfg.RequestBytesMax)) })
-	require.False(t, n.alarms.HasSpace(), "the disk is still low on space")
+	require.False(t, n.alarms.Member.HasRoom(), "the disk is still low on space")
 	require.Equal(t, []uint64{n.memberID}, c.alarms())
 
 	free.Store(math.MaxInt64)

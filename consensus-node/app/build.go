@@ -18,6 +18,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/spacealarm"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -95,6 +96,7 @@ func (n *Node) build() error {
 	n.trackMemory()
 	n.buildLoops()
 	n.buildAutoDefrag()
+	n.alarms = &spacealarm.Clearer{Member: n.spaceAlarm(), Log: n.log}
 	n.buildAutoMembership()
 	n.hashChecker.Node, n.prober.Reconciler = n.machine, n.reconciler
 	n.absence.Node = n.machine

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/spacealarm"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/metrics"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
@@ -85,7 +86,7 @@ type Node struct {
 	volume           *space.Monitor
 	storage          *background.StorageChecker
 	defrag           *autodefrag.Loop
-	alarms           *autodefrag.Alarms
+	alarms           *spacealarm.Clearer
 	failed           chan error
 	durable, damaged chan struct{}
 

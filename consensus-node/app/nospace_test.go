@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
@@ -27,7 +28,7 @@ func (c *caller) exceedQuota() (revision int64) {
 	return revision
 }
 
-// A client that retries while a compaction frees space must not raise the alarm again, because nothing would clear it.
+// A client that retries while a compaction frees space must not raise the alarm again.
 func TestNoAlarmWhileACompactionFreesSpace(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -70,4 +71,20 @@ func TestAWriteOverTheQuotaWaitsForTheCompaction(t *testing.T) {
 	read[pb.CompactionResponse](t, c.one(consensusv1.Method_METHOD_COMPACT, &pb.CompactionRequest{Revision: last}))
 	requireNoSpace(t, c.put("k", 550_000))
 	require.NotEmpty(t, c.alarms())
+}
+
+// A member decides to clear its alarm just when a client raises the same one.
+func TestTheClusterDoesNotClearAnAlarmThatAClientIsRaising(t *testing.T) {
+	t.Parallel()
+	n := runNode(t, testConfig(t, t.TempDir(), nospaceQuota))
+	c := newCaller(t, n.direct)
+	c.exceedQuota()
+	raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: n.memberID, Alarm: pb.AlarmType_NOSPACE}
+	automatic := apply.AutomaticRequest(pb.AlarmRequest_DEACTIVATE, n.memberID)
+	const method = consensusv1.Method_METHOD_ALARM
+	answers := c.do(call(t, method, raise), call(t, method, automatic))
+	require.Zero(t, answers[0].GetCode())
+	require.NotZero(t, answers[1].GetCode())
+	require.NotZero(t, c.one(method, automatic).GetCode(), "the client's request has been applied")
+	require.Equal(t, []uint64{n.memberID}, c.alarms())
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/authorize"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/consistency"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/spacealarm"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/load"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/outbox"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
@@ -18,9 +19,9 @@ import (
 // Parts returns the node's goroutines in start order. Servers go after them, and LastPart after the
 // servers.
 func (n *Node) Parts() []lifecycle.Part {
-	full := func() bool { return !n.isLearner() && n.space.Full() }
-	quotaAlarm := background.QuotaAlarm{
-		MemberID: n.memberID, Full: full, Node: n.machine, Raft: n.raft, Client: n.client, Log: n.log,
+	raiseAlarm := func(ctx context.Context) error {
+		n.cfg.Space.warn(n.log)
+		return n.spaceAlarm().RaiseWhenFull(ctx, n.log)
 	}
 	compaction := background.Compactor{
 		Mode:      background.CompactionMode(n.cfg.Space.CompactMode.String()),
@@ -53,7 +54,8 @@ func (n *Node) Parts() []lifecycle.Part {
 		{Name: "corruption check", Run: n.checkConsistency},
 		{Name: "storage health", Run: n.storage.Run},
 		{Name: "scrub", Run: func(ctx context.Context) error { return background.Scrub(ctx, n.disk.Store) }},
-		{Name: "quota", Run: func(ctx context.Context) error { n.cfg.Space.warn(n.log); return quotaAlarm.Run(ctx) }},
+		{Name: "quota", Run: raiseAlarm},
+		{Name: "space alarms", Run: n.alarms.Run},
 		{Name: "compaction", Run: compaction.Run},
 		{Name: "compression", Run: n.startCompression},
 		{Name: "growth", Run: n.describe.Run},
@@ -169,7 +171,14 @@ func (n *Node) checkConsistency(ctx context.Context) error {
 	return consistency.New(n.hashes, n.log).Run(ctx, schedule)
 }
 
-// isLearner reports whether this member is a learner or a replica now. No write depends on one, so it raises no NOSPACE alarm.
+func (n *Node) spaceAlarm() spacealarm.Local {
+	return spacealarm.Local{
+		MemberID: n.memberID, RequestBytesMax: int64(n.cfg.RequestBytesMax),
+		Node: n.machine, Raft: n.raft, Guard: n.space, Client: n.client,
+	}
+}
+
+// isLearner reports whether this member is a learner or a replica now.
 func (n *Node) isLearner() bool { return n.raft.Status().Learner }
 
 func (n *Node) startCompression(ctx context.Context) error {

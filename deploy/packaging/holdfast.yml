@@ -27,7 +27,7 @@ auto-membership: true
 #  trusted-ca-file: /etc/holdfast/peer-ca.crt
 #  client-cert-auth: true
 
-# Defragment when much of the file is free, and clear NOSPACE when there is space again.
+# Defragment when much of the file is free.
 auto-defrag: true
 
 # History grows until it is compacted. Kubernetes compacts by itself.

@@ -217,7 +217,8 @@ func (p *proposal) stopped(o history.Outcome, cause error) error {
 	advice := "run the command " + p.again()
 	switch {
 	case errors.Is(cause, rpctypes.ErrGRPCNoSpace):
-		advice = `raise --quota-backend-bytes (or free disk space), run "holdfast ctl alarm disarm", and ` + advice + p.compactionWarning()
+		advice = `raise --quota-backend-bytes (or free disk space), run "holdfast ctl alarm disarm" if the alarm ` +
+			"does not clear within seconds, and " + advice + p.compactionWarning()
 	case errors.Is(cause, history.ErrReplaced):
 		return fmt.Errorf("%w; the %s had changed %s by then", cause, p.name, changed)
 	case denied(cause) && !p.isUndo():

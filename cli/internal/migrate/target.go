@@ -31,7 +31,7 @@ const partBytes = 256 << 10
 var errDisplaced = errors.New("another migrate command has taken over the target")
 
 var errNoSpace = errors.New(`the target is out of space: raise its --quota-backend-bytes or free its disk, ` +
-	`then run "etcdctl alarm disarm" on it`)
+	`then run "etcdctl alarm disarm" on it if its alarm does not clear within seconds`)
 
 // errLogin is returned, wrapped, if the target refuses every login.
 var errLogin = errors.New("the target needs a login with the root role, and has the source's users as of the last " +

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/background/autodefrag"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/background/spacealarm"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
@@ -35,7 +36,7 @@ type Sources struct {
 	Store  *store.Store
 	Disk   *space.Monitor
 	Defrag *autodefrag.Loop
-	Alarms *autodefrag.Alarms
+	Alarms *spacealarm.Clearer
 
 	HashChecker *peers.HashChecker
 	Prober      *peers.Prober

@@ -33,7 +33,9 @@ func TestAlarmsAreLogged(t *testing.T) {
 	b.close()
 	startWith(t, dir, logged).close()
 	require.Equal(t, []string{
-		`level=WARN msg="alarm raised" alarm=NOSPACE alarm_member_id=a`,
+		`level=WARN msg="alarm raised" alarm=NOSPACE alarm_member_id=a remedy="if the quota is full, raise ` +
+			`--quota-backend-bytes or compact the history; then run 'holdfast ctl alarm disarm', because an alarm ` +
+			`of a client or an earlier release does not clear by itself"`,
 		`level=WARN msg="alarm raised" alarm=CORRUPT alarm_member_id=b`,
 		`level=INFO msg="alarm cleared" alarm=NOSPACE alarm_member_id=a`,
 		`level=WARN msg="alarm raised" alarm=CORRUPT alarm_member_id=b`,

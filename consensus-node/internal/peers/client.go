@@ -239,11 +239,34 @@ func (c Client) HashKV(ctx context.Context, of member.Member, revision, minRevis
 
 // Alarm passes a request for an alarm to the leader, as a proxy does.
 func (c Client) Alarm(ctx context.Context, to member.Member, request *pb.AlarmRequest) error {
-	call, err := newCall(consensusv1.Method_METHOD_ALARM, request)
+	_, err := c.callAsProxy(ctx, to, consensusv1.Method_METHOD_ALARM, request)
+	return err
+}
+
+// Status returns a member's response to etcd's Status. It takes at most QueryTimeout.
+func (c Client) Status(ctx context.Context, of member.Member) (*pb.StatusResponse, error) {
+	ctx, cancel := c.Within(ctx, QueryTimeout)
+	defer cancel()
+	answer, err := c.callAsProxy(ctx, of, consensusv1.Method_METHOD_STATUS, &pb.StatusRequest{})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = c.proving().invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
+	response := &pb.StatusResponse{}
+	if err := proto.Unmarshal(answer.GetResponse(), response); err != nil {
+		return nil, status.Errorf(codes.Internal, "its response cannot be decoded: %v", err)
+	}
+	return response, nil
+}
+
+// callAsProxy makes one call on a stream of calls. It returns the error in the answer too.
+func (c Client) callAsProxy(
+	ctx context.Context, to member.Member, method consensusv1.Method, request proto.Message,
+) (*consensusv1.Answer, error) {
+	call, err := newCall(method, request)
+	if err != nil {
+		return nil, err
+	}
+	return c.proving().invoke(c.URLsOf(to), func(client consensusv1.ConsensusClient) (*consensusv1.Answer, error) {
 		stream, err := client.Calls(ctx)
 		if err != nil {
 			return nil, err
@@ -264,5 +287,4 @@ func (c Client) Alarm(ctx context.Context, to member.Member, request *pb.AlarmRe
 			}
 		}
 	})
-	return err
 }

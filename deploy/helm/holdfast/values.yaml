@@ -85,7 +85,7 @@ members:
   initialClusterState: new
   clusterToken: holdfast-kubernetes
   dataDir: /data/holdfast
-  # Defragment one member at a time, and clear NOSPACE when there is space again.
+  # Defragment one member at a time.
   autoDefrag: true
   # Compress values in the database, in the log and between members. Releases before 0.4 cannot read the data then.
   compressValues: false

@@ -180,7 +180,12 @@ func outOfSpace(t *testing.T, s *system) {
 	var full int64
 	require.Eventually(t, func() bool { full = size(); return full > spaceQuota/2 }, timeout, 10*time.Millisecond, "it is committed")
 
-	// The way out, as etcd's manual has it.
+	// The way out, as etcd's manual has it. Holdfast would clear its own alarm meanwhile, but not a client's.
+	raise := &pb.AlarmRequest{
+		Action: pb.AlarmRequest_ACTIVATE, MemberID: alarms.Alarms[0].MemberID, Alarm: pb.AlarmType_NOSPACE,
+	}
+	_, err = maintenance.Alarm(bounded(t), raise)
+	require.NoError(t, err)
 	deleted, err := kv.DeleteRange(bounded(t), &pb.DeleteRangeRequest{Key: []byte(key(t, "")), RangeEnd: []byte(key(t, "") + "z")})
 	require.NoError(t, err)
 	left := deleted.Deleted

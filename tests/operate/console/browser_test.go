@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
@@ -354,6 +355,10 @@ func TestFullStandaloneMemberInBrowser(t *testing.T) {
 	b.await(`document.querySelectorAll(".instance").length == 1`)
 	b.await(`getComputedStyle(document.querySelector("#space rect")).fill == "rgb(201, 42, 42)"`)
 	b.look("overview-full")
+	// A client's alarm outlasts the compaction.
+	raise := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
+	_, err := pb.NewMaintenanceClient(c.Conn(t, c.Endpoints()[0])).Alarm(bounded(t), raise)
+	require.NoError(t, err)
 	deleted, err := client.Delete(bounded(t), "/big/value")
 	require.NoError(t, err)
 	_, err = client.Compact(bounded(t), deleted.Header.Revision, clientv3.WithCompactPhysical())

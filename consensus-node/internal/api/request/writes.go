@@ -74,6 +74,10 @@ func (d *Dispatcher) submit(a *arrival, call *consensusv1.Call, w *work) {
 		d.submitRevoke(call.GetBlockedEpoch(), write)
 		return
 	}
+	if w.write.GetAlarm() != nil { // it needs no space either
+		d.guard.SubmitAlarm(write)
+		return
+	}
 	if err := d.guard.Admit(w.cost, func() { d.backend.Packer.Submit(write) }); err != nil {
 		write.Done(propose.Outcome{Err: err}) // NotProposed would make the caller retry
 	}

@@ -1,10 +1,12 @@
 // Package writeguard rejects writes before they are proposed: when the quota or the disk is exhausted,
-// or when an alarm bars them. It also raises this member's NOSPACE alarm.
+// or when an alarm bars them. It also raises this member's NOSPACE alarm, and keeps the cluster from
+// clearing an alarm that a client has raised.
 package writeguard
 
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -38,13 +40,20 @@ type Guard struct {
 
 	mu      sync.Mutex
 	waiting []func(error) // for the NOSPACE proposal in progress
+	// overQuota counts the calls of RaiseNoSpace.
+	overQuota atomic.Uint64
+
+	// alarmOrder makes the check of an alarm request and its submission one step.
+	alarmOrder sync.Mutex
+	// clientAlarms counts the requests of clients to raise an alarm that await their outcome.
+	clientAlarms atomic.Int64
 }
 
 func (g *Guard) isLeader() bool { return g.Raft.Status().Leader == g.MemberID }
 
-// limit returns the quota that is enforced. A standby has none, because the primary's quota bounds its data, and
+// Limit returns the quota that is enforced. A standby has none, because the primary's quota bounds its data, and
 // while it catches up it must hold both its old state and the new one.
-func (g *Guard) limit() int64 {
+func (g *Guard) Limit() int64 {
 	if state := g.Node.State(); state != nil && migration.Active(state.Import) && migration.IsStandby(state.Import) {
 		return quota.None
 	}
@@ -59,7 +68,7 @@ func (g *Guard) Full() bool { return g.Usage().Full(g.QuotaBytes) && g.staysFull
 // and disarmed it. A compaction does not shrink the file, so the file's limit always counts.
 func (g *Guard) staysFull(cost int64) bool {
 	_, compact := g.Node.Revisions()
-	limit := g.limit()
+	limit := g.Limit()
 	// Read the last commit before the sizes, which then include everything that it freed.
 	if committed, err := g.Store.Meta(); err == nil && max(0, committed.FinishedCompact) < compact {
 		limit = quota.None
@@ -88,7 +97,7 @@ func (g *Guard) CheckSpace(cost int64) error {
 	if cost > 0 && g.Raft.WritesRestricted() {
 		return rpctypes.ErrGRPCNoSpace
 	}
-	if g.Usage().Fits(g.limit(), cost) || !g.isLeader() {
+	if g.Usage().Fits(g.Limit(), cost) || !g.isLeader() {
 		return nil
 	}
 	if !g.staysFull(cost) {

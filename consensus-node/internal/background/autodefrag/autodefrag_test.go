@@ -4,16 +4,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
@@ -245,38 +241,4 @@ func TestFailureBacksOffAndBlocksNoOne(t *testing.T) {
 	require.Equal(t, []uint64{2, 3, 1}, c.order[:3])
 	// The pauses are 0.5, 1, 2, 4, 8, 16 and 32 minutes, each followed by the delay.
 	require.Equal(t, Counts{Failed: 7}, c.member(2).loop.Counts())
-}
-
-func TestAlarms(t *testing.T) {
-	const self, other, removed, unknown = 1, 2, 3, 4
-	kept := apply.Alarms{
-		{Member: other, Type: pb.AlarmType_NOSPACE},
-		{Member: unknown, Type: pb.AlarmType_NOSPACE},
-		{Member: self, Type: pb.AlarmType_CORRUPT},
-		{Member: removed, Type: pb.AlarmType_CORRUPT},
-	}
-	all := append(apply.Alarms{{Member: self, Type: pb.AlarmType_NOSPACE}, {Member: removed, Type: pb.AlarmType_NOSPACE}}, kept...)
-	active, hasSpace, failure := all, false, error(nil)
-	alarms := &Alarms{
-		MemberID: self, Log: slog.New(slog.DiscardHandler),
-		Active: func() apply.Alarms { return active }, Removed: func(id uint64) bool { return id == removed }, HasSpace: func() bool { return hasSpace },
-		Disarm: func(_ context.Context, id uint64) error {
-			if failure == nil {
-				active = slices.DeleteFunc(slices.Clone(active), func(a apply.Alarm) bool { return a == apply.Alarm{Member: id, Type: pb.AlarmType_NOSPACE} })
-			}
-			return failure
-		},
-	}
-	alarms.step(t.Context())
-	assert.Equal(t, all, active, "without space")
-
-	hasSpace, failure = true, errors.New("no leader")
-	alarms.step(t.Context())
-	assert.Zero(t, alarms.Cleared())
-
-	failure = nil
-	alarms.step(t.Context())
-	alarms.step(t.Context())
-	assert.Equal(t, kept, active)
-	assert.EqualValues(t, 2, alarms.Cleared())
 }

@@ -1,5 +1,5 @@
 // Package autodefrag implements --auto-defrag: [Loop] defragments a member's database when enough of
-// the file is free, and [Alarms] clears its NOSPACE alarm when the database fits in the quota again.
+// the file is free.
 //
 // # One member at a time
 //

@@ -3,21 +3,17 @@ package autodefrag
 import (
 	"context"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/writeguard"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/node/propose"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/peers"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
-	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/space"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
 )
 
-// Local is the [Member] of a running node. It also provides the functions of [Alarms].
+// Local is the [Member] of a running node.
 type Local struct {
 	ClusterID, MemberID uint64
 	// RequestBytesMax is the size of the largest write.
@@ -26,7 +22,6 @@ type Local struct {
 	Node   *node.Node
 	Views  *node.Views
 	Raft   *raftnode.Node
-	Packer *propose.Packer
 	Store  *store.Store
 	Disk   *space.Monitor
 	Guard  *writeguard.Guard
@@ -69,21 +64,4 @@ func (m Local) Defragment(ctx context.Context) error {
 	}
 	defer release()
 	return m.Store.Defragment(ctx)
-}
-
-// HasSpace reports whether this member can take writes again, both in the quota and on disk. See [Alarms].
-func (m Local) HasSpace() bool {
-	return m.Raft.Fault() == nil && !m.Raft.WritesRestricted() && m.Guard.Usage().Recovered(m.Guard.QuotaBytes, m.RequestBytesMax)
-}
-
-// Disarm deactivates the NOSPACE alarm of member id through the leader. See [Alarms].
-func (m Local) Disarm(ctx context.Context, id uint64) error {
-	ctx, cancel := m.Client.Within(ctx, peers.QueryTimeout)
-	defer cancel()
-	request := &pb.AlarmRequest{MemberID: id, Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE}
-	if leader, _ := m.Views.Members().Get(m.Raft.Status().Leader); leader.ID != m.MemberID {
-		return m.Client.Alarm(ctx, leader, request)
-	}
-	_, err := m.Packer.Await(ctx, propose.Write{Command: apply.AlarmCommand(request)})
-	return err
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/clock"
 )
 
-// checkInterval is how often the sizes and the alarms are read. Other members are called only
+// checkInterval is how often the sizes are read. Other members are called only
 // when there is work to do.
 const checkInterval = 500 * time.Millisecond
 

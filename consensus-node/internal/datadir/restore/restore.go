@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/etcdwal"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/apply"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/member"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/vfs"
@@ -249,7 +250,11 @@ func importDatabase(ctx context.Context, p Plan, source *store.Foreign, database
 	if err != nil {
 		return nil, damaged(p, err)
 	}
-	c := &conversion{plan: p, start: p.start(), inherited: slices.Concat(predecessor, ancestors, learners)}
+	alarms, err := apply.CarryAutomaticAlarms(source.Rows, p.start().Index)
+	if err != nil {
+		return nil, damaged(p, err)
+	}
+	c := &conversion{plan: p, start: p.start(), inherited: slices.Concat(predecessor, ancestors, learners, alarms)}
 	if p.BumpRevision > 0 {
 		if c.revision, err = source.Revision(); err != nil {
 			return nil, damaged(p, err)

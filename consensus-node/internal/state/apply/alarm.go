@@ -86,10 +86,13 @@ func (s *step) alarm(req *pb.AlarmRequest) (Outcome, error) {
 			m.alarms = slices.Insert(slices.Clone(m.alarms), at, al)
 			s.res.Batch.Put(schema.Alarm, al.row(), nil)
 		}
+		// A client takes over an automatic alarm by raising it, but the cluster never takes over a client's.
+		s.setAutomatic(al, IsAutomatic(req) && (!active || m.automatic.Holds(al)))
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	case req.Action == pb.AlarmRequest_DEACTIVATE && active:
 		m.alarms = slices.Delete(slices.Clone(m.alarms), at, at+1)
 		s.res.Batch.Remove(schema.Alarm, al.row())
+		s.setAutomatic(al, false)
 		resp.Alarms = []*pb.AlarmMember{al.proto()}
 	}
 	return s.answered(resp, resp.Header), nil

@@ -48,6 +48,8 @@ type Machine struct {
 	alarms  Alarms
 	auth    *auth.Table
 	imports migration.Import
+	// automatic is View.AutomaticAlarms. It is replaced, never modified.
+	automatic Alarms
 
 	// level is the highest feature level of any applied entry; supported is the highest that this release can
 	// apply.
@@ -77,6 +79,8 @@ type View struct {
 	Members *member.List
 	Alarms  Alarms
 	Auth    *auth.View
+	// AutomaticAlarms are those of Alarms that the cluster has raised by itself, and may therefore clear.
+	AutomaticAlarms Alarms
 	// Import is the state of the import from another cluster, or nil if there has been none.
 	Import *migrationv1.State
 	// ImportCurrentAt is migration.Import.CurrentAt.
@@ -93,7 +97,7 @@ func (m *Machine) View() *View {
 		m.view = &View{
 			KV: m.kv.View(), Leases: m.leases.View(), Members: m.members, Alarms: m.alarms,
 			Auth: m.auth.View(), Import: m.imports.State(), Level: m.level, Index: m.index, Term: m.term,
-			ImportCurrentAt: m.imports.CurrentAt(),
+			ImportCurrentAt: m.imports.CurrentAt(), AutomaticAlarms: m.automatic,
 		}
 	}
 	return m.view
@@ -111,6 +115,9 @@ func (m *Machine) CompactRevision() int64 { return m.kv.CompactRevision() }
 
 // Alarms returns the active alarms. Unlike View, it does not make the next write copy parts of the index.
 func (m *Machine) Alarms() Alarms { return m.alarms }
+
+// AutomaticAlarms returns View.AutomaticAlarms, as cheaply as Alarms.
+func (m *Machine) AutomaticAlarms() Alarms { return m.automatic }
 
 // Result holds the effects of applying an entry.
 type Result struct {
@@ -241,6 +248,9 @@ func (m *Machine) begin(index, term uint64, vals mvcc.Values) *step {
 func (s *step) finish() Result {
 	if now := s.m.leases.Sequence(); now != s.sequence {
 		s.res.Batch.Put(schema.OwnLease, []byte(lease.SequenceKey), lease.SequenceRow(now))
+	}
+	if len(s.m.automatic) > 0 {
+		s.res.Batch.Put(schema.OwnMeta, []byte(automaticKey), automaticRow(s.m.index, s.m.automatic))
 	}
 	s.res.Revisions = s.feed.Runs()
 	return s.res

@@ -165,6 +165,15 @@ func (m *Machine) restoreAlarms(l Loader) error {
 		return fmt.Errorf("apply: restoring the alarms: %w", err)
 	}
 	slices.SortFunc(m.alarms, compareAlarms)
+	automatic, err := readAutomatic(l.Rows, m.index)
+	if err != nil {
+		return fmt.Errorf("apply: restoring the automatic alarms: %w", err)
+	}
+	for _, al := range automatic {
+		if m.alarms.Holds(al) { // a tool may have deleted the alarm
+			m.automatic = append(m.automatic, al)
+		}
+	}
 	return nil
 }
 

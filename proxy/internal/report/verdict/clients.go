@@ -88,6 +88,12 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 		"Reads fail: the database of the leader, %s, is damaged, and no healthy voter can take over", label(leader.Instance))
 }
 
+// The parts of the next step for a NOSPACE alarm.
+const (
+	alarmClears  = "The alarm clears within seconds, unless a client has raised it or its member is down."
+	ifAlarmStays = " If the alarm stays, run `holdfast ctl alarm disarm`."
+)
+
 // refusedWrites returns why the leader refuses writes, or nil. The cluster must have a leader.
 func (c cluster) refusedWrites() *statusv1.Finding {
 	leader, voters := c.withRole(statusv1.Role_ROLE_LEADER)[0], c.voters().running()
@@ -101,14 +107,15 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 	case len(leader.Causes.GetCorruptAlarms()) > 0:
 		return corruptAlarm(leader.Causes.GetCorruptAlarms())
 	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareHigh:
-		return finding(failed, "Run `holdfast ctl alarm disarm`.",
+		return finding(failed, alarmClears+ifAlarmStays,
 			WritesRefused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
 	case noSpace || leader.quotaShare() >= 1:
 		use := ""
 		if fullest.Status != nil {
 			use = " on " + fullest.GetName() + " (" + fullest.quotaUse() + ")"
 		}
-		return finding(failed, c.freeSpace(fullest)+" Then run `holdfast ctl alarm disarm`.", WritesRefused+"the quota is full%s", use)
+		return finding(failed, c.freeSpace(fullest)+" Writes then resume by themselves."+ifAlarmStays,
+			WritesRefused+"the quota is full%s", use)
 	case len(low) > 0 && len(voters)-len(low) < c.quorum():
 		return finding(failed, "Grow the volumes or free space on them. Writes then resume by themselves.", WritesRefused+"disk space is low on %s", low.names())
 	case leader.Causes.GetWritesStalled():

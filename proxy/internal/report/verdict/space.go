@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// quotaShareHigh is the share of the quota in use that causes a warning. Below it, a NOSPACE alarm only needs
-	// to be disarmed.
+	// quotaShareHigh is the share of the quota in use that causes a warning. Below it, a NOSPACE alarm has lost
+	// its cause.
 	quotaShareHigh = 0.8
 	// compactionOverdue is how long a client that compacts may pause. Kubernetes compacts every 5 minutes.
 	compactionOverdue = 30 * time.Minute
