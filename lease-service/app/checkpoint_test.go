@@ -8,58 +8,63 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The remaining TTL of a long lease that is not renewed is checkpointed every five minutes, so that the next owner
-// continues the countdown. A keepalive is acknowledged after the checkpoint is cleared, and restores the full TTL.
+// A lease is checkpointed only once a move has restarted it, so that later owners continue the countdown. A keepalive
+// is acknowledged after the checkpoint is cleared, and the next move then restarts the lease again.
 func TestCheckpointsAreRecorded(t *testing.T) {
 	overBoth(t, func(t *testing.T, r *rig) {
-		const ttl, renews = 1500, 8
+		const ttl, renews = 600, 8
 		a := r.start("a")
 		r.node.grant(7, ttl)
 		r.node.grant(renews, ttl)
-		granted := time.Now()
 		remaining := func(id int64) int64 {
 			r.node.mu.Lock()
 			defer r.node.mu.Unlock()
 			return r.node.leases[id].GetRemainingTtlS()
 		}
-		for range 7 {
+		for range 4 {
 			time.Sleep(2 * time.Minute)
 			require.Equal(t, renewed, a.keepAlive(renews).GetOutcome())
 			require.Zero(t, remaining(renews), "what is renewed costs the consensus tier nothing")
+			require.Zero(t, remaining(7), "nor does a lease that stays with its owner")
 		}
-		require.InDelta(t, ttl-10*60, remaining(7), 5, "after ten minutes, the second record")
-		require.GreaterOrEqual(t, remaining(7), int64(ttl)-600)
 
 		a.stop()
+		restarted := time.Now()
 		b := r.start("b")
-		expires(t, r, 7, granted.Add(ttl*time.Second), granted.Add((ttl+300+10)*time.Second))
-
-		last := time.Now()
-		until(t, 6*time.Minute, "recorded", func() bool { return remaining(renews) > 0 })
+		time.Sleep(4 * time.Minute)
+		require.InDelta(t, ttl-4*60, remaining(7), 60, "the checkpoint follows the countdown")
+		require.Positive(t, remaining(renews))
 		require.Equal(t, renewed, b.keepAlive(renews).GetOutcome())
 		require.Zero(t, remaining(renews))
-		renewedAt := time.Now()
+
+		time.Sleep(time.Minute)
 		b.stop()
+		restartedAgain := time.Now()
 		r.start("c")
-		expires(t, r, renews, renewedAt.Add(ttl*time.Second), last.Add((ttl+300+700)*time.Second))
+		expires(t, r, 7, restarted.Add(ttl*time.Second), restarted.Add((ttl+5)*time.Second))
+		expires(t, r, renews, restartedAgain.Add(ttl*time.Second), restartedAgain.Add((ttl+5)*time.Second))
 	})
 }
 
-// A checkpoint that arrives after its call was abandoned shortens no lease, neither after an
-// acknowledged keepalive nor after the ID was granted again.
+// A checkpoint that arrives after its call was abandoned does not shorten a lease whose keepalive was acknowledged
+// in the meantime.
 func TestLateRecord(t *testing.T) {
 	inBubble(t, true, func(t *testing.T, r *rig) {
 		const ttl = 900
-		a := r.start("a")
+		first := r.start("a")
 		r.node.grant(7, ttl)
+		first.stop()
+		b := r.start("b")
+		time.Sleep(time.Minute)
 		r.node.set(func(f *faults) { f.records = true })
 		until(t, 6*time.Minute, "a record is held up", func() bool { return len(r.node.held()) > 0 })
-		require.Equal(t, renewed, a.keepAlive(7).GetOutcome())
+		require.Equal(t, renewed, b.keepAlive(7).GetOutcome())
 		at := time.Now()
 		r.node.late()
-		a.stop()
-		r.start("b")
-		expires(t, r, 7, at.Add(ttl*time.Second), at.Add((ttl+300+10)*time.Second))
+		r.node.set(func(f *faults) { f.records = false })
+		b.stop()
+		r.start("c")
+		expires(t, r, 7, at.Add(ttl*time.Second), at.Add((ttl+10)*time.Second))
 	})
 }
 

@@ -108,11 +108,10 @@ func New(config *Config, deps Dependencies) (*Instance, error) {
 	return i, nil
 }
 
-// Register registers the instance's gRPC services on a network or in-process server, which must be
+// Register registers the instance's gRPC service on a network or in-process server, which must be
 // reachable at the advertised address.
 func (i *Instance) Register(registrar grpc.ServiceRegistrar) {
 	leasev1.RegisterKeeperServer(registrar, i.service)
-	leasev1.RegisterHandoverServer(registrar, i.service)
 }
 
 // Parts returns the instance's components in start order. serving are the optional parts that run the server

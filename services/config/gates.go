@@ -20,7 +20,8 @@ type gate struct {
 const gateAllAlpha = "AllAlpha"
 
 func etcdGates() []gate {
-	const unsupported, checkpoints = "this program runs no corruption checks", "the remaining TTLs of leases are always checkpointed"
+	const unsupported = "this program runs no corruption checks"
+	const checkpoints = "a lease is always checkpointed once an outage has restarted its TTL"
 	return []gate{
 		{gateAllAlpha, false, ""},
 		{"AllBeta", true, "etcd's beta gates select optimizations of its own code"},

@@ -28,7 +28,8 @@ type Core struct {
 	ticked time.Duration
 	// recent holds events of other owners' leases, in case the owner dies before publishing them.
 	recent recent
-	// out is set during an outage: this instance has been unable to acknowledge keepalives since outSince.
+	access assignment.Access
+	// out is set during an outage: clients have been unable to renew this instance's leases since outSince.
 	out      bool
 	outSince time.Duration
 	blocks   renewalBlocks
@@ -45,7 +46,7 @@ func New(self *feedv1.Instance, checkpoint time.Duration, drift assignment.Drift
 	return &Core{
 		self: identity, memberships: assignment.NewMemberships(identity, rendezvous.RemovalTimeout),
 		ownership: assignment.NewOwnershipLease(drift), clocks: clocks,
-		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{}, handover: handover{joining: map[string]time.Duration{}},
+		blocks: renewalBlocks{clocks: clocks, byLease: map[int64][]stop{}}, clears: map[int64]bool{},
 	}
 }
 
@@ -105,21 +106,6 @@ func (c *Core) Confirmed(now time.Duration, confirmation assignment.Confirmation
 	c.outages(now)
 }
 
-// outages tracks the start and end of periods in which no keepalive can be acknowledged, because
-// the ownership lease has lapsed or the table is behind.
-func (c *Core) outages(now time.Duration) {
-	ended, had := c.ownership.Until()
-	switch able := c.Current(now); {
-	case !able && !c.out && had:
-		c.out, c.outSince = true, min(now, ended)
-	case able && c.out:
-		c.out = false
-		if now-c.outSince >= c.timing.Of(outage) {
-			c.restore(now, c.outSince)
-		}
-	}
-}
-
 // Leave permanently gives up the instance's permission to acknowledge keepalives.
 func (c *Core) Leave() { c.ownership.End() }
 
@@ -150,6 +136,9 @@ func (c *Core) Load(now time.Duration, table *sequencer.Table) (events []Event) 
 		// A lease whose ID was granted again replaces the old one and is taken over below.
 		c.clocks.Put(entry.GetId(), entry.GetGrantedSequence(), entry.GetTtlS(), entry.GetRemainingTtlS())
 		c.loadLimit(now, entry)
+	}
+	if !gap {
+		c.noteInherited()
 	}
 	c.clocks.Sweep()
 	c.blocks.dropStale()
@@ -311,30 +300,7 @@ func (c *Core) cancelStaleDecisions() {
 	})
 }
 
-// restore gives leases back the time they had left when an outage began. If the outage lasted a
-// whole TTL, no client could have kept the lease alive, so it restarts in full. After a shorter
-// outage, a lease that was already overdue stays overdue.
-func (c *Core) restore(now, since time.Duration) {
-	c.clocks.Each(func(lease expiry.Lease) {
-		full := expiry.Deadline(c.base(now, lease.ID), lease.InitialTTLS())
-		extend := func(end time.Duration) time.Duration {
-			switch {
-			case now >= expiry.Deadline(since, lease.TTLS):
-				return max(end, full)
-			case end > since && end < full: // a lease granted during the outage gets no more than its TTL
-				return end + min(now-since, full-end)
-			}
-			return end
-		}
-		// Also extend the checkpointed end times of other owners' leases: this instance takes them over if
-		// their owners did not survive the outage.
-		c.clocks.SetLimit(lease.ID, extend(lease.Limit))
-		if lease.State != expiry.Foreign {
-			c.clocks.Start(lease.ID, extend(lease.Deadline))
-		}
-	})
-}
-
+// takeOver starts the timer of a lease that had another owner, and schedules its checkpoint.
 func (c *Core) takeOver(now time.Duration, lease expiry.Lease) {
 	c.clocks.Start(lease.ID, c.takeOverDeadline(now, lease))
 	c.clocks.NoteRenewal(now, lease.ID, expiry.UnknownRenewal)

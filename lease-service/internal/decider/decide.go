@@ -1,21 +1,16 @@
 package decider
 
 import (
+	"math"
 	"time"
 
+	"github.com/holdfastdb/holdfast/lease-service/internal/assignment"
 	"github.com/holdfastdb/holdfast/lease-service/internal/expiry"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
-const (
-	// TickEvery is the longest time between two calls of Tick, except after Sleep.
-	TickEvery = 100 * time.Millisecond
-	// outage is the minimum time for which the instance must be unable to acknowledge keepalives before that
-	// time is given back to its leases. Clients could not renew during it, and may not retry until they learn
-	// that their lease still exists.
-	outage = timing.T
-)
+// TickEvery is the longest time between two calls of Tick, except after Sleep.
+const TickEvery = 100 * time.Millisecond
 
 // Decision is a set of leases to expire, with the epoch and the lease sequence at which that was
 // decided. It does not apply to leases granted later with the same IDs.
@@ -38,12 +33,12 @@ func (c *Core) Tick(now time.Duration) (late bool) {
 }
 
 // Sleep reports whether the caller may stop calling Tick until a lease is known, which is the case while there is
-// none. The next tick is then not late.
+// none. The next tick is then not late, and an outage before it restarts no lease.
 func (c *Core) Sleep() bool {
 	if c.Known() > 0 {
 		return false
 	}
-	c.ticked = 0
+	c.ticked, c.access = 0, assignment.Access{}
 	return true
 }
 
@@ -57,8 +52,14 @@ func (c *Core) Decide(now time.Duration, limit int) Decision {
 	return Decision{Epoch: c.Epoch(), Sequence: c.sequence, IDs: c.clocks.Due(now, limit)}
 }
 
-// SetGrace makes Decide spare the leases that are overdue by less than grace; see assignment.Contact.
-func (c *Core) SetGrace(grace time.Duration) { c.clocks.Grace = grace }
+// SetGrace makes Decide spare the leases that are overdue by less than grace; see assignment.Contact. While no
+// proxy is running it spares all, unless this instance is stopping: the last proxy may be that of its own process.
+func (c *Core) SetGrace(grace time.Duration) {
+	if c.access.Closed() && !c.handover.leaving {
+		grace = math.MaxInt64
+	}
+	c.clocks.Grace = grace
+}
 
 // Standing reports whether a decision was made in the current membership epoch, and so still needs an
 // outcome. One from another epoch was or will be rejected.

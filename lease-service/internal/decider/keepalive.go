@@ -38,12 +38,10 @@ func (c *Core) KeepAlive(now, arrived time.Duration, id int64) (Verdict, int64) 
 	if lease.State != expiry.Live || c.paused() {
 		return Wait, 0
 	}
-	if held := c.handover.awaitsJoiner(now, id); held || lease.RemainingS > 0 || lease.Recording {
+	if lease.RemainingS > 0 || lease.Recording {
 		// A checkpoint is cleared before a keepalive is acknowledged, because the next owner would rely on it. The lease must not run
 		// out while its keepalive waits here.
-		if !held {
-			c.clears[id] = true
-		}
+		c.clears[id] = true
 		c.clocks.Start(id, now+c.timing.Of(retryGrace))
 		return Wait, 0
 	}

@@ -18,9 +18,6 @@ var (
 	durationFlag = flag.Duration("duration", 0, "how long the simulation goes on with seeds that follow; 0 runs each seed once")
 )
 
-// seedGrantDuringJoin makes a grant in TestPlannedMove reach its owner just after a joiner's Prepare.
-const seedGrantDuringJoin = 1798265856708535582
-
 func seeds(t *testing.T) []uint64 {
 	t.Helper()
 	if *seedFlag != 0 {
@@ -35,11 +32,11 @@ func seeds(t *testing.T) []uint64 {
 	if *durationFlag > 0 {
 		first = uint64(time.Now().UnixNano())
 	}
-	list := make([]uint64, 24)
+	list := make([]uint64, 25)
 	for i := range list {
 		list[i] = first + uint64(i)
 	}
-	return append(list, seedGrantDuringJoin)
+	return list
 }
 
 // TestSimulation runs several instances, each with its own clock, against one consensus tier. Only the
@@ -185,11 +182,12 @@ func (w *world) injectFaults() {
 		p.leave(w.between(0, 3*time.Second))
 	case 4:
 		p.cut = true
+		if w.chance(50) { // a firewall resets its connections, and clients still reach it
+			p.disconnect()
+		}
 		w.after(w.between(100*time.Millisecond, 6*time.Second), func() { p.cut = false })
 	case 5:
-		// A new leader has received no heartbeats.
-		clear(w.heard)
-		w.led = w.now
+		w.elect()
 	case 6:
 		w.majority = false
 		w.after(w.between(100*time.Millisecond, 4*time.Second), func() { w.majority = true })

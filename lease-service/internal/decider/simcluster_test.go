@@ -45,6 +45,9 @@ type world struct {
 	// State local to the leader.
 	heard map[uint64]heard
 	led   time.Duration
+	term  uint64
+	// closed has the time at which each incarnation's connection closed.
+	closed map[uint64]time.Duration
 	// nodeStarted is when the leader's process started: it knows nothing of earlier times.
 	nodeStarted time.Duration
 	// settled is when no owner under an earlier view can acknowledge any more.
@@ -63,9 +66,6 @@ type world struct {
 	punctual bool
 	// lifetimeMax, if set, is how long any lease may exist after its last renewal.
 	lifetimeMax time.Duration
-	// missedHandoverExtra is added to lifetimeMax, counted from the grant, for a lease that moved to a
-	// joiner whose handover missed it.
-	missedHandoverExtra time.Duration
 	// scenario is printed with a failure.
 	scenario        string
 	checkpointEvery time.Duration
@@ -82,10 +82,6 @@ type record struct {
 	sent time.Duration
 	// renewed is when the last keepalive was acknowledged, or the grant applied.
 	renewed time.Duration
-	// granted is when the grant was applied.
-	granted time.Duration
-	// missedBy is the joiner, if any, whose Prepare reached the owner before the grant did.
-	missedBy string
 	// remaining is the checkpointed TTL in seconds, and checkpointSequence the lease sequence of
 	// the last checkpoint or clearing.
 	remaining          int64
@@ -128,6 +124,7 @@ func newEmptyWorld(t *testing.T, seed uint64, faults bool, names []string, check
 	w := &world{
 		rand: rand.New(rand.NewPCG(seed, 1)), t: t, seed: seed,
 		faults: faults, clients: true, majority: true, checkpointEvery: checkpointEvery,
+		term: 1, closed: map[uint64]time.Duration{},
 		leases: map[int64]*record{}, last: map[int64]*record{}, view: &feedv1.View{}, heard: map[uint64]heard{}, incarnations: map[uint64]bool{},
 	}
 	for _, name := range names {
@@ -180,7 +177,7 @@ func (w *world) grant(id int64) {
 
 // add commits the grant of a lease.
 func (w *world) add(id int64, ttl time.Duration) *record {
-	r := &record{ttl: ttl, sequence: w.sequence() + 1, alive: true, sent: w.now, renewed: w.now, granted: w.now}
+	r := &record{ttl: ttl, sequence: w.sequence() + 1, alive: true, sent: w.now, renewed: w.now}
 	w.leases[id], w.last[id] = r, r
 	w.commit(&feedv1.LeaseChange{Change: &feedv1.LeaseChange_Granted{Granted: &feedv1.LeaseGranted{Id: id, TtlS: int64(ttl / time.Second)}}})
 	return r
@@ -298,11 +295,7 @@ func (w *world) expire(p *feedv1.Instance, d decider.Decision) []consensusv1.Exp
 func (w *world) checkLiveness() {
 	w.decideView()
 	for id, r := range w.leases {
-		from := r.renewed
-		if r.missedBy != "" && r.missedBy == w.owner(id).GetName() {
-			from = max(from, r.granted+w.missedHandoverExtra)
-		}
-		if w.lifetimeMax > 0 && w.now-from > w.lifetimeMax {
+		if w.lifetimeMax > 0 && w.now-r.renewed > w.lifetimeMax {
 			w.explain()
 			w.failf("lease %d of %v still exists %v after its last renewal", id, r.ttl, w.now-r.renewed)
 		}
@@ -331,7 +324,8 @@ func (w *world) decideView() {
 	for _, p := range w.processes {
 		for _, h := range w.heard {
 			same := slices.ContainsFunc(w.view.GetInstances(), func(i *feedv1.Instance) bool { return i.GetIncarnation() == h.instance.GetIncarnation() })
-			if h.instance == p.instance && !present[p.name] && !same && !w.replaced(p) && !h.leaving && w.now-h.at <= removal {
+			active := !h.leaving && w.now-h.at <= removal && !w.vanished(h.instance)
+			if h.instance == p.instance && !present[p.name] && !same && !w.replaced(p) && active {
 				next.Instances = append(next.Instances, h.instance)
 				joined++
 			}
@@ -353,17 +347,34 @@ func (w *world) replaced(p *process) bool {
 	return p.unreachable && slices.ContainsFunc(w.view.GetInstances(), func(i *feedv1.Instance) bool { return !w.named(i.GetName()).unreachable })
 }
 
+// vanished reports whether an instance has sent no heartbeat since its connection closed.
+func (w *world) vanished(instance *feedv1.Instance) bool {
+	at, closed := w.closed[instance.GetIncarnation()]
+	deadline := at + 250*time.Millisecond
+	return closed && w.now > deadline && w.heard[instance.GetIncarnation()].at <= deadline
+}
+
+// elect starts a new leader, which has received no heartbeats.
+func (w *world) elect() {
+	clear(w.heard)
+	w.led = w.now
+	w.term++
+}
+
 // judge reports whether an instance stays in the view and, if not, whether its ownership lease has
 // certainly ended.
 func (w *world) judge(instance *feedv1.Instance) (stays, released bool) {
 	h, ok := w.heard[instance.GetIncarnation()]
 	last := max(w.led, h.at)
+	connected := func(i *feedv1.Instance) bool { return !w.vanished(i) }
 	switch {
 	case ok && h.leaving:
 		return false, true
 	case w.now-last > removal+removal/10:
 		return false, true
 	case w.replaced(w.named(instance.GetName())):
+		return false, false
+	case w.vanished(instance) && slices.ContainsFunc(w.view.GetInstances(), connected):
 		return false, false
 	}
 	for _, other := range w.heard {

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/holdfastdb/holdfast/lease-service/internal/decider"
 )
 
 // newQuietWorld returns a world without faults or leases whose instances have started and use the product's checkpoint interval.
@@ -51,7 +49,6 @@ func (w *world) grantAndRenewMany(ttl time.Duration) {
 
 // TestLeasesEndWhileOwnersMove restarts instances for as long as there are leases. world.expire checks that none ends early.
 func TestLeasesEndWhileOwnersMove(t *testing.T) {
-	const slowRestart = "kill one for long"
 	down := func(w *world) time.Duration { return w.between(20*time.Millisecond, 300*time.Millisecond) }
 	stop := func(p *process) { p.leave(down(p.world)) }
 	kill := func(p *process) { p.crash(down(p.world)) }
@@ -80,7 +77,14 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 		{"stop all", 3, all(stop)},
 		{"kill all", 3, all(kill)},
 		{"scale", 4, first(func(p *process) { p.leave(p.world.between(time.Second, 5*time.Second)) })},
-		{slowRestart, 3, first(func(p *process) { p.crash(p.world.between(time.Second, 5*time.Second)) })},
+		{"kill one for long", 3, first(func(p *process) { p.crash(p.world.between(time.Second, 5*time.Second)) })},
+		{"elect", 3, func(w *world, _ int) { w.elect() }},
+		{"elect and kill in turn", 3, func(w *world, round int) {
+			w.elect()
+			if round%2 == 1 {
+				kill(w.processes[round%len(w.processes)])
+			}
+		}},
 		{"kill in turn with the leader", 3, oneByOne(func(p *process) {
 			kill(p)
 			// The next leader started with the instance that has run longest, and knows no older checkpoint age.
@@ -94,9 +98,6 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 					w := newQuietWorld(t, seeds(t)[0], test.instances)
 					w.scenario = fmt.Sprintf("a move every %v", period)
 					w.lifetimeMax = 2*ttl + 5*time.Second
-					if test.name == slowRestart && ttl < 10*time.Second {
-						w.lifetimeMax += 3500 * time.Millisecond // see "Limits of the bound" in DESIGN.md
-					}
 					w.grantAndRenewMany(ttl)
 					for round, end := 0, w.now+ttl; w.now < end || len(w.leases) > 0; round++ {
 						w.run(period + w.between(0, period/10))
@@ -109,8 +110,8 @@ func TestLeasesEndWhileOwnersMove(t *testing.T) {
 	}
 }
 
-// TestPlannedMove checks that a graceful stop or a join adds at most a second, and costs no live client its lease.
-// The exception is a lease whose grant reaches its owner after a joiner's Prepare; see "Limits of the bound" in DESIGN.md.
+// TestPlannedMove checks that a graceful stop or a join restarts a lease once at most, and costs no live client
+// its lease.
 func TestPlannedMove(t *testing.T) {
 	for name, test := range map[string]struct {
 		instances int
@@ -125,8 +126,7 @@ func TestPlannedMove(t *testing.T) {
 			for _, seed := range seeds(t) {
 				for _, ttl := range []time.Duration{2 * time.Second, 10 * time.Second} {
 					w := newQuietWorld(t, seed, test.instances)
-					w.lifetimeMax = ttl + time.Second + decider.TickEvery + ttl/100 // a tick and the clocks' drift apply without a move too
-					w.missedHandoverExtra = removal
+					w.lifetimeMax = 2*ttl + removal + time.Second
 					moveAt := w.now + ttl
 					for id := int64(1); id <= 20; id++ {
 						w.after(w.between(0, ttl), func() { w.grantAndRenew(id, ttl, moveAt+w.between(-ttl, time.Second)) })
@@ -136,7 +136,7 @@ func TestPlannedMove(t *testing.T) {
 					}
 					w.run(ttl)
 					test.move(w)
-					w.run(3 * ttl)
+					w.run(2*ttl + 4*time.Second)
 					require.Len(t, w.leases, 4, "-seed %d", seed)
 				}
 			}
@@ -145,6 +145,7 @@ func TestPlannedMove(t *testing.T) {
 }
 
 // TestRenewedLeasesCostNoEntries covers short TTLs, where clientv3 renews late, and TTLs above the checkpoint interval.
+// An election restarts the leases, and costs no entries either.
 func TestRenewedLeasesCostNoEntries(t *testing.T) {
 	for _, ttlS := range []time.Duration{2, 3, 4, 5, 60, 1200} {
 		ttl := ttlS * time.Second
@@ -155,6 +156,7 @@ func TestRenewedLeasesCostNoEntries(t *testing.T) {
 		w.processes[0].leave(time.Second)
 		w.run(ttl/2 + 5*time.Second)
 		before := w.sequence()
+		w.elect()
 		w.run(max(ttl, time.Minute))
 		require.Equal(t, before, w.sequence(), "TTL %v, -seed %d", ttl, w.seed)
 		require.Len(t, w.leases, 24, "TTL %v, -seed %d", ttl, w.seed)

@@ -38,8 +38,8 @@ type process struct {
 	offset time.Duration
 
 	startedAt time.Duration
-	// joining is set once the handover before the first heartbeat has begun, joined once it has ended.
-	joining, joined, leaving bool
+	// joined is set once the table is loaded and heartbeats have begun.
+	joined, leaving bool
 
 	deciding  int
 	recording bool
@@ -59,7 +59,7 @@ func (p *process) start() {
 	p.starts++
 	p.up, p.reading, p.deciding, p.behind = true, false, 0, -1
 	p.recording, p.clearing = false, false
-	p.startedAt, p.joining, p.joined, p.leaving = w.now, false, false, false
+	p.startedAt, p.joined, p.leaving = w.now, false, false
 	p.rate = 1 + rateOff*(2*w.rand.Float64()-1)
 	p.offset = w.between(time.Hour, 100*time.Hour)
 	p.instance = &feedv1.Instance{Name: p.name, Incarnation: w.incarnation(p)}
@@ -116,8 +116,14 @@ func (p *process) crash(down time.Duration) {
 		return
 	}
 	p.up = false
+	if !p.cut {
+		p.disconnect()
+	}
 	p.world.after(down, p.start)
 }
+
+// disconnect makes the leader notice a closed connection, whether or not the process is alive.
+func (p *process) disconnect() { p.world.closed[p.instance.GetIncarnation()] = p.world.now }
 
 // leave hands the leases over, reports that once, and starts again later.
 func (p *process) leave(down time.Duration) {
@@ -126,18 +132,27 @@ func (p *process) leave(down time.Duration) {
 			return
 		}
 		p.leaving = true
-		p.core.PrepareLeave(p.clock())
-		p.awaitHandover(p.world.now+900*time.Millisecond, func() {
-			p.core.Leave()
-			instance := p.instance
-			p.toCluster(func() {
-				if p.world.majority {
-					p.world.heard[instance.GetIncarnation()] = heard{instance, p.world.now, true}
-					p.world.decideView()
-				}
-			})
-			p.crash(down)
+		start := p.starts
+		p.world.after(max(p.core.PrepareLeave(p.clock()), 0), func() {
+			if p.starts == start {
+				p.when(func() { p.handOver(down) })
+			}
 		})
+	})
+}
+
+func (p *process) handOver(down time.Duration) {
+	p.core.PrepareLeave(p.clock())
+	p.awaitHandover(p.world.now+900*time.Millisecond, func() {
+		p.core.Leave()
+		instance := p.instance
+		p.toCluster(func() {
+			if p.world.majority {
+				p.world.heard[instance.GetIncarnation()] = heard{instance, p.world.now, true}
+				p.world.decideView()
+			}
+		})
+		p.crash(down)
 	})
 }
 
@@ -154,47 +169,6 @@ func (p *process) awaitHandover(deadline time.Duration, done func()) {
 			p.when(func() { p.awaitHandover(deadline, done) })
 		}
 	})
-}
-
-// join asks the instances of the view for a handover, and then sends the first heartbeat.
-func (p *process) join() {
-	w, start, peers := p.world, p.starts, p.core.LeaseMembership().GetInstances()
-	p.joining = true
-	done := func() {
-		if p.starts == start && !p.joined {
-			p.joined = true
-			p.when(p.beat)
-		}
-	}
-	waiting := len(peers)
-	if waiting == 0 || slices.ContainsFunc(peers, func(i *feedv1.Instance) bool { return i.GetName() == p.name }) {
-		done()
-		return
-	}
-	deadline := w.now + 650*time.Millisecond
-	w.after(deadline-w.now, done)
-	answered := func() {
-		if waiting--; waiting == 0 {
-			done()
-		}
-	}
-	for _, instance := range peers {
-		peer := w.named(instance.GetName())
-		if !peer.up {
-			answered() // connection refused
-			continue
-		}
-		w.toStart(peer, peer.starts, func() {
-			peer.core.PrepareJoin(peer.clock(), p.name)
-			applied, _ := peer.core.Sequence()
-			for id, r := range w.leases {
-				if r.sequence > applied && w.owner(id).GetName() == peer.name {
-					r.missedBy = p.name
-				}
-			}
-			peer.awaitHandover(deadline, func() { w.toStart(p, start, answered) })
-		})
-	}
 }
 
 // toCluster and toProcess are the network.
@@ -258,6 +232,7 @@ func (p *process) beat() {
 func (p *process) tick() {
 	now := p.clock()
 	p.core.Tick(now)
+	p.core.Observe(now, assignment.Surroundings{Term: p.world.term})
 	p.core.SetGrace(p.contact.Grace(now, p.timing))
 	if p.deciding < 2 {
 		if d := p.core.Decide(now, p.batchMax()); len(d.IDs) > 0 {
@@ -270,7 +245,7 @@ func (p *process) tick() {
 		p.settle(id)
 	}
 	switch {
-	case !p.follower.Behind() && p.joining:
+	case !p.follower.Behind() && p.joined:
 		p.behind = -1
 	case p.behind < 0:
 		p.behind = now
@@ -439,8 +414,9 @@ func (p *process) page(build *sequencer.Build, least uint64) {
 			}
 			p.apply(changes)
 			p.reading = false
-			if table != nil && !p.joining {
-				p.join()
+			if table != nil && !p.joined {
+				p.joined = true
+				p.beat()
 			}
 		})
 	})

@@ -178,6 +178,16 @@ func (s *script) run(now time.Duration, name, command string, a args) string {
 		return fmt.Sprintf("holds=%v", core.Holds(now))
 	case "rhythm":
 		return s.rhythm(now, name, a)
+	case "observe": // the numbers are the proxies
+		seen := assignment.Surroundings{Term: a.number("term")}
+		for _, run := range a.ids {
+			seen.Proxies = append(seen.Proxies, uint64(run))
+		}
+		core.Observe(now, seen)
+		core.SetGrace(0)
+		return s.mine(core)
+	case "prepare-leave":
+		return fmt.Sprintf("wait=%v pending=%d", max(core.PrepareLeave(now), 0), core.HandoverPending())
 	case "leave":
 		core.Leave()
 		return fmt.Sprintf("holds=%v", core.Holds(now))

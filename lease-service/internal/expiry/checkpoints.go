@@ -22,15 +22,38 @@ const (
 type Urgency uint8
 
 const (
-	// Renewed is a lease whose last event was a renewal here. It is checkpointed only if its client misses the next one.
+	// Renewed is a lease whose timer runs from its grant or its last renewal. It gets no checkpoint, so that the
+	// next owner restarts its TTL.
 	Renewed Urgency = iota
-	// Granted is a lease that has not been renewed yet. A long one is checkpointed after the checkpoint interval.
-	Granted
-	// Moved is a lease that has changed owner, or may soon. It is checkpointed at once, and often while views keep changing.
+	// Restarted is a lease that got its full TTL again after an outage. It is checkpointed once its client has missed
+	// a renewal, so an election costs no entries for the leases of live clients.
+	Restarted
+	// Moved is a lease that has changed owner. It is checkpointed at once, and often while views keep changing.
 	Moved
-	// Leaving is a lease that is being handed over. It becomes Moved once its checkpoint is up to date.
+	// Leaving is a lease whose owner is stopping. It becomes Moved once its checkpoint is up to date.
 	Leaving
 )
+
+// Fresh reports whether a lease's timer runs here and has not been restarted since its grant or last renewal.
+func (c *Clocks) Fresh(id int64) bool {
+	i, ok := c.find(id)
+	return ok && c.slot(i).State.runs() && c.slot(i).urgency == Renewed && c.slot(i).RemainingS == 0
+}
+
+// Restart extends the deadline of a Fresh lease, which then stops being Fresh. It ignores other leases.
+func (c *Clocks) Restart(now time.Duration, id int64, deadline time.Duration) {
+	if !c.Fresh(id) {
+		return
+	}
+	i, _ := c.find(id)
+	s := c.slot(i)
+	// Clients renew after a third of the TTL, and clientv3 up to half a second later than that.
+	missed := s.Deadline - max(seconds(s.TTLS)-seconds(s.TTLS/2+1), 0)
+	s.Deadline, s.Limit = max(s.Deadline, deadline), missed
+	c.setUrgency(s, Restarted)
+	c.lastMove = now
+	c.reschedule(s, c.checkpointAt(now, s))
+}
 
 // Raise increases the checkpoint urgency of a lease that this instance owns. A renewal resets the urgency.
 func (c *Clocks) Raise(now time.Duration, id int64, urgency Urgency) {
@@ -75,22 +98,17 @@ func (c *Clocks) checkpointAt(now time.Duration, s *slot) time.Duration {
 		return now // rounding does not matter: the checkpoint is capped
 	case s.urgency == Leaving:
 		return nextWholeSecond(now, end, handoverRoundingMax)
-	case s.RemainingS == 0 && s.urgency == Moved:
-		return now
-	case s.RemainingS == 0:
-		// Clients renew after a third of the TTL, and clientv3 up to half a second later than that.
-		idle := seconds(s.TTLS/2 + 1)
-		if s.urgency == Granted {
-			idle = min(idle, c.every)
-		}
-		return end - max(inTable-idle, 0)
-	case s.urgency == Moved:
+	case s.RemainingS > 0:
 		// Checkpoint less often the longer no lease has moved. If every process dies now, the countdown loses
 		// the time since the last checkpoint, which is about a quarter of that stable period at most.
 		step := min(max(((now-c.lastMove)/4).Truncate(time.Second), time.Second), c.every)
 		return nextWholeSecond(max(now, end-max(inTable-step, 0)), end, refreshRoundingMax)
+	case s.urgency == Moved:
+		return now
+	case s.urgency == Restarted:
+		return s.Limit
 	}
-	return end - max(inTable-c.every, 0)
+	return never
 }
 
 // nextWholeSecond returns the first time from now on at which rounding up the time until end adds at most tolerance.
@@ -172,9 +190,9 @@ func (c *Clocks) Checkpoint(now time.Duration, id, remainingS int64, limit time.
 	c.reschedule(s, c.checkpointAt(now, s))
 }
 
-// SetLimit replaces the time at which the checkpointed TTL of a lease runs out.
+// SetLimit replaces the time at which the checkpointed TTL of a lease runs out. It ignores a lease without one.
 func (c *Clocks) SetLimit(id int64, limit time.Duration) {
-	if i, ok := c.find(id); ok {
+	if i, ok := c.find(id); ok && c.slot(i).RemainingS > 0 {
 		c.slot(i).Limit = limit
 	}
 }

@@ -45,7 +45,8 @@ type Lease struct {
 	renewedMs uint32
 	// Deadline is valid in Live, Stopped and Deciding.
 	Deadline time.Duration
-	// Limit is when the checkpoint runs out. It is valid in every state while RemainingS is not 0.
+	// Limit is when the checkpoint runs out. It is valid in every state while RemainingS is not 0. Until then,
+	// a Restarted lease keeps here the time at which its first checkpoint is due.
 	Limit time.Duration
 }
 
@@ -114,7 +115,7 @@ type Clocks struct {
 	queue []int64
 	// leaving counts the leases whose urgency is Leaving.
 	leaving int
-	// lastMove is when a lease was last raised to Moved or Leaving.
+	// lastMove is when a lease was last restarted, or raised to Moved or Leaving.
 	lastMove time.Duration
 	// listed holds the IDs of overdue leases for Due, in the row order of the consensus tier's lease table.
 	listed []uint64

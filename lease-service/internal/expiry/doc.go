@@ -23,7 +23,7 @@
 //   - Due returns only leases whose deadline has passed, in the order of the consensus tier's table.
 //   - Renewing is O(1): the heap is fixed when the old deadline is reached, not when it moves.
 //   - TakeCheckpoints returns a lease soon after its checkpoint is due (see Urgency), and never one
-//     that is renewed every third of its TTL.
+//     that is Fresh.
 //
 // # Requirements
 //

@@ -38,7 +38,6 @@ func (c *Clocks) Start(id int64, deadline time.Duration) {
 	switch s.State {
 	case Foreign:
 		s.Deadline = deadline
-		c.setUrgency(s, Granted)
 		c.become(i, Live)
 	case Live, Stopped:
 		s.Deadline = max(s.Deadline, deadline)

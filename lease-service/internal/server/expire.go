@@ -79,6 +79,7 @@ func (s *Service) tick(ctx context.Context) (asleep bool) {
 		s.cfg.Logger.Warn("process was paused; keepalives are suspended until a new heartbeat is confirmed")
 		await.Notify(s.beatNow)
 	}
+	s.core.Observe(now, surroundings(state))
 	var events []decider.Event
 	if decision := s.decideLocked(now); len(decision.IDs) > 0 {
 		s.deciding = true

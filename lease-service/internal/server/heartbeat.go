@@ -27,9 +27,8 @@ const (
 )
 
 // runMembership joins the lease-service membership and stays in it until the context ends. The first
-// heartbeat gives this instance its share of the leases, so it is sent only after the lease table is loaded
-// and the current owners have been asked to checkpoint that share. A learner may lag or be busy with reads,
-// so its instance stays passive until the promotion.
+// heartbeat gives this instance its share of the leases, so it is sent only after the lease table is loaded.
+// A learner may lag or be busy with reads, so its instance stays passive until the promotion.
 func (s *Service) runMembership(ctx context.Context) error {
 	select {
 	case <-s.loaded:
@@ -45,15 +44,12 @@ func (s *Service) runMembership(ctx context.Context) error {
 	if own.Learner {
 		s.learner.Store(true)
 		promotion.Go(func() { s.joinOncePromoted(ctx) })
-	} else {
-		s.prepareJoin(ctx)
 	}
 	return s.runHeartbeats(ctx)
 }
 
 func (s *Service) joinOncePromoted(ctx context.Context) {
 	if _, promoted := s.cfg.Nodes.AwaitOwn(ctx, true); promoted {
-		s.prepareJoin(ctx)
 		s.learner.Store(false)
 		await.Notify(s.beatNow)
 	}
@@ -150,11 +146,12 @@ func (s *Service) confirm(answer assignment.Confirmation) {
 // reassigns the leases at once. If that fails, other instances take over after the removal timeout.
 func (s *Service) leave(ctx context.Context) error {
 	limit := min(s.wait(leaveTimeout), leaveMax)
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	wait := s.prepareLeave()
+	ctx, cancel := context.WithTimeout(ctx, min(wait+limit, leaveMax))
 	defer cancel()
 	ctx, release := s.cfg.Nodes.UntilStranded(ctx)
 	defer release()
-	s.prepareLeave(ctx, limit*45/100)
+	s.handOver(ctx, wait, limit*45/100)
 	s.mu.Lock()
 	s.left.Store(true)
 	s.core.Leave()

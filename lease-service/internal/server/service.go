@@ -45,10 +45,9 @@ type Config struct {
 	Memory *memory.Budget
 }
 
-// Service implements the Keeper and Handover gRPC services. Create one with New.
+// Service implements the Keeper gRPC service. Create one with New.
 type Service struct {
 	leasev1.UnimplementedKeeperServer
-	leasev1.UnimplementedHandoverServer
 	cfg Config
 
 	mu       sync.Mutex

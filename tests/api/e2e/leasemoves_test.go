@@ -26,8 +26,8 @@ func TestLeasesEndWhileOwnersRestart(t *testing.T) {
 		period time.Duration
 		within time.Duration
 	}{
-		// Two planned moves a restart add a second at most, together.
-		{"stop a follower", false, syscall.SIGTERM, 6 * time.Second, ttl + 2*time.Second},
+		// The first stop restarts the TTL, and the later moves add a second at most, together.
+		{"stop a follower", false, syscall.SIGTERM, 6 * time.Second, 6*time.Second + ttl + 2*time.Second},
 		{"kill a follower", false, syscall.SIGKILL, 6 * time.Second, 2*ttl + 5*time.Second},
 		{"kill all lease-services", true, syscall.SIGKILL, 1500 * time.Millisecond, 2*ttl + 5*time.Second},
 	} {

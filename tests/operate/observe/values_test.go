@@ -122,7 +122,7 @@ func TestEtcdsValues(t *testing.T) {
 	applied["LeaseRevoke true v3"] += applied["LeaseExpire true v3"]
 	delete(applied, "LeaseExpire true v3")
 	delete(applied, "LeaseView true v3")
-	// A lease that misses its renewal gets one checkpoint before it expires; etcd writes none by default.
+	// A lease that was taken over or restarted gets a checkpoint before it expires; etcd writes none by default.
 	require.LessOrEqual(t, applied["LeaseCheckpoint true v3"], expired)
 	delete(applied, "LeaseCheckpoint true v3")
 	require.Equal(t, wantGrown.by("etcd_server_apply_duration_seconds", "op", "success", "version"), applied)

@@ -355,7 +355,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Handover is called by an instance on its peers before it joins the lease-service membership.
+// Handover is no longer served. Instances of 0.10 and earlier call it on their peers before they join.
 type HandoverClient interface {
 	// Prepare checkpoints the leases that will move to the caller and briefly delays their keepalives. It returns when the checkpoints are
 	// committed. The caller joins even if it fails.
@@ -384,7 +384,7 @@ func (c *handoverClient) Prepare(ctx context.Context, in *PrepareRequest, opts .
 // All implementations must embed UnimplementedHandoverServer
 // for forward compatibility.
 //
-// Handover is called by an instance on its peers before it joins the lease-service membership.
+// Handover is no longer served. Instances of 0.10 and earlier call it on their peers before they join.
 type HandoverServer interface {
 	// Prepare checkpoints the leases that will move to the caller and briefly delays their keepalives. It returns when the checkpoints are
 	// committed. The caller joins even if it fails.
