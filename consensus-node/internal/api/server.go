@@ -89,7 +89,7 @@ func New(cfg Config) *Server {
 	b := cfg.Backend
 	members := membership.New(b, cfg.ActiveSince)
 	forwarder := &leaseowner.Forwarder{Timing: b.Limits.Timing}
-	coordinator := leaseowner.New(b, cfg.Silence)
+	coordinator := leaseowner.New(b, cfg.Silence, cfg.Registry)
 	return &Server{
 		Dispatcher: request.New(request.Config{
 			Backend: b, Guard: cfg.Guard, Membership: members, Forward: cfg.Forward, AskOwner: forwarder.Ask,

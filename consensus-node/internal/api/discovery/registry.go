@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 )
 
@@ -133,6 +134,29 @@ func (r *Registry) Registrations() []*statusv1.Registration {
 		}
 	}
 	return all
+}
+
+// Disconnected returns how long ago the last Join stream of a lease-service ended. It returns false if the instance
+// has an open one, or none that ended recently.
+func (r *Registry) Disconnected(instance *feedv1.Instance) (ago time.Duration, ok bool) {
+	matches := func(one registration) bool {
+		a := one.listed
+		return a.GetKind() == consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE &&
+			a.GetName() == instance.GetName() && a.GetRun() == instance.GetIncarnation()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, one := range r.services {
+		if matches(one) {
+			return 0, false
+		}
+	}
+	for _, one := range slices.Backward(r.ended) {
+		if matches(one) {
+			return time.Since(one.endedAt), true
+		}
+	}
+	return 0, false
 }
 
 // list returns the announced services in a stable order. A service that rejoins before its old stream has

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
@@ -36,6 +37,33 @@ func TestTheLatestStartCounts(t *testing.T) {
 	r.remove(old)
 	<-changed
 	require.Empty(t, r.list())
+}
+
+// A lease-service is disconnected once the last stream of that start of its process has ended.
+func TestDisconnected(t *testing.T) {
+	testutil.Simulate(t, func(t *testing.T) {
+		r, instance := NewRegistry(), &feedv1.Instance{Name: "s1", Incarnation: 1}
+		join := func(kind consensusv1.ServiceKind, run uint64) uint64 {
+			return r.add(&consensusv1.Announcement{Kind: kind, Name: "s1", Run: run})
+		}
+		const lease = consensusv1.ServiceKind_SERVICE_KIND_LEASE_SERVICE
+		r.remove(join(consensusv1.ServiceKind_SERVICE_KIND_PROXY, 1))
+		r.remove(join(lease, 2))
+		_, ok := r.Disconnected(instance)
+		require.False(t, ok, "it has never joined")
+
+		old, again := join(lease, 1), join(lease, 1)
+		r.remove(old)
+		_, ok = r.Disconnected(instance)
+		require.False(t, ok, "it has another stream")
+
+		time.Sleep(time.Second)
+		r.remove(again)
+		time.Sleep(time.Second)
+		ago, ok := r.Disconnected(instance)
+		require.True(t, ok)
+		require.Equal(t, time.Second, ago)
+	})
 }
 
 func TestHeartbeatsDoNotChangeTheTopology(t *testing.T) {

@@ -23,17 +23,30 @@ import (
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
+// Connections knows which instances are connected to this node. discovery.Registry implements it.
+type Connections interface {
+	// Disconnected returns how long ago an instance lost its connection, and false if it is not known to have.
+	Disconnected(instance *feedv1.Instance) (ago time.Duration, ok bool)
+}
+
 // Coordinator implements the calls of the Consensus service that lease-services make.
 type Coordinator struct {
-	backend *backend.Backend
-	tracker *tracker
-	silence func(ctx context.Context, member, term uint64) (time.Duration, error)
+	backend     *backend.Backend
+	tracker     *tracker
+	silence     func(ctx context.Context, member, term uint64) (time.Duration, error)
+	connections Connections
 }
 
 // New returns a Coordinator. silence asks a member how long ago it last received a heartbeat from a leader of
 // a term below the given one, or was such a leader itself.
-func New(b *backend.Backend, silence func(ctx context.Context, member, term uint64) (time.Duration, error)) *Coordinator {
-	return &Coordinator{backend: b, tracker: newTracker(clock.Boottime{}.Now, b.Limits.Timing), silence: silence}
+func New(
+	b *backend.Backend, silence func(ctx context.Context, member, term uint64) (time.Duration, error),
+	connections Connections,
+) *Coordinator {
+	return &Coordinator{
+		backend: b, tracker: newTracker(clock.Boottime{}.Now, b.Limits.Timing),
+		silence: silence, connections: connections,
+	}
 }
 
 const (
@@ -147,6 +160,7 @@ func (c *Coordinator) changeMembership(ctx context.Context, term uint64) error {
 	}
 	cluster := view.Leases.Cluster()
 	view.Release()
+	c.checkConnections(term, cluster)
 	change := c.tracker.due(term, cluster)
 	if change == nil {
 		<-c.tracker.changing
@@ -170,6 +184,19 @@ func (c *Coordinator) changeMembership(ctx context.Context, term uint64) error {
 	case <-bounded.Done():
 		return bounded.Err()
 	}
+}
+
+// checkConnections tells the failure detector which instances of view have lost their connection to this node.
+func (c *Coordinator) checkConnections(term uint64, view *feedv1.View) {
+	c.tracker.at(term, func(detector *liveness.Detector, now time.Duration) {
+		for _, instance := range view.GetInstances() {
+			if ago, ok := c.connections.Disconnected(instance); ok {
+				detector.Disconnected(instance, now-ago)
+			} else {
+				detector.Connected(instance)
+			}
+		}
+	})
 }
 
 // logFailure warns if a change of the lease-service membership has failed. lease.ErrEpoch is no fault: the start of

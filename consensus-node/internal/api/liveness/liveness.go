@@ -10,6 +10,10 @@
 // confirmed heartbeats that this one never saw, so the timeout starts no earlier than this
 // leadership, unless Inherit provides an earlier bound on those heartbeats.
 //
+// An instance whose connection has closed has probably exited, and is removed much sooner. That is a
+// guess, so the instance is not released: the next owners answer its keepalives at once, but allow for
+// those that it may still acknowledge.
+//
 // An instance that reports that proxies cannot reach it is a member only as a last resort: it is
 // removed as soon as a reachable one is a member, and joins only an empty membership. Likewise, one that is much
 // farther from the leader than a reachable member is left out, so that no keepalive travels farther than to the leader.
@@ -45,6 +49,9 @@ const Grace = timing.T / 2
 // do not wait for responses, so only lost packets delay their heartbeats.
 const silenceMax = timing.T / 2
 
+// reconnectWithin is how long an instance may take to replace a closed connection before its leases move.
+const reconnectWithin = timing.T / 4
+
 // An instance is far if its round trip to the leader exceeds twice that of another plus farMargin. It returns
 // when it is within half of that excess, so that one near the limit does not come and go.
 const farMargin = 10 * time.Millisecond
@@ -77,11 +84,18 @@ type Detector struct {
 	led     time.Duration // when this node became leader
 	since   time.Duration // no previous leader confirmed a heartbeat received after this
 	heard   map[process]heard
+
+	reconnect time.Duration
+	// closed has the time at which each disconnected process lost its connection to this node.
+	closed map[process]time.Duration
 }
 
 // New returns a Detector for a node that is not the leader.
 func New(model timing.Model) *Detector {
-	return &Detector{silence: max(Removal, model.Of(silenceMax)), grace: model.Of(Grace), heard: map[process]heard{}}
+	return &Detector{
+		silence: max(Removal, model.Of(silenceMax)), grace: model.Of(Grace), reconnect: model.Of(reconnectWithin),
+		heard: map[process]heard{}, closed: map[process]time.Duration{},
+	}
 }
 
 // Lead records that this node became leader at now, and discards all earlier heartbeats.
@@ -131,6 +145,14 @@ func (k *Detector) Measured(instance *feedv1.Instance, trip time.Duration) {
 	}
 }
 
+// Disconnected records that an instance has had no connection to this node since at.
+func (k *Detector) Disconnected(instance *feedv1.Instance, at time.Duration) {
+	k.closed[processOf(instance)] = at
+}
+
+// Connected undoes Disconnected.
+func (k *Detector) Connected(instance *feedv1.Instance) { delete(k.closed, processOf(instance)) }
+
 // Decide returns the membership change that is due at now, or nil if there is none.
 func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewChange {
 	if !k.leading {
@@ -140,7 +162,7 @@ func (k *Detector) Decide(now time.Duration, view *feedv1.View) *journalv1.ViewC
 	change := &journalv1.ViewChange{FromEpoch: view.GetEpoch()}
 	present, moved := map[string]bool{}, false
 	for _, instance := range view.GetInstances() {
-		if stays, released := k.judge(now, instance); stays {
+		if stays, released := k.judge(now, instance, view); stays {
 			if h, ok := k.heard[processOf(instance)]; ok && h.instance.GetAddress() != instance.GetAddress() {
 				instance, moved = h.instance, true
 			}
@@ -211,17 +233,17 @@ func (k *Detector) admit(candidates, members []*feedv1.Instance) []*feedv1.Insta
 // prune forgets lease-service processes (incarnations) that are not members and have been silent for so long
 // that none of their messages can still be in flight.
 func (k *Detector) prune(now time.Duration, view *feedv1.View) {
-	for p, h := range k.heard {
+	stale := func(p process, at time.Duration) bool {
 		inView := slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool { return processOf(i) == p })
-		if !inView && now-h.at > 30*k.silence {
-			delete(k.heard, p)
-		}
+		return !inView && now-at > 30*k.silence
 	}
+	maps.DeleteFunc(k.heard, func(p process, h heard) bool { return stale(p, h.at) })
+	maps.DeleteFunc(k.closed, stale)
 }
 
 // judge reports whether an instance stays in the membership and, if not, whether it has certainly stopped
 // acknowledging keepalives (released).
-func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, released bool) {
+func (k *Detector) judge(now time.Duration, instance *feedv1.Instance, view *feedv1.View) (stays, released bool) {
 	h, ok := k.heard[processOf(instance)]
 	last := k.since
 	if ok {
@@ -234,15 +256,46 @@ func (k *Detector) judge(now time.Duration, instance *feedv1.Instance) (stays, r
 		return false, true
 	case k.succeeded(now, instance):
 		return false, false
+	case k.vanished(now, processOf(instance)) && k.anyRemains(now, view):
+		return false, false
 	}
 	return true, false
+}
+
+// vanished reports whether a process has lost its connection, and has neither replaced it in time nor sent a
+// heartbeat since.
+func (k *Detector) vanished(now time.Duration, p process) bool {
+	at, closed := k.closed[p]
+	deadline := at + k.reconnect
+	return closed && now > deadline && k.heard[p].at <= deadline
+}
+
+// active reports whether a process that this leader has heard from is still sending heartbeats.
+func (k *Detector) active(now time.Duration, p process) bool {
+	h := k.heard[p]
+	return !h.leaving && now-h.at <= k.silence && !k.vanished(now, p)
+}
+
+// anyRemains reports whether any process could take over the leases of one that has vanished. Otherwise removing
+// that one early would gain nothing, and would interrupt it if it is alive after all.
+func (k *Detector) anyRemains(now time.Duration, view *feedv1.View) bool {
+	for p := range k.heard {
+		if k.active(now, p) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(view.GetInstances(), func(i *feedv1.Instance) bool {
+		_, known := k.heard[processOf(i)]
+		_, closed := k.closed[processOf(i)]
+		return !known && !closed // it is looking for this new leader
+	})
 }
 
 // succeeded reports whether a process that is preferred for the instance's name is sending heartbeats, as after a restart.
 // A silent process does not count, however high its incarnation, because that comes from a clock that may have been set back since.
 func (k *Detector) succeeded(now time.Duration, instance *feedv1.Instance) bool {
 	for p, h := range k.heard {
-		if p.name == instance.GetName() && k.preferred(h.instance, instance) && !h.leaving && now-h.at <= k.silence {
+		if p.name == instance.GetName() && k.preferred(h.instance, instance) && k.active(now, p) {
 			return true
 		}
 	}
@@ -266,7 +319,7 @@ func (k *Detector) joining(now time.Duration, view *feedv1.View, present map[str
 	}
 	best := map[string]*feedv1.Instance{}
 	for p, h := range k.heard {
-		if known[p] || present[p.name] || h.leaving || now-h.at > k.silence {
+		if known[p] || present[p.name] || !k.active(now, p) {
 			continue
 		}
 		if other := best[p.name]; other == nil || k.preferred(h.instance, other) {

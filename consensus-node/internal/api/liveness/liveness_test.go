@@ -36,13 +36,7 @@ func TestTranscripts(t *testing.T) {
 			case "follow":
 				detector.Follow()
 			case "heartbeat":
-				var name string
-				var incarnation uint64
-				d.ScanArgs(t, "name", &name)
-				d.ScanArgs(t, "incarnation", &incarnation)
-				address := ""
-				d.MaybeScanArgs(t, "address", &address)
-				instance := &feedv1.Instance{Name: name, Incarnation: incarnation, Address: address}
+				instance := scanInstance(t, d)
 				detector.Heartbeat(now, instance, d.HasArg("leave"))
 				if d.HasArg("reachable") || d.HasArg("unreachable") {
 					detector.Reached(instance, d.HasArg("reachable"))
@@ -50,6 +44,10 @@ func TestTranscripts(t *testing.T) {
 				if trip := 0; d.MaybeScanArgs(t, "trip-ms", &trip) {
 					detector.Measured(instance, time.Duration(trip)*time.Millisecond)
 				}
+			case "disconnected":
+				detector.Disconnected(scanInstance(t, d), now)
+			case "connected":
+				detector.Connected(scanInstance(t, d))
 			case "lasts":
 				return fmt.Sprintln(detector.Lasts(now, view))
 			case "decide":
@@ -65,6 +63,15 @@ func TestTranscripts(t *testing.T) {
 			return ""
 		})
 	})
+}
+
+func scanInstance(t *testing.T, d *datadriven.TestData) *feedv1.Instance {
+	t.Helper()
+	instance := &feedv1.Instance{}
+	d.ScanArgs(t, "name", &instance.Name)
+	d.ScanArgs(t, "incarnation", &instance.Incarnation)
+	d.MaybeScanArgs(t, "address", &instance.Address)
+	return instance
 }
 
 func describe(view *feedv1.View) string {
