@@ -1,17 +1,22 @@
 package sim
 
 import (
+	"errors"
 	"math"
 	"time"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/raftnode"
 )
 
 // illness makes a machine slow without breaking it. The zero value is a healthy machine.
 type illness struct {
-	// sync is added to one log write in every oneIn.
+	// sync is added to one sync of the log in every oneIn.
 	sync  time.Duration
 	oneIn int
 	// blocked keeps it from applying entries, as a database does that cannot commit.
 	blocked bool
+	// lowSpace makes it report that its disk is low on space, as the program's storage checker does.
+	lowSpace bool
 	// The process runs only for a part of each period.
 	runs, period time.Duration
 	// loss is the share of its packets that TCP has to retransmit, and distance is added to all of them.
@@ -67,7 +72,7 @@ func (m *machine) nextTimed() uint64 {
 func (m *machine) appendSlowly() (bool, error) {
 	w := m.w
 	if m.write.ends == 0 {
-		if !m.hangs() && (m.ill.sync == 0 || w.rng.IntN(m.ill.oneIn) > 0) {
+		if !m.hangs() && (m.ill.sync == 0 || !m.stepper.NeedsSync() || w.rng.IntN(m.ill.oneIn) > 0) {
 			return true, m.stepper.Append()
 		}
 		m.write = slowWrite{began: w.now, ends: w.now + max(1, w.moments(m.ill.sync))}
@@ -79,6 +84,17 @@ func (m *machine) appendSlowly() (bool, error) {
 	m.write.ending = true
 	defer func() { m.write = slowWrite{} }()
 	return true, m.stepper.Append()
+}
+
+var errLowSpace = errors.New("the disk is low on space")
+
+// checkStorage tells Raft whether the disk is low on space.
+func (m *machine) checkStorage() {
+	var condition raftnode.Condition
+	if m.ill.lowSpace {
+		condition = raftnode.Condition{Fault: errLowSpace, LowSpace: true, HeadroomBytes: 1 << 20}
+	}
+	m.raft.SetCondition(condition)
 }
 
 // starve pauses the process for the rest of the period if it has had its share.

@@ -114,6 +114,7 @@ func (m *machine) stepTick() (bool, error) {
 	}
 	m.nextTick = m.w.now + m.tick
 	m.w.note(m, evTick, 0, 0, 0)
+	m.checkStorage()
 	m.packer.Sweep()
 	m.packable = true
 	return true, m.stepper.Tick()

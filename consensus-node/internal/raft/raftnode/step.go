@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -15,14 +16,15 @@ import (
 // schedule.
 //
 // A Stepper is not safe for concurrent use. A failed step returns a [*FatalError], after which no
-// more steps may be taken. The only Node methods that may be called are Status, Leadership, Degraded and
-// ApplyConfChange (from within Apply).
+// more steps may be taken. The only Node methods that may be called are those that report its state,
+// SetCondition, and ApplyConfChange (from within Apply).
 type Stepper struct {
 	n      *Node
 	append *appender
 	// installing is the append work that is waiting for its snapshot to be installed.
 	installing  appendWork
 	install     *installWork
+	begun       int // how much queued work the log write in progress covers, or 0
 	dbSnapshots []*Sending
 	fatal       error // first failure, possibly of a loop step nested in another step
 }
@@ -148,8 +150,25 @@ func (s *Stepper) installed() bool {
 	}
 }
 
-// BeginAppend makes the node measure a log write as in progress until the next Append.
-func (s *Stepper) BeginAppend() { s.n.loop.outliers.log.begin(0) }
+// BeginAppend makes the node measure a log write as in progress until the next Append, which then writes only the work
+// that is queued now.
+func (s *Stepper) BeginAppend() {
+	s.begun = len(s.n.appendQ)
+	s.n.loop.outliers.log.begin(0)
+}
+
+// NeedsSync reports whether the queued append work has more to store than a commit index.
+func (s *Stepper) NeedsSync() (needs bool) {
+	written := &s.append.written
+	for range len(s.n.appendQ) {
+		w := <-s.n.appendQ
+		m := w.msg
+		votes := m.GetTerm() != 0 && (m.GetTerm() != written.GetTerm() || m.GetVote() != written.GetVote())
+		needs = needs || w.cut != nil || votes || m.GetSnapshot() != nil || len(m.GetEntries()) > 0
+		s.n.appendQ <- w
+	}
+	return needs
+}
 
 // SendEarly delivers the selected responses of the queued log writes without waiting for those writes. That breaks the
 // node's guarantees, and shows whether a simulation would notice.
@@ -191,7 +210,9 @@ func (s *Stepper) appendAll() error {
 			return err
 		}
 	}
-	for len(s.n.appendQ) > 0 {
+	count := cmp.Or(s.begun, len(s.n.appendQ))
+	s.begun = 0
+	for range count {
 		w := <-s.n.appendQ
 		install, err := s.append.take(w)
 		if err != nil {
