@@ -43,6 +43,8 @@ type checker struct {
 	healedAt  uint64
 	// newestAcknowledged is the highest number of a write that has succeeded.
 	newestAcknowledged uint64
+	// onAcknowledged, if set, is called for each write that succeeds.
+	onAcknowledged func(*operation)
 	// changedAt is the index of the last membership change.
 	changedAt uint64
 }
@@ -267,6 +269,9 @@ func (c *checker) acknowledged(op *operation, got apply.Outcome) uint64 {
 		c.w.fail("call %d is answered with %+v instead of %+v", op.number, got, want)
 	}
 	c.newestAcknowledged = max(c.newestAcknowledged, op.number)
+	if c.onAcknowledged != nil {
+		c.onAcknowledged(op)
+	}
 	return index
 }
 

@@ -29,6 +29,8 @@ type operation struct {
 	known   bool
 	least   uint64 // some member had applied this index when the attempt began
 	until   uint64 // when the client gives a read up
+	// restricted is set if the member would have refused the write unless it frees space.
+	restricted bool
 }
 
 // result is the outcome of a write as the client sees it.
@@ -117,7 +119,7 @@ func (c *client) invoke() {
 		op.number = c.call
 		op.command = c.write()
 	}
-	c.again = nil
+	c.again, op.restricted = nil, m.raft.WritesRestricted()
 	op.command.SpanContext = binary.BigEndian.AppendUint64(nil, op.number) // travels with the command, and apply does not look at it
 	w.note(m, evInvoke, op.number, 0, 0)
 	m.packable = true

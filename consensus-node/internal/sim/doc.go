@@ -56,6 +56,8 @@
 //     with the other faults, and checks on a finer clock when leadership moves and when it stays.
 //   - hang: a disk finishes no log write and no database commit for a while. liveness_test.go
 //     combines failing disks with cut links, and checks that a working majority serves.
+//     onlyhelp_test.go adds members that are down or low on space, and compares each run with one
+//     in which no leader hands over.
 //   - aim: a disk hangs or a process ends at a step of an election, a transfer, a snapshot or a
 //     change of members. Further such faults are then likely for a moment.
 //   - kill (of any node, or of a non-leader): the process exits and its writes survive, synced or

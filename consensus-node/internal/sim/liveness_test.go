@@ -143,7 +143,7 @@ func TestALeaderStaysWhileNoMajorityWorks(t *testing.T) {
 					requireStalled := func(want bool) {
 						for _, m := range w.members {
 							require.Equal(t, leader.id, m.raft.Status().Leader, m)
-							require.Equal(t, want, m.raft.WritesStalled(), m)
+							require.Equal(t, want, m.raft.MemberStatus().WritesStalled, m)
 						}
 					}
 					o.begin(w, diskFaults["hangs"])

@@ -1,6 +1,8 @@
 package reachability
 
 import (
+	"context"
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/tests/internal/framework"
 	"github.com/holdfastdb/holdfast/tests/internal/harness"
+	"github.com/holdfastdb/holdfast/tests/internal/relay"
 	"github.com/holdfastdb/holdfast/tests/internal/sim"
 	"github.com/holdfastdb/holdfast/tests/internal/world"
 )
@@ -46,4 +49,61 @@ func TestSlowDisksElectALeaderAtTheFirstAttempt(t *testing.T) {
 			require.Equal(t, before.RaftTerm+1, status().RaftTerm)
 		})
 	}
+}
+
+// requirePuts fails unless a client of the process gets at least the given number of puts through in a minute.
+func (r *rig) requirePuts(at string, least int) {
+	r.t.Helper()
+	client, puts := r.ClientAt(r.t, r.ClientURL(at)), 0
+	for end := time.Now().Add(time.Minute); time.Now().Before(end) && puts < least; time.Sleep(poll) {
+		ctx, cancel := context.WithTimeout(r.t.Context(), timeout)
+		if _, err := client.Put(ctx, "key", "value"); err == nil {
+			puts++
+		}
+		cancel()
+	}
+	require.Equal(r.t, least, puts)
+}
+
+// If one of three members is dead, every write needs the other two, however slow one of them is.
+func TestWritesGoOnBesideADeadAndASlowMember(t *testing.T) {
+	t.Parallel()
+	for shape, start := range map[string]func(testing.TB, framework.Options) *framework.Cluster{
+		"standalone": framework.StandaloneCluster, "split": framework.Split,
+	} {
+		for _, slowLeads := range []bool{true, false} {
+			sim.Run(t, fmt.Sprintf("%s, the slow one leads: %t", shape, slowLeads), func(t *testing.T) {
+				r := startRig(t, start)
+				slow, dead := r.follower, r.leader
+				if slowLeads {
+					slow, dead = dead, slow
+				}
+				disk := world.Current().Machine(slow)
+				disk.SetSyncTime(2200 * time.Millisecond) // up to twice that
+				defer disk.SetSyncTime(world.SyncDefault)
+				r.Kill(t, dead, syscall.SIGKILL)
+				r.requirePuts(r.writer, 5)
+			})
+		}
+	}
+}
+
+// The leader reaches a quorum only with a member that is low on space, while three healthy voters reach each other.
+func TestALeaderThatNeedsAFullMemberHandsOver(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, "five voters", func(t *testing.T) {
+		r := startRig(t, framework.StandaloneCluster)
+		client := r.ClientAt(t, r.ClientURL(r.leader))
+		for _, name := range []string{"s4", "s5"} {
+			added := harness.AddLearner(t, r.Cluster, client, name)
+			r.Join(t, name, added.Members)
+			harness.Promote(t, client, added.Member.GetID())
+		}
+		world.Current().Machine(r.follower).SetFreeSpace(1 << 20)
+		r.cut(relay.Held, r.leader, "s4", "s5")
+		time.Sleep(2 * time.Second) // simulated; the member notices its disk, and the leader its links
+		began := time.Now()
+		r.requirePuts(r.writer, 5)
+		require.Less(t, time.Since(began), 4*time.Second)
+	})
 }

@@ -8,7 +8,3 @@ type Absence interface {
 	LeftOut() bool
 	Refresh(context.Context)
 }
-
-// LeftOutProblem describes a member for which LeftOut is true.
-const LeftOutProblem = "holdfast: this member has not joined its cluster since it started, " +
-	"and the others may be working without it"

@@ -125,9 +125,6 @@ func (b *Backend) Verified() error {
 	return nil
 }
 
-// ErrAwaitsAuth is the reason why a member serves no client while AwaitsAuth reports true.
-var ErrAwaitsAuth = errors.New("auth is not yet enabled with the initial root password")
-
 // AwaitsAuth reports whether the initial root password has yet to take effect. During an import it has none,
 // because the users are those of the source.
 func (b *Backend) AwaitsAuth() bool {
@@ -161,7 +158,9 @@ func (b *Backend) LedTerm() uint64 {
 
 // CanCatchUp reports whether it is worth waiting for a read index, for a call that can do without one. It is not
 // without a leader, nor at a stalled leader, which has applied all that it knows to be committed.
-func (b *Backend) CanCatchUp() bool { return b.Raft.Status().Leader != 0 && !b.Raft.Stalled() }
+func (b *Backend) CanCatchUp() bool {
+	return b.Raft.Status().Leader != 0 && !b.Raft.MemberStatus().Stalled
+}
 
 // Timing returns Limits.Timing with the round trip to the leader.
 func (b *Backend) Timing() timing.Model {

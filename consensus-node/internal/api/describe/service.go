@@ -3,7 +3,6 @@
 package describe
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -97,8 +96,7 @@ func (s *Service) Describe(ctx context.Context, request *statusv1.DescribeReques
 	}
 	response.Conflict, _ = s.Backend.Conflict()
 	alarms := s.Backend.Alarms(view, pb.AlarmType_NONE)
-	response.Causes = causesOf(cmp.Or(s.Backend.Raft.Fault(), s.Backend.Joining()), alarms)
-	response.Causes.WritesStalled = s.Backend.Raft.WritesStalled()
+	response.Causes = causesOf(s.Backend.MemberStatus(), alarms)
 	for _, alarm := range alarms {
 		response.Alarms = append(response.Alarms, int32(alarm.GetAlarm()))
 	}

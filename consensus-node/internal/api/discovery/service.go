@@ -136,16 +136,17 @@ func (s *Service) Topology() (*consensusv1.Topology, error) {
 	}
 	defer view.Release()
 	raft, model := s.backend.Raft.Status(), s.backend.Limits.Timing
+	member := s.backend.MemberStatus()
 	topology := &consensusv1.Topology{
 		ClusterId: s.backend.ClusterID, MemberId: s.backend.MemberID, Leader: raft.Leader, Term: raft.Term,
 		Services: s.registry.list(), LeaseMembership: view.Leases.Cluster(),
-		Busy: s.registry.busy.Load(), Unhealthy: s.backend.Raft.Fault() != nil, Stalled: s.backend.Raft.Stalled(),
+		Busy: s.registry.busy.Load(), Unhealthy: member.Judge().Reads != nil, Stalled: member.Stalled,
 		AuthVersion: uint64(view.Auth.Version()), Degraded: s.backend.Raft.Degraded(), Zone: s.backend.Zone,
 		Release:         version.Holdfast,
 		Run:             s.run,
 		InitialPeerUrls: s.backend.InitialPeerURLs,
 		Fenced:          view.Alarms.Fenced(),
-		WritesStalled:   s.backend.Raft.WritesStalled(),
+		WritesStalled:   member.WritesStalled,
 		HeartbeatMs:     uint32(model.Heartbeat.Milliseconds()), ElectionMs: uint32(model.Election.Milliseconds()),
 	}
 	if raft.Leader == 0 {

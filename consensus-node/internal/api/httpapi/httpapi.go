@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -19,20 +18,15 @@ import (
 
 // Healthy returns why the member is not healthy, or nil. It waits for a linearizable read until ctx ends.
 func Healthy(ctx context.Context, b *backend.Backend) error {
-	if fault := b.Raft.Fault(); fault != nil {
-		return fault
+	if verdict := b.MemberStatus().Judge(); verdict.Ready != nil && !verdict.Starting {
+		return verdict.Ready
 	}
-	if conflict, outnumbered := b.Conflict(); outnumbered {
-		return errors.New(conflict)
+	err := b.Node.Readable(ctx)
+	status := b.MemberStatus() // again, because a join may have finished meanwhile
+	if err != nil {
+		status.AwaitsAuth = false // it is a consequence of the failed read
 	}
-	if b.Raft.WritesStalled() {
-		return health.ErrWritesStalled
-	}
-	err := b.Node.Readable(ctx) // first, because a join may finish meanwhile
-	if err == nil && b.AwaitsAuth() {
-		err = backend.ErrAwaitsAuth
-	}
-	return cmp.Or(b.Joining(), err)
+	return cmp.Or(status.Judge().Ready, err)
 }
 
 // Monitoring returns the handler for /metrics and /health. timeout limits a health check.

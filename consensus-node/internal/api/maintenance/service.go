@@ -73,11 +73,12 @@ func (s *Service) Status(ctx context.Context, minIndex uint64) (proto.Message, e
 	if raft.Leader == 0 {
 		response.Errors = append(response.Errors, rpctypes.ErrNoLeader.Error())
 	}
-	if fault := cmp.Or(s.backend.Raft.Fault(), s.backend.Joining()); fault != nil {
+	member := s.backend.MemberStatus()
+	if fault := cmp.Or(member.Fault, member.Joining); fault != nil {
 		response.Errors = append(response.Errors, health.MemberFaultPrefix+fault.Error())
 	}
-	if s.backend.Absence.LeftOut() {
-		response.Errors = append(response.Errors, backend.LeftOutProblem)
+	if reason := member.Judge().UnconfirmedReads; reason != nil {
+		response.Errors = append(response.Errors, reason.Error())
 	}
 	if lost := len(s.backend.Store.Lost()); lost > 0 { // without the keys, because any user may ask
 		response.Errors = append(response.Errors, fmt.Sprintf(

@@ -150,7 +150,7 @@ func (s *Service) awaitAcknowledged(ctx context.Context, call *consensusv1.Call)
 	}
 	view.Release()
 	wait := s.backend.Timeout(call) / 2
-	if (!s.backend.CanCatchUp() || s.backend.Raft.WritesStalled()) && !call.GetLinearizable() {
+	if (!s.backend.CanCatchUp() || s.backend.MemberStatus().WritesStalled) && !call.GetLinearizable() {
 		wait = min(wait, s.backend.Limits.CatchUpTimeout)
 	}
 	bounded, cancel := context.WithTimeout(ctx, wait)

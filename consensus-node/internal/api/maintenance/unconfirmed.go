@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/datadir/offline"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/fitness"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/storage/store"
 )
 
@@ -19,7 +20,8 @@ import (
 var (
 	errNoData = status.Error(codes.FailedPrecondition,
 		"holdfast: this member has never had the cluster's data: save the snapshot from another member")
-	errLeftOut = status.Error(codes.FailedPrecondition, backend.LeftOutProblem+": save the snapshot from another member. "+
+	errLeftOut = status.Error(codes.FailedPrecondition, fitness.ErrLeftOut.Error()+
+		": save the snapshot from another member. "+
 		"To save this member's data anyway, stop it and pass member/snap/db in its data directory "+
 		`to "holdfast snapshot restore" with --skip-hash-check`)
 )
@@ -33,7 +35,7 @@ func (s *Service) allowUnconfirmed(ctx context.Context) error {
 		return errNoData
 	}
 	b.Absence.Refresh(ctx) // the others may have just been started or stopped
-	if b.Absence.LeftOut() {
+	if b.MemberStatus().Judge().UnconfirmedReads != nil {
 		return errLeftOut
 	}
 	b.Logger.WarnContext(ctx, "no leader has confirmed this member's state: the snapshot may lack the latest writes")

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/fitness"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/api"
 )
@@ -56,7 +56,7 @@ func (d *Dispatcher) admit(call *consensusv1.Call, from origin, as role) error {
 		return errRedirect
 	case d.backend.AwaitsAuth() && (!call.GetCredentials().GetInternal() || usesKeys(call)):
 		if from == fromStream {
-			return status.Errorf(codes.Unavailable, "holdfast: %v", backend.ErrAwaitsAuth)
+			return status.Errorf(codes.Unavailable, "holdfast: %v", fitness.ErrAwaitsAuth)
 		}
 		return errRedirect
 	case d.backend.Disputed() && usesKeys(call):

@@ -44,7 +44,7 @@ const userTimeout = timing.T
 // userOf returns the user that credentials stand for. It catches up first if it can, because the leader
 // serves a forwarded call with an auth state that this member may not have applied yet.
 func (d *Dispatcher) userOf(ctx context.Context, credentials *consensusv1.Credentials) string {
-	if credentials != nil && d.backend.CanCatchUp() && d.backend.Raft.Fault() == nil {
+	if credentials != nil && d.backend.CanCatchUp() && !d.backend.RedirectsReads() {
 		bounded, cancel := d.backend.Within(context.WithoutCancel(ctx), userTimeout)
 		defer cancel()
 		_ = d.backend.Node.Readable(bounded) // after a failure the member's own state is the best one

@@ -36,7 +36,8 @@ func (present) Refresh(context.Context) {}
 
 // setHealthy sets the hooks of b to those of a member without problems.
 func setHealthy(b *backend.Backend) {
-	b.Absence = present{}
+	b.Absence, b.Joining = present{}, func() error { return nil }
+	b.Conflict = func() (string, bool) { return "", false }
 	b.Unverified = func() error { return nil }
 	b.Disputed = func() bool { return false }
 	b.RoundTrip = func(uint64) time.Duration { return 0 }

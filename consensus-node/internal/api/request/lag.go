@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/consensus-node/internal/node"
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/fitness"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
@@ -38,7 +39,7 @@ const (
 )
 
 func (l *lag) state() lagState {
-	if l.backend.Raft.Fault() != nil { // it may stop applying, and must catch up again when it recovers
+	if l.backend.RedirectsReads() { // it may stop applying, and must catch up again when it recovers
 		l.caughtUp.Store(false)
 		l.late.Store(true)
 	}
@@ -58,7 +59,7 @@ func (l *lag) state() lagState {
 // background whether this member has caught up.
 func (l *lag) waitFor(read readTraits) readWait {
 	wait := waitFor(read, l.state())
-	if wait == redirectToLeader && l.backend.Raft.Fault() == nil && l.probing.CompareAndSwap(false, true) {
+	if wait == redirectToLeader && !l.backend.RedirectsReads() && l.probing.CompareAndSwap(false, true) {
 		go func() {
 			defer l.probing.Store(false)
 			if _, err := l.backend.LinearState(context.Background()); err == nil {
@@ -77,7 +78,7 @@ func (l *lag) await(ctx context.Context, call *consensusv1.Call, wait readWait, 
 	case wait == waitRevision, wait == waitReadIndex:
 		return b.ViewFor(ctx, call, wait == waitReadIndex, asked)
 	case wait == waitHeartbeat:
-	case wait == redirectToLeader, b.Raft.Fault() != nil:
+	case wait == redirectToLeader, b.RedirectsReads():
 		return nil, rpctypes.ErrGRPCNotLeader
 	default:
 		timeout = min(b.Timeout(call), b.Timing().Of(catchUpTimeout/2)) // the proxy soon tries another member
@@ -97,10 +98,13 @@ func (l *lag) await(ctx context.Context, call *consensusv1.Call, wait readWait, 
 	return nil, rpctypes.ErrGRPCNotLeader
 }
 
-var errLeftOut = status.Error(codes.Unavailable, backend.LeftOutProblem+": use another member")
+var errLeftOut = status.Error(codes.Unavailable, fitness.ErrLeftOut.Error()+": use another member")
 
 // withholdsKeys reports whether a read of keys must fail with errLeftOut after its wait. Liveness probes read with
 // internal credentials.
 func (l *lag) withholdsKeys(call *consensusv1.Call) bool {
-	return l.backend.Absence.LeftOut() && l.backend.Raft.Status().Leader == 0 && !call.GetCredentials().GetInternal()
+	if l.backend.Raft.Status().Leader != 0 || call.GetCredentials().GetInternal() {
+		return false
+	}
+	return l.backend.MemberStatus().Judge().UnconfirmedReads != nil
 }

@@ -25,7 +25,7 @@ func (a *arrival) answerOutcome(call *consensusv1.Call) {
 	giveUp := func() { own.reply(call, &consensusv1.Answer{Id: call.GetId(), Code: uint32(codes.Aborted)}) }
 	b.Node.WriteIDs.Await(writeID, func(outcome apply.Outcome) {
 		once.Do(func() {
-			if outcome.Err != nil || b.Disputed() || b.Verified() != nil || b.Raft.Fault() != nil ||
+			if outcome.Err != nil || b.Disputed() || b.Verified() != nil || b.RedirectsReads() ||
 				proto.Size(outcome.Response) > outcomeBytesMax {
 				giveUp()
 				return

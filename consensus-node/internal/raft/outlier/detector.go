@@ -207,7 +207,7 @@ func (d *Detector) current(now time.Duration, v *voter) bool {
 func (d *Detector) Replaceable(now time.Duration) bool {
 	return slices.ContainsFunc(d.voters, func(v *voter) bool {
 		_, degraded := d.verdict(now, v)
-		return !degraded && !v.report.GetFaulty() && (v == d.self || v.link.answered(now, silentRounds*d.interval))
+		return !degraded && !v.report.GetFaulty() && d.reaches(now, v)
 	})
 }
 

@@ -78,18 +78,3 @@ func (d *Detector) judgeSelf(now time.Duration, local Local) {
 		s.confirm(now)
 	}
 }
-
-// QuorumIsFaster reports whether a quorum of the other voters, not counting the one with the ID except, may have much
-// faster logs than this member, whose write has waited for the given time. A voter counts unless it reports a sync of
-// half that length, so one that this member does not hear counts too.
-func (d *Detector) QuorumIsFaster(now, waited time.Duration, except uint64) bool {
-	faster := 0
-	for _, v := range d.voters {
-		recent := d.current(now, v) && time.Duration(v.report.GetSyncAgeNs()) <= waited
-		slow := recent && time.Duration(v.report.GetSyncNs()) > waited/2
-		if v != d.self && v.id != except && !slow {
-			faster++
-		}
-	}
-	return faster >= d.quorum()
-}

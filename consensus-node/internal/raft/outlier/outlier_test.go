@@ -29,6 +29,7 @@ type condition struct {
 
 	stopped, deaf, faulty bool
 	hung                  bool // its Raft loop has found that its log hangs
+	cutFromFirst          bool // no message passes between it and member 1
 	older                 bool // its release does not rest
 }
 
@@ -155,8 +156,13 @@ func (c *cluster) countRounds(duration time.Duration) string {
 	return out
 }
 
+// clock returns a member's time. The clocks disagree.
+func (c *cluster) clock(m *member) time.Duration {
+	return c.now + time.Duration(m.id)*(time.Hour+83*time.Millisecond)
+}
+
 func (c *cluster) step(m *member) {
-	now := c.now + time.Duration(m.id)*(time.Hour+83*time.Millisecond) // the clocks disagree
+	now := c.clock(m)
 	m.cpu += step * time.Duration(m.busy) / 100
 	if m.stopped || m.period > 0 && now%m.period >= m.runs || !m.detector.Active() {
 		return
@@ -204,6 +210,9 @@ func (m *member) write(now time.Duration) {
 
 // send keeps the messages of a link in order, as TCP does.
 func (c *cluster) send(from, to *member, report *peerv1.LatencyReport) {
+	if from.id == 1 && to.cutFromFirst || to.id == 1 && from.cutFromFirst {
+		return
+	}
 	report.Calm = report.GetCalm() && !from.older && !to.older
 	report.KeepsDistances = report.GetKeepsDistances() && !from.dropsDistances
 	if len(report.GetDistances()) > 0 {

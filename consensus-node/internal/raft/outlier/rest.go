@@ -59,7 +59,7 @@ func (d *Detector) eventful(local Local) bool {
 // calm reports whether this member has had no evidence against any voter for a while.
 func (d *Detector) calm(now time.Duration) bool {
 	for _, v := range d.voters {
-		if v.suspicion.score > 0 || v.suspicion.confirmed || v != d.self && !v.link.answered(now, silentRounds*d.interval) {
+		if v.suspicion.score > 0 || v.suspicion.confirmed || !d.reaches(now, v) {
 			d.wake(now)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 type Standing struct {
 	// Answers is set if the voter has just echoed a report, and Silent if it has only done so earlier.
 	Answers, Silent bool
-	// CutOff is set if too many voters have stopped answering it to leave it a quorum.
+	// CutOff is set if too few voters answer it for a quorum.
 	CutOff bool
 	// Suspected is set if this member has evidence that it is slow, which may become a Verdict.
 	Suspected bool
@@ -33,7 +33,7 @@ func (d *Detector) Standing(now time.Duration, id uint64) Standing {
 		}
 	}
 	return Standing{
-		Answers: v == d.self || v.link.answered(now, silentRounds*d.interval), Silent: d.silent(now, v),
+		Answers: d.reaches(now, v), Silent: d.silent(now, v),
 		CutOff: reached < d.quorum(), Suspected: v.suspicion.score >= scoreLikely,
 		Faulty: v.report.GetFaulty(), Yielding: v.report.GetYielding(), Priority: v.report.GetPriority(),
 	}
@@ -47,16 +47,23 @@ func (d *Detector) silent(now time.Duration, v *voter) bool {
 func (d *Detector) distances(now time.Duration) []*peerv1.Distance {
 	links := make([]*peerv1.Distance, 0, len(d.voters))
 	for _, v := range d.voters {
-		if v != d.self {
-			links = append(links, &peerv1.Distance{MemberId: v.id, RoundTripNs: int64(v.link.distance()), Silent: d.silent(now, v)})
+		if v == d.self {
+			continue
 		}
+		link := &peerv1.Distance{MemberId: v.id, RoundTripNs: int64(v.link.distance()), Silent: !d.reaches(now, v)}
+		disk := v.disk()
+		link.Faulty = disk.faulty
+		if disk.sync >= d.heartbeat { // otherwise the links would change with every report
+			link.SyncNs = int64(disk.sync)
+		}
+		links = append(links, link)
 	}
 	return links
 }
 
 func sameDistance(a, b *peerv1.Distance) bool {
 	return a.GetMemberId() == b.GetMemberId() && a.GetRoundTripNs() == b.GetRoundTripNs() &&
-		a.GetSilent() == b.GetSilent()
+		a.GetSilent() == b.GetSilent() && a.GetSyncNs() == b.GetSyncNs() && a.GetFaulty() == b.GetFaulty()
 }
 
 // hasDistances reports whether v is known to have this member's current distances. A voter that has lost them in a

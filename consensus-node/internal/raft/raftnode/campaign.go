@@ -29,29 +29,6 @@ func holdVoteRequests(msgs []*raftpb.Message) []*raftpb.Message {
 // its campaign yet.
 func (l *loop) awaitsOwnVote() bool { return l.state == raft.StateCandidate && l.ownVote < l.term }
 
-// electionDelay keeps the syncs of an election from counting against the election timeout, so that slow disks can
-// elect a leader. The loop owns it.
-type electionDelay struct {
-	// ticks is how much longer a candidate waits for votes, because the voters' syncs may be slower than its own.
-	ticks int
-}
-
-// skipsTick reports whether Raft must not see this tick.
-func (d *electionDelay) skipsTick(l *loop) bool {
-	const slower, timeoutsMax = 2, 6
-	switch {
-	case l.awaitsOwnVote():
-		d.ticks = min(d.ticks+slower, timeoutsMax*l.n.cfg.ElectionTicks)
-		return true
-	case l.state == raft.StateCandidate && d.ticks > 0:
-		d.ticks--
-		return true
-	}
-	d.ticks = 0
-	// The write may be a vote. In any case, a campaign would have to wait for it.
-	return l.leader == 0 && l.outliers.log.waiting(l.n.cfg.Now()) > 0
-}
-
 // campaignAlone makes a sole voter the leader without waiting for an election timeout.
 func (l *loop) campaignAlone() {
 	if l.alone() && l.voters[0] == l.n.cfg.ID && l.leader == 0 && l.state == raft.StateFollower {

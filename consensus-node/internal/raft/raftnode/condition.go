@@ -1,13 +1,10 @@
 package raftnode
 
 import (
-	"fmt"
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/successor"
 )
 
 // Condition is the state of a member's own storage. The zero value is a healthy member. DESIGN.md
@@ -102,9 +99,6 @@ func (n *Node) lowSpace() bool {
 	return c != nil && c.LowSpace
 }
 
-// paused reports whether this member has stopped accepting entries for lack of space.
-func (c *conditions) paused() bool { return c.lowTicks >= pauseAfterTicks }
-
 // admits records the disk space and fault flags in a peer's message and reports whether raft may see the
 // message.
 func (c *conditions) admits(m *raftpb.Message) bool {
@@ -113,13 +107,14 @@ func (c *conditions) admits(m *raftpb.Message) bool {
 		if m.GetTerm() >= c.l.term {
 			c.leaderRestricted = m.GetLogTerm()&flagRestricted != 0
 			c.n.status.stall.reported = m.GetLogTerm()&flagStalled != 0
+			c.l.assess()
 		}
 	case raftpb.MsgHeartbeatResp:
 		if c.l.state == raft.StateLeader && m.GetTerm() == c.l.term {
 			c.note(m.GetFrom(), m.GetIndex())
 		}
 	case raftpb.MsgTimeoutNow:
-		return c.n.Fault() == nil
+		return c.l.verdict().TakeOver == nil
 	case raftpb.MsgApp:
 		return c.admitsEntries(m.GetEntries())
 	}
@@ -133,7 +128,7 @@ func (c *conditions) admitsEntries(entries []*raftpb.Entry) bool {
 	if own == nil || !own.LowSpace && own.HeadroomBytes == 0 {
 		return true
 	}
-	if own.LowSpace && c.paused() && !c.leaderRestricted {
+	if own.LowSpace && c.l.verdict().Entries != nil {
 		return false
 	}
 	bytes, left := storedBytes(entries), c.n.condition.headroom.Load()
@@ -185,27 +180,28 @@ func (c *conditions) spaceRegained() <-chan struct{} {
 func (c *conditions) releases(m *raftpb.Message) bool {
 	switch m.GetType() { //nolint:exhaustive // other messages do not depend on the condition
 	case raftpb.MsgHeartbeat:
-		if c.n.WritesRestricted() {
+		status := c.n.MemberStatus()
+		if status.WritesRestricted {
 			m.LogTerm = new(uint64(flagRestricted))
 		}
-		if c.n.WritesStalled() {
+		if status.WritesStalled {
 			m.LogTerm = new(m.GetLogTerm() | flagStalled)
 		}
 	case raftpb.MsgHeartbeatResp:
-		if c.paused() {
+		if status := c.n.MemberStatus(); status.LowSpace {
 			m.Index = new(uint64(flagFaulty | flagLowSpace))
-		} else if c.n.Fault() != nil {
+		} else if status.Fault != nil {
 			m.Index = new(uint64(flagFaulty))
 		}
 	case raftpb.MsgPreVote:
-		return !c.unfit() || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
+		return c.l.verdict().Lead == nil || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
 	case raftpb.MsgApp: // a peer that is low on space would drop it, unless writes are restricted
 		return !c.has(m.GetTo(), flagLowSpace) || c.n.WritesRestricted()
 	}
 	return true
 }
 
-// tick advances the counters and, on a leader, acts on the known conditions.
+// tick advances the counters and, on a leader, acts on the conditions of its peers.
 func (c *conditions) tick() {
 	if c.lowTicks++; !c.n.lowSpace() {
 		c.lowTicks = 0
@@ -221,15 +217,6 @@ func (c *conditions) tick() {
 	if c.has(c.l.raw.BasicStatus().LeadTransferee, flagFaulty) {
 		c.l.raw.TransferLeader(c.n.cfg.ID) // aborts the transfer, which that member would ignore
 	}
-	c.stepDown()
-}
-
-// unfit reports whether this member should leave leadership to another.
-func (c *conditions) unfit() bool { return c.broken() || c.l.outliers.degraded(c.n.cfg.ID) }
-
-// broken reports whether this member could not work at all as the leader.
-func (c *conditions) broken() bool {
-	return c.n.Fault() != nil || c.l.hangs.hung || c.l.hangs.blocked()
 }
 
 // forgetPeers clears the peers' reports and the write restriction when this node is not the leader.
@@ -243,7 +230,8 @@ func (c *conditions) forgetPeers() {
 // lacksSpace reports whether this leader cannot commit without a member that is low on space, or is low on
 // space itself (selfLow) with no healthy peer to take over.
 func (c *conditions) lacksSpace(selfLow bool) bool {
-	low, spacious, healthyPeers := 0, 0, 0
+	now, requestTimeout := c.n.cfg.Now(), c.n.cfg.timing().Request()
+	low, spacious, hasSuccessor := 0, 0, false
 	for _, id := range c.l.voters {
 		switch r := c.reports[id]; {
 		case id == c.n.cfg.ID && selfLow:
@@ -251,16 +239,15 @@ func (c *conditions) lacksSpace(selfLow bool) bool {
 		case id == c.n.cfg.ID:
 			spacious++
 		case c.leadTicks-r.at > c.n.cfg.ElectionTicks: // unreachable
+		case c.l.outliers.detector.Writing(now, id) >= requestTimeout: // no write can wait for its disk
 		case r.flags&flagLowSpace != 0:
 			low++
 		default:
 			spacious++
-			if r.flags&flagFaulty == 0 {
-				healthyPeers++
-			}
+			hasSuccessor = hasSuccessor || r.flags&flagFaulty == 0 && !c.l.outliers.standing(id).CutOff
 		}
 	}
-	return low > 0 && spacious <= len(c.l.voters)/2 || selfLow && healthyPeers == 0
+	return low > 0 && spacious <= len(c.l.voters)/2 || selfLow && !hasSuccessor
 }
 
 // updateRestriction decides whether this leader refuses writes that need disk space.
@@ -273,33 +260,4 @@ func (c *conditions) updateRestriction() {
 	case was && !restricted:
 		c.n.cfg.Logger.Info("writes are no longer refused for lack of disk space")
 	}
-}
-
-// stepDown makes an unfit leader hand over to a voter that has reported itself healthy and is
-// caught up. Raft refuses proposals during a transfer, so a failed one is not repeated at once.
-func (c *conditions) stepDown() {
-	if !c.unfit() || c.leadTicks < c.nextHandOver || c.l.raw.BasicStatus().LeadTransferee != 0 {
-		return
-	}
-	// A degraded successor is better only than a leader that cannot work at all.
-	fault, broken := c.n.Fault(), c.broken()
-	// If entries take long to apply everywhere, the others have a backlog too.
-	onlyBlocked := fault == nil && !c.l.hangs.hung && c.l.hangs.blocked()
-	to, _ := c.l.successors.choose(c.l.voters, func(v successor.Voter) bool {
-		if _, reported := c.reports[v.ID]; !reported || v.Behind {
-			return false
-		}
-		if onlyBlocked && c.l.outliers.standing(v.ID).Yielding {
-			return false
-		}
-		return broken || !c.l.outliers.degraded(v.ID)
-	})
-	if to == 0 {
-		return
-	}
-	if fault != nil {
-		c.n.cfg.Logger.Warn("this member is unhealthy: transferring leadership", "member", fmt.Sprintf("%x", to), "cause", fault)
-	}
-	c.l.transfers.begin(to, chosenByLeader)
-	c.nextHandOver = c.leadTicks + 2*c.n.cfg.ElectionTicks
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/raft/wal"
 	"github.com/holdfastdb/holdfast/services/base/clock"
+	"github.com/holdfastdb/holdfast/services/base/timing"
 )
 
 // Fixed limits. Messages are capped so that a lost or slow one costs little. The in-flight bytes
@@ -80,8 +81,8 @@ type Config struct {
 	Priority int64
 	// CPU returns the CPU time of the process, divided by the number of CPUs that it may use. Nil means 0.
 	CPU func() time.Duration
-	// HealthChanged, if set, is called when the result of Node.Degraded, Node.Stalled or Node.WritesStalled has changed.
-	// It must not block.
+	// HealthChanged, if set, is called when the result of Node.Degraded has changed, or a stall in Node.MemberStatus has
+	// begun or ended. It must not block.
 	HealthChanged func()
 
 	// Snapshot, Entries and HardState are the log's content at startup (zero for a new log). Entries
@@ -133,6 +134,10 @@ func (c Config) withDefaults() Config {
 	}
 	c.ConfState = cmp.Or(c.ConfState, &raftpb.ConfState{})
 	return c
+}
+
+func (c *Config) timing() timing.Model {
+	return timing.Model{Heartbeat: c.Tick, Election: time.Duration(c.ElectionTicks) * c.Tick}
 }
 
 // check returns an error for a configuration that would make Raft panic.

@@ -1,9 +1,8 @@
 package raftnode
 
 import (
+	"slices"
 	"time"
-
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/holdfastdb/holdfast/services/base/timing"
 )
@@ -28,9 +27,8 @@ type hangs struct {
 	writing, applying int
 	applied           uint64 // at the last tick
 
-	// hung is set if the log write has taken too long, and a quorum could work without this member. silent is set if
-	// that quorum does not need the leader either.
-	hung, silent bool
+	// hung is set if the log write has taken too long, and another voter reaches a much faster quorum.
+	hung bool
 }
 
 func (h *hangs) tick() {
@@ -41,30 +39,18 @@ func (h *hangs) tick() {
 
 	waited := l.outliers.log.waiting(now)
 	countWhile(&h.writing, waited >= h.n.cfg.Tick)
-	hung := h.n.cfg.lasted(h.writing, hungAfter) && l.outliers.detector.QuorumIsFaster(now, waited, 0)
+	hung := h.n.cfg.lasted(h.writing, hungAfter) && slices.ContainsFunc(l.voters, func(id uint64) bool {
+		return id != h.n.cfg.ID && l.prospect(id).Sync < waited/2
+	})
 	if hung && !h.hung {
 		h.n.cfg.Logger.Warn("a write to the Raft log hangs, so this member leaves leadership to the others: check its disk",
 			"waited", waited.Round(time.Millisecond).String())
 	}
 	h.hung = hung
-	h.silent = hung && l.outliers.detector.QuorumIsFaster(now, waited, l.leader)
 }
 
 // blocked reports whether this member has stopped applying committed entries, as it does if its database hangs.
 func (h *hangs) blocked() bool { return h.n.cfg.lasted(h.applying, blockedAfter) }
-
-// admits reports whether Raft may see a peer's message.
-func (h *hangs) admits(m *raftpb.Message) bool { return !h.hung || m.GetType() != raftpb.MsgTimeoutNow }
-
-// releases reports whether a message for a peer may be sent. A silent member looks dead to the others' Raft, except
-// that it can still hand over and ask for read indexes.
-func (h *hangs) releases(m *raftpb.Message) bool {
-	switch m.GetType() { //nolint:exhaustive // the others keep no member in office
-	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgApp, raftpb.MsgPreVote:
-		return !h.silent
-	}
-	return true
-}
 
 // countWhile adds a tick to a counter while a condition holds, and otherwise resets it.
 func countWhile(ticks *int, holds bool) {
@@ -77,6 +63,5 @@ func countWhile(ticks *int, holds bool) {
 
 // lasted reports whether a number of ticks is at least as long as a wait.
 func (c *Config) lasted(ticks int, wait timing.Wait) bool {
-	model := timing.Model{Heartbeat: c.Tick, Election: time.Duration(c.ElectionTicks) * c.Tick}
-	return time.Duration(ticks)*c.Tick >= model.Of(wait)
+	return time.Duration(ticks)*c.Tick >= c.timing().Of(wait)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 
@@ -20,6 +21,8 @@ type transfers struct {
 	pending  []chan<- error // buffered; each receives the outcome
 	ticks    int            // ticks since the leadership transfer began
 	chosenBy string         // chosenByOperator or chosenByLeader
+	// patience is how long the transfer may wait for a successor whose disk is known to be slow.
+	patience time.Duration
 }
 
 // TransferLeader transfers leadership to member to, an operator's choice, and returns once this node is no
@@ -81,7 +84,7 @@ func (ts *transfers) start(done chan<- error, to uint64) {
 }
 
 func (ts *transfers) begin(to uint64, chosenBy string) {
-	ts.chosenBy = chosenBy
+	ts.chosenBy, ts.patience = chosenBy, 0
 	ts.l.raw.TransferLeader(to)
 }
 
@@ -141,6 +144,9 @@ func (ts *transfers) leave(done chan<- error, stays func(id uint64) bool) (start
 // once and rejects proposals until the transfer completes or times out, so a lost message would
 // block writes for an election timeout. Duplicates are ignored. Retries are few because each resets
 // the election timer, which also drives the leader's quorum check.
+//
+// That reset also keeps the transfer open while a slow successor syncs. If this leader accepted entries meanwhile, the
+// successor's log would be too short to win.
 func (ts *transfers) repeat() {
 	const notices = 3
 	to := ts.l.raw.BasicStatus().LeadTransferee
@@ -148,7 +154,10 @@ func (ts *transfers) repeat() {
 		ts.ticks = 0
 		return
 	}
-	if ts.ticks++; ts.ticks < notices {
+	ts.ticks++
+	patient := time.Duration(ts.ticks)*ts.n.cfg.Tick < ts.patience
+	syncing := patient && ts.l.outliers.detector.Writing(ts.n.cfg.Now(), to) > 0
+	if ts.ticks < notices || syncing {
 		ts.l.raw.TransferLeader(ts.n.cfg.ID) // abort first: Raft ignores a repeated transfer
 		ts.l.raw.TransferLeader(to)
 	}

@@ -237,10 +237,16 @@ func (l *loop) storageBusy() bool {
 
 func (l *loop) tick() {
 	l.hangs.tick()
-	l.n.status.stall.tick(l)
+	stallChanged := l.n.status.stall.tick(l)
+	l.assess()
+	if stallChanged {
+		l.n.cfg.HealthChanged()
+	}
 	if !l.storageBusy() { // skip Raft's tick behind a hung disk: heartbeats would pile up, and the others should elect a leader
 		l.successors.tick()
 		l.conditions.tick()
+		l.assess()
+		l.stepDown()
 		l.priorities.tick()
 		l.reads.release()
 		if !l.electionDelay.skipsTick(l) {
@@ -290,7 +296,7 @@ func (l *loop) stepPeer(m *raftpb.Message) {
 		l.outliers.receive(m)
 		return
 	}
-	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) || !l.hangs.admits(m) {
+	if !l.consistent(m) || l.succession.ignores(m) || !l.conditions.admits(m) || !l.electionDelay.admits(l, m) {
 		return
 	}
 	l.timedEntries.observe(m)
@@ -359,6 +365,7 @@ func (l *loop) noteReady(rd *raft.Ready) {
 		} else {
 			l.conditions.updateRestriction()
 		}
+		l.assess()
 	}
 	if !raft.IsEmptyHardState(rd.HardState) {
 		if term := rd.HardState.GetTerm(); term != l.term {
@@ -400,7 +407,7 @@ func (l *loop) dispatch(msgs []*raftpb.Message) {
 			l.n.appendQ <- work // does not block: flush checked storageBusy
 		case m.GetTo() == raft.LocalApplyThread:
 			l.n.applyQ <- applyWork{msg: m, timedEntries: l.timedEntries.take(m.GetEntries())}
-		case !l.conditions.releases(m), !l.hangs.releases(m):
+		case !l.conditions.releases(m):
 		case m.GetType() == raftpb.MsgSnap:
 			l.sends.start(m)
 		case m.GetType() == raftpb.MsgHeartbeat && superseded(m, msgs[i+1:]):

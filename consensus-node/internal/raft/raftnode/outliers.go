@@ -80,11 +80,12 @@ func (o *outliers) tick() {
 
 // local returns this member's measurements, except for its CPU time, which costs a system call.
 func (o *outliers) local(now time.Duration) outlier.Local {
+	status := o.n.MemberStatus()
 	return outlier.Local{
 		Sync: o.log.latency(now), Commit: o.commits.Latency(now), Read: o.l.reads.latency(now),
-		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: o.n.Fault() != nil,
+		Work: o.l.lastIndex + o.l.reads.attempts, Faulty: status.Fault != nil,
 		// During an election the others may not have written yet, so they only seem to be faster.
-		Hung:     o.l.hangs.hung && o.l.leader != 0,
+		Hung:     status.Hung && o.l.leader != 0,
 		Priority: o.n.cfg.Priority, Yielding: o.l.priorities.yielding(), Neutral: !o.n.cfg.AvoidDegraded,
 	}
 }
@@ -177,8 +178,9 @@ func (o *outliers) update(now time.Duration) {
 		}
 	}
 	o.n.status.degraded.Store(&causes)
+	o.l.assess()
 	o.n.cfg.HealthChanged()
-	o.l.conditions.stepDown()
+	o.l.stepDown()
 }
 
 // deposeLeader starts an election if the leader stays although a quorum finds it degraded. It may be too slow

@@ -96,7 +96,10 @@ func (p *priorities) observe(id uint64) {
 func (p *priorities) handOver() {
 	p.trying, _ = p.l.successors.choose(p.l.voters, func(v successor.Voter) bool {
 		probation := p.probations[v.ID]
-		return probation != nil && probation.Passed(p.now()) && !v.Unwell && !v.Behind
+		if probation == nil || !probation.Passed(p.now()) || v.Unwell || v.Behind {
+			return false
+		}
+		return p.l.prospect(v.ID).Matches(p.l.prospect(p.n.cfg.ID), p.n.cfg.timing())
 	})
 	if p.trying != 0 {
 		p.n.cfg.Logger.Info("transferring leadership to a member with a higher priority", "member", fmt.Sprintf("%x", p.trying))

@@ -21,19 +21,19 @@ func TestAStallLastsFromTwoElectionTimeoutsToTheNextCommit(t *testing.T) {
 	leader.cfg.HealthChanged = func() { changes++ }
 	c.member(2).diskHangs, c.member(3).diskHangs = true, true
 	c.tickLeader(3)
-	require.False(t, leader.Stalled(), "no entry waits")
+	require.False(t, leader.MemberStatus().Stalled, "no entry waits")
 
 	c.propose(1, everywhere)
 	c.tickLeader(1)
-	require.False(t, leader.Stalled())
+	require.False(t, leader.MemberStatus().Stalled)
 	c.tickLeader(1)
-	require.True(t, leader.Stalled())
+	require.True(t, leader.MemberStatus().Stalled)
 	c.tickLeader(1)
 	require.Equal(t, 1, changes)
 
 	c.member(2).diskHangs = false
 	c.settle(everywhere)
-	require.False(t, leader.Stalled(), "it ends before the next tick")
+	require.False(t, leader.MemberStatus().Stalled, "it ends before the next tick")
 	c.tickLeader(1)
 	require.Equal(t, 2, changes)
 }
@@ -45,7 +45,7 @@ func TestALeaderThatCommitsSlowlyIsNotStalled(t *testing.T) {
 		c.member(2).diskHangs = true
 		c.propose(1, everywhere)
 		c.tickLeader(1)
-		require.False(t, c.member(1).n.Stalled())
+		require.False(t, c.member(1).n.MemberStatus().Stalled)
 		c.member(2).diskHangs = false
 		c.settle(everywhere)
 	}

@@ -8,6 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/holdfastdb/holdfast/consensus-node/internal/state/fitness"
 )
 
 // Leadership is the leader and term known to this node.
@@ -43,6 +45,7 @@ type status struct {
 	learner         atomic.Bool
 	offering        atomic.Bool
 	degraded        atomic.Pointer[map[uint64]string]
+	assessed        atomic.Pointer[fitness.Status]
 	stall           stall
 
 	mu      sync.Mutex

@@ -975,8 +975,12 @@ type Distance struct {
 	MemberId uint64                 `protobuf:"varint,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// The fastest recent round trip, or 0 if there has been none.
 	RoundTripNs int64 `protobuf:"varint,2,opt,name=round_trip_ns,json=roundTripNs,proto3" json:"round_trip_ns,omitempty"`
-	// The member has answered before, and does not now.
-	Silent        bool `protobuf:"varint,3,opt,name=silent,proto3" json:"silent,omitempty"`
+	// The member does not answer now.
+	Silent bool `protobuf:"varint,3,opt,name=silent,proto3" json:"silent,omitempty"`
+	// How long the member's log takes to sync, or 0 if that is less than a heartbeat interval. This field and the next
+	// pass on what the member reports, for the voters that do not reach it.
+	SyncNs        int64 `protobuf:"varint,4,opt,name=sync_ns,json=syncNs,proto3" json:"sync_ns,omitempty"`
+	Faulty        bool  `protobuf:"varint,5,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1028,6 +1032,20 @@ func (x *Distance) GetRoundTripNs() int64 {
 func (x *Distance) GetSilent() bool {
 	if x != nil {
 		return x.Silent
+	}
+	return false
+}
+
+func (x *Distance) GetSyncNs() int64 {
+	if x != nil {
+		return x.SyncNs
+	}
+	return 0
+}
+
+func (x *Distance) GetFaulty() bool {
+	if x != nil {
+		return x.Faulty
 	}
 	return false
 }
@@ -1264,11 +1282,13 @@ const file_holdfast_peer_v1_peer_proto_rawDesc = "" +
 	"\byielding\x18\f \x01(\bR\byielding\x12\x12\n" +
 	"\x04calm\x18\r \x01(\bR\x04calm\x12'\n" +
 	"\x0fkeeps_distances\x18\x0e \x01(\bR\x0ekeepsDistancesJ\x04\b\t\x10\n" +
-	"\"c\n" +
+	"\"\x94\x01\n" +
 	"\bDistance\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\x04R\bmemberId\x12\"\n" +
 	"\rround_trip_ns\x18\x02 \x01(\x03R\vroundTripNs\x12\x16\n" +
-	"\x06silent\x18\x03 \x01(\bR\x06silent\"?\n" +
+	"\x06silent\x18\x03 \x01(\bR\x06silent\x12\x17\n" +
+	"\async_ns\x18\x04 \x01(\x03R\x06syncNs\x12\x16\n" +
+	"\x06faulty\x18\x05 \x01(\bR\x06faulty\"?\n" +
 	"\vLatencyEcho\x12\x17\n" +
 	"\asent_ns\x18\x01 \x01(\x03R\x06sentNs\x12\x17\n" +
 	"\aheld_ns\x18\x02 \x01(\x03R\x06heldNs\"\xb0\x01\n" +
