@@ -161,6 +161,7 @@ func (f *fleet) advance() {
 	for _, h := range append(slices.Clone(f.hosts), f.operator) {
 		if h.damaged && h.runs() {
 			h.m.raft.SetCondition(raftnode.Condition{Fault: store.ErrCorrupt})
+			f.faults.Reports = true // a damaged leader chooses its successor by them
 		}
 		if f.now >= h.downUntil && f.rng.IntN(4) > 0 && (!h.runs() || f.now >= h.m.pausedUntil) {
 			h.resume()

@@ -90,11 +90,12 @@ var errLowSpace = errors.New("the disk is low on space")
 
 // checkStorage tells Raft whether the disk is low on space.
 func (m *machine) checkStorage() {
-	var condition raftnode.Condition
-	if m.ill.lowSpace {
-		condition = raftnode.Condition{Fault: errLowSpace, LowSpace: true, HeadroomBytes: 1 << 20}
+	switch {
+	case m.ill.lowSpace:
+		m.raft.SetCondition(raftnode.Condition{Fault: errLowSpace, LowSpace: true, HeadroomBytes: 1 << 20})
+	case errors.Is(m.raft.Fault(), errLowSpace):
+		m.raft.SetCondition(raftnode.Condition{})
 	}
-	m.raft.SetCondition(condition)
 }
 
 // starve pauses the process for the rest of the period if it has had its share.
