@@ -43,6 +43,8 @@ type file struct {
 	err      error // result of the close; valid once closed is closed
 	// mapBytes is the size of the memory map.
 	mapBytes int
+	// pageBytes is the size of a page. bbolt reads the memory map to report it, which faults if the file was cut.
+	pageBytes int
 	// ending is set when the Store is closing, to abort long scans.
 	ending    atomic.Bool
 	readahead readahead
@@ -226,6 +228,7 @@ func openChecked(path string, size int64, opts Options) (f *file, err error) {
 		return nil, openError(path, err)
 	}
 	f = &file{db: db, handle: handle, path: path, onDamage: opts.OnDamage, closed: make(chan struct{}), mapBytes: mapBytes}
+	f.pageBytes = db.Info().PageSize
 	f.encoder.OnFailure = func(err error) {
 		opts.Logger.Error("a value is stored uncompressed because of a bug; no data is lost; please report this",
 			slog.Any("error", err))

@@ -37,7 +37,7 @@ func (b *base) findDamage() error {
 	if err := f.knownDamage(); err != nil {
 		return err
 	}
-	if _, _, err := boltfile.ReadMeta(f.handle, f.db.Info().PageSize); err != nil {
+	if _, _, err := boltfile.ReadMeta(f.handle, f.pageBytes); err != nil {
 		return f.markDamaged(err)
 	}
 	a, err := verify(f.handle, b.tx, nil)

@@ -146,3 +146,13 @@ func TestTheEncoderDoesNotHideADamagedBase(t *testing.T) {
 	})
 	require.ErrorIs(t, err, ErrUnreadable)
 }
+
+// The search for the damage must not touch the memory map, of which not even the first page is left.
+func TestAnEmptiedFileIsDamage(t *testing.T) {
+	path := writeDamaged(t, large(t))
+	s := open(t, path, testOptions())
+	require.NoError(t, os.Truncate(path, 0))
+	_, err := reader(t, s).Value(rev(2, 0))
+	require.ErrorIs(t, err, ErrCorrupt)
+	require.ErrorIs(t, s.Damage(), ErrCorrupt)
+}
