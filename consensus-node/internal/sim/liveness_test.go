@@ -123,6 +123,22 @@ func TestAWorkingMajorityOfFiveServes(t *testing.T) {
 	}
 }
 
+// The only follower that the leader reaches needs a snapshot, which the hung disk cannot give. So no transfer can succeed.
+func TestAHungLeaderWithoutASuccessorMakesWay(t *testing.T) {
+	fullRunOnly(t)
+	eachSeed(t, 5, func(seed uint64) {
+		tune := func(f *Faults) { f.Voters, f.SnapshotCount, f.CatchUpEntries = 3, 5, 1 }
+		withTunedWorld(t, seed, tune, func(w *timedWorld) {
+			outage{voters: 3, links: 0b010}.begin(w, nil)
+			w.runFor(2 * time.Second)
+			outage{voters: 3, disks: 0b1, links: 0b100}.begin(w, diskFaults["hangs"])
+			calls := w.operations
+			w.runFor(10 * time.Second)
+			require.Greater(t, w.check.newestAcknowledged, calls, "no write succeeds")
+		})
+	})
+}
+
 // If no quorum could do better, the leader stays and serves reads, and every member says that writes stall.
 func TestALeaderStaysWhileNoMajorityWorks(t *testing.T) {
 	fullRunOnly(t)

@@ -181,6 +181,9 @@ func (c *conditions) releases(m *raftpb.Message) bool {
 	switch m.GetType() { //nolint:exhaustive // other messages do not depend on the condition
 	case raftpb.MsgHeartbeat:
 		status := c.n.MemberStatus()
+		if status.Judge().KeepLeading != nil {
+			return false
+		}
 		if status.WritesRestricted {
 			m.LogTerm = new(uint64(flagRestricted))
 		}
@@ -195,8 +198,10 @@ func (c *conditions) releases(m *raftpb.Message) bool {
 		}
 	case raftpb.MsgPreVote:
 		return c.l.verdict().Lead == nil || c.leaderlessTicks > campaignAfterTimeouts*c.n.cfg.ElectionTicks
-	case raftpb.MsgApp: // a peer that is low on space would drop it, unless writes are restricted
-		return !c.has(m.GetTo(), flagLowSpace) || c.n.WritesRestricted()
+	case raftpb.MsgApp:
+		// A peer that is low on space would drop it, unless writes are restricted.
+		accepted := !c.has(m.GetTo(), flagLowSpace) || c.n.WritesRestricted()
+		return accepted && c.l.verdict().KeepLeading == nil
 	}
 	return true
 }

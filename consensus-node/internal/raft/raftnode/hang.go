@@ -10,6 +10,8 @@ import (
 const (
 	// hungAfter is how long one log write may take before the member gets out of the others' way.
 	hungAfter = 2 * timing.T
+	// hungForLongAfter is how long it may take before a leader that could not hand over stops sending heartbeats.
+	hungForLongAfter = 5 * timing.T
 	// blockedAfter is how long a member may apply nothing although entries are committed. One entry can take seconds.
 	blockedAfter = 4 * timing.T
 )

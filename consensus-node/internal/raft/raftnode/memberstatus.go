@@ -28,6 +28,7 @@ func (l *loop) assess() {
 	s := fitness.Status{
 		LowSpace:         l.conditions.lowTicks >= pauseAfterTicks,
 		Hung:             l.hangs.hung,
+		HungForLong:      l.hangs.hung && l.n.cfg.lasted(l.hangs.writing, hungForLongAfter),
 		Blocked:          l.hangs.blocked(),
 		Degraded:         l.outliers.degraded(l.n.cfg.ID),
 		Yielding:         l.priorities.yielding(),

@@ -25,7 +25,8 @@ type Status struct {
 	// LowSpace is set once its disk has been low on space for a moment.
 	LowSpace bool
 	// Hung is set if a write to its log has taken 2 T, and another voter reaches a much faster quorum.
-	Hung bool
+	// HungForLong is set if that write has taken 5 T.
+	Hung, HungForLong bool
 	// Blocked is set if it has applied none of its committed entries for 4 T.
 	Blocked bool
 	// Degraded is set if it is much slower than a quorum of the others, or was hung a moment ago.
@@ -58,6 +59,9 @@ type Verdict struct {
 	// Lead concerns a member that leaves leadership to the others. It still leads if none of them can; see
 	// [Status.GivesWayTo].
 	Lead error
+	// KeepLeading concerns a leader that has found no voter to hand over to. If it may not, it lets the followers elect
+	// another, as if it had died.
+	KeepLeading error
 	// TakeOver concerns a transfer of leadership to the member.
 	TakeOver error
 	// Entries concerns the leader's appends.
@@ -90,8 +94,9 @@ func (s Status) Judge() Verdict {
 	unhealthy := cmp.Or(s.Fault, s.Outnumbered, when(s.WritesStalled, health.ErrWritesStalled))
 	starting := cmp.Or(s.Joining, when(s.AwaitsAuth, ErrAwaitsAuth))
 	return Verdict{
-		Lead:     cmp.Or(unfit, when(s.Blocked, ErrBlocked), when(s.stuck(), ErrNoQuorum), when(s.Degraded, ErrDegraded)),
-		TakeOver: unfit,
+		Lead:        cmp.Or(unfit, when(s.Blocked, ErrBlocked), when(s.stuck(), ErrNoQuorum), when(s.Degraded, ErrDegraded)),
+		KeepLeading: when(s.HungForLong, ErrHung),
+		TakeOver:    unfit,
 		// While writes are restricted, the leader needs this member and sends it only what frees space.
 		Entries:          when(s.LowSpace && !s.WritesRestricted, ErrLowSpace),
 		Reads:            s.Fault,

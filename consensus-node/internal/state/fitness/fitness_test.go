@@ -44,6 +44,10 @@ func TestJudge(t *testing.T) {
 		"joining":             {status{Joining: errJoining, AwaitsAuth: true}, verdict{Ready: errJoining, Starting: true}},
 		"awaits auth":         {status{AwaitsAuth: true}, verdict{Ready: fitness.ErrAwaitsAuth, Starting: true}},
 		"outnumbered":         {status{Joining: errJoining, Outnumbered: errOutnumbered}, verdict{Ready: errOutnumbered}},
+		"hung for long": {
+			status{Hung: true, HungForLong: true},
+			verdict{Lead: fitness.ErrHung, KeepLeading: fitness.ErrHung, TakeOver: fitness.ErrHung},
+		},
 		"a stalled leader": {
 			status{Leads: true, WritesStalled: true}, verdict{Lead: fitness.ErrNoQuorum, Ready: health.ErrWritesStalled},
 		},
