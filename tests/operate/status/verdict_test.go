@@ -64,7 +64,7 @@ func TestQuotaFills(t *testing.T) {
 		require.NoError(t, err)
 		_, err = client.Compact(t.Context(), last.Header.Revision, clientv3.WithCompactPhysical())
 		require.NoError(t, err)
-		awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: the quota was full.*\n  next: .*clears.*disarm`)
+		awaitVerdict(t, endpoint, 1, `\Afailed: Writes are refused: a NOSPACE alarm is active.*\n  next: .*clears.*disarm`)
 		require.NotContains(t, awaitVerdict(t, endpoint, 0, works), "warning")
 	})
 }

@@ -90,7 +90,8 @@ func (c cluster) damagedLeader() *statusv1.Finding {
 
 // The parts of the next step for a NOSPACE alarm.
 const (
-	alarmClears  = "The alarm clears within seconds, unless a client has raised it or its member is down."
+	alarmClears = "The alarm clears within seconds, unless its member is down, " +
+		"or a client or an earlier release has raised it."
 	ifAlarmStays = " If the alarm stays, run `holdfast ctl alarm disarm`."
 )
 
@@ -108,7 +109,7 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 		return corruptAlarm(leader.Causes.GetCorruptAlarms())
 	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareHigh:
 		return finding(failed, alarmClears+ifAlarmStays,
-			WritesRefused+"the quota was full and its NOSPACE alarm is still active, with %s in use now", fullest.quotaUse())
+			WritesRefused+"a NOSPACE alarm is active, although only %s is in use", fullest.quotaUse())
 	case noSpace || leader.quotaShare() >= 1:
 		use := ""
 		if fullest.Status != nil {
