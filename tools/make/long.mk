@@ -64,12 +64,18 @@ test-sim: test-programs
 	$(GO_TEST) -count=1 -v -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/faults/robustness \
 	-run TestSimulatedAvailability -clusters $(CLUSTERS) -duration $(DURATION) $(if $(SEED),-seed $(SEED))
 
+# A simulation counts as stuck after two hours, which is too short for all faults of the split system. So each size of
+# cluster and each role of the hung member is a part of its own. `make -j` runs them side by side.
+MAJORITY_PARTS := $(foreach voters,3 5,$(foreach role,leader follower,majority-$(voters)-$(role)))
+
 ## test-majority: Play every hung disk together with every link fault, in simulated time
-.PHONY: test-majority
+.PHONY: test-majority $(MAJORITY_PARTS)
 test-majority: test-programs
-	@failed=0; for voters in 3 5; do $(GO_TEST) -count=1 -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/faults/robustness \
-	-run TestSimulatedAvailability -clusters 1 -config plain,voters=$$voters \
-	-only 'hung:leader+*:*:*,hung:follower+*:*:*' || failed=1; done; exit $$failed
+	@$(MAKE) --no-print-directory --keep-going $(MAJORITY_PARTS)
+
+$(MAJORITY_PARTS): majority-%:
+	$(GO_TEST) -count=1 -vet=off -timeout 0 $(SIMULATION_FLAGS) ./tests/faults/robustness -run TestSimulatedAvailability \
+	-clusters 1 -config plain,voters=$(word 1,$(subst -, ,$*)) -only 'hung:$(word 2,$(subst -, ,$*))+*:*:*'
 
 ## test-fuzz: Run each fuzz target for FUZZ_DURATION (1m)
 .PHONY: test-fuzz
