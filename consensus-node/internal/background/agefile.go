@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// saveIntervalMin is the shortest time between two writes of the ages.
-	saveIntervalMin = time.Second
-	// A restart loses the time since the last write, which is at most 1/lostShare of the run or saveIntervalMin.
+	// shortestSaveInterval is the shortest time between two writes of the ages.
+	shortestSaveInterval = time.Second
+	// A restart loses the time since the last write, which is at most 1/lostShare of the run or shortestSaveInterval.
 	lostShare = 32
 )
 
@@ -31,7 +31,7 @@ func (f *ageFile) save(ages *Ages, now time.Duration) (next time.Duration) {
 	if now < f.due {
 		return f.due
 	}
-	f.due = now + max(saveIntervalMin, min(now/lostShare, f.intervalMax))
+	f.due = now + max(shortestSaveInterval, min(now/lostShare, f.intervalMax))
 	if ages.Empty() {
 		return f.due
 	}

@@ -20,14 +20,14 @@ type trouble struct {
 	down, hangs bool
 }
 
-func syncsIn(d time.Duration) trouble { return trouble{illness: illness{sync: d, oneIn: 1}} }
+func syncsIn(d time.Duration) trouble { return trouble{sync: d, oneIn: 1} }
 
 var (
 	healthy  = trouble{}
 	down     = trouble{down: true}
 	hanging  = trouble{hangs: true}
-	lowSpace = trouble{illness: illness{lowSpace: true}}
-	blocked  = trouble{illness: illness{blocked: true}}
+	lowSpace = trouble{lowSpace: true}
+	blocked  = trouble{blocked: true}
 )
 
 func (t trouble) String() string {

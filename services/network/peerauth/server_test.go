@@ -34,6 +34,7 @@ func TestThePortClosesWithTheLastUpgradeAndOpensForARollback(t *testing.T) {
 	g.SetMembers(members)
 	feed := func(ctx context.Context) (opened grpc.ServerStream, err error) {
 		info := &grpc.StreamServerInfo{FullMethod: consensusv1.Consensus_Feed_FullMethodName}
+		//nolint:contextcheck // the stream carries the context
 		err = g.stream(nil, openStream{ctx: ctx}, info, func(_ any, s grpc.ServerStream) error {
 			opened = s
 			return nil

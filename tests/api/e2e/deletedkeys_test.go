@@ -70,7 +70,7 @@ func TestOnlyALargeRangeExceedsTheMemoryLimit(t *testing.T) {
 			returns("a filter that one key passes", byValue(0, full), 1)
 			all := clientv3.OpGet("k/", clientv3.WithPrefix())
 			_, err = client.Txn(bounded(t)).Else(all, all, all, all).Commit()
-			assert.NoError(t, err, "a large branch that is not taken")
+			require.NoError(t, err, "a large branch that is not taken")
 			_, err = client.Txn(bounded(t)).Then(all, all, all, all).Commit()
 			assert.Equal(t, codes.ResourceExhausted, status.Code(err), "a large branch that is taken")
 
@@ -82,7 +82,7 @@ func TestOnlyALargeRangeExceedsTheMemoryLimit(t *testing.T) {
 			returns("after the keys were deleted", byValue(0, 0), 1)
 
 			_, err = client.Txn(bounded(t)).Then(all, all, all, all).Commit()
-			assert.NoError(t, err, "a transaction of plain ranges")
+			require.NoError(t, err, "a transaction of plain ranges")
 
 			stream, err := kv.RangeStream(bounded(t), byValue(0, 0))
 			for err == nil {
