@@ -109,7 +109,7 @@ func (c cluster) refusedWrites() *statusv1.Finding {
 		return corruptAlarm(leader.Causes.GetCorruptAlarms())
 	case noSpace && fullest.Status != nil && fullest.quotaShare() < quotaShareHigh:
 		return finding(failed, alarmClears+ifAlarmStays,
-			WritesRefused+"a NOSPACE alarm is active, although only %s is in use", fullest.quotaUse())
+			WritesRefused+"a NOSPACE alarm is active, with %s in use now", fullest.quotaUse())
 	case noSpace || leader.quotaShare() >= 1:
 		use := ""
 		if fullest.Status != nil {
