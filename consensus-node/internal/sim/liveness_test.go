@@ -123,7 +123,7 @@ func TestAWorkingMajorityOfFiveServes(t *testing.T) {
 	}
 }
 
-// The only follower that the leader reaches needs a snapshot, which the hung disk cannot give. So no transfer can succeed.
+// The only follower that the leader reaches needs a snapshot, which the hung disk cannot give. So no transfer succeeds.
 func TestAHungLeaderWithoutASuccessorMakesWay(t *testing.T) {
 	fullRunOnly(t)
 	eachSeed(t, 5, func(seed uint64) {

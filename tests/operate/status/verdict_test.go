@@ -105,11 +105,10 @@ func TestVerdictBesideTheRelease(t *testing.T) {
 		_, err := maintenance.Alarm(t.Context(), alarm)
 		return err == nil
 	}, timeout, poll)
-	for _, name := range []string{"s2", "s3"} {
-		awaitVerdict(t, c.ClientURL(name), 1, `\Afailed: Writes are refused: the quota`)
-	}
+	awaitVerdict(t, c.ClientURL("s2"), 1, `\Afailed: Writes are refused: the quota`)
+	awaitVerdict(t, c.ClientURL("s3"), 1, `\Afailed: Writes are refused: a NOSPACE alarm is active`)
 	released := exec.CommandContext(t.Context(), framework.Released(t, "holdfast"),
 		"status", "--endpoints", c.ClientURL("s3"))
 	output, _ := released.Output() // the alarm makes it fail
-	require.Contains(t, string(output), "failed: Writes are refused: the quota")
+	require.Contains(t, string(output), "failed: Writes are refused: a NOSPACE alarm is active")
 }
