@@ -18,7 +18,7 @@ func (m Local) RaiseWhenFull(ctx context.Context, log *slog.Logger) error {
 	defer ticker.Stop()
 	for {
 		// Skip a member that is low on disk space or damaged: its database size may be out of date.
-		if !m.leads() && m.full() && m.Raft.Fault() == nil {
+		if m.follows() && m.full() && m.Raft.Fault() == nil {
 			if err := m.raise(ctx); err != nil {
 				log.Warn("failed to raise the NOSPACE alarm; will retry", "error", err)
 			}
@@ -29,6 +29,12 @@ func (m Local) RaiseWhenFull(ctx context.Context, log *slog.Logger) error {
 			return nil
 		}
 	}
+}
+
+// follows reports whether another member is known to lead.
+func (m Local) follows() bool {
+	leader := m.Raft.Status().Leader
+	return leader != 0 && leader != m.MemberID
 }
 
 func (m Local) full() bool { return !m.Raft.Status().Learner && m.Guard.Full() }
