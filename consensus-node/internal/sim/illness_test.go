@@ -88,7 +88,7 @@ func (m *machine) appendSlowly() (bool, error) {
 
 var errLowSpace = errors.New("the disk is low on space")
 
-// checkStorage tells Raft whether the disk is low on space.
+// checkStorage reports to Raft whether the disk is low on space.
 func (m *machine) checkStorage() {
 	switch {
 	case m.ill.lowSpace:

@@ -11,7 +11,7 @@ type Surroundings struct {
 	Term uint64
 	// Proxies identifies each running proxy by the start of its process. It may have duplicates.
 	Proxies []uint64
-	// Partial is set if too few nodes report to tell which proxies are running.
+	// Partial is set if too few nodes report to determine which proxies are running.
 	Partial bool
 }
 

@@ -186,7 +186,7 @@ func (c *Coordinator) changeMembership(ctx context.Context, term uint64) error {
 	}
 }
 
-// checkConnections tells the failure detector which instances of view have lost their connection to this node.
+// checkConnections reports to the failure detector which instances of view are disconnected from this node.
 func (c *Coordinator) checkConnections(term uint64, view *feedv1.View) {
 	c.tracker.at(term, func(detector *liveness.Detector, now time.Duration) {
 		for _, instance := range view.GetInstances() {

@@ -21,8 +21,8 @@ type transfers struct {
 	pending  []chan<- error // buffered; each receives the outcome
 	ticks    int            // ticks since the leadership transfer began
 	chosenBy string         // chosenByOperator or chosenByLeader
-	// patience is how long the transfer may wait for a successor whose disk is known to be slow.
-	patience time.Duration
+	// syncTimeout is how long the transfer may wait for a successor whose disk is known to be slow.
+	syncTimeout time.Duration
 }
 
 // TransferLeader transfers leadership to member to, an operator's choice, and returns once this node is no
@@ -84,7 +84,7 @@ func (ts *transfers) start(done chan<- error, to uint64) {
 }
 
 func (ts *transfers) begin(to uint64, chosenBy string) {
-	ts.chosenBy, ts.patience = chosenBy, 0
+	ts.chosenBy, ts.syncTimeout = chosenBy, 0
 	ts.l.raw.TransferLeader(to)
 }
 
@@ -155,8 +155,8 @@ func (ts *transfers) repeat() {
 		return
 	}
 	ts.ticks++
-	patient := time.Duration(ts.ticks)*ts.n.cfg.Tick < ts.patience
-	syncing := patient && ts.l.outliers.detector.Writing(ts.n.cfg.Now(), to) > 0
+	inTime := time.Duration(ts.ticks)*ts.n.cfg.Tick < ts.syncTimeout
+	syncing := inTime && ts.l.outliers.detector.Writing(ts.n.cfg.Now(), to) > 0
 	if ts.ticks < notices || syncing {
 		ts.l.raw.TransferLeader(ts.n.cfg.ID) // abort first: Raft ignores a repeated transfer
 		ts.l.raw.TransferLeader(to)

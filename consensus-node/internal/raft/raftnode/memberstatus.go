@@ -76,6 +76,6 @@ func (l *loop) stepDown() {
 	l.transfers.begin(to, chosenByLeader)
 	// The successor must finish its current write, write the remaining entries, and store its term.
 	const syncsMax = 3
-	l.transfers.patience = syncsMax * l.prospect(to).Sync
+	l.transfers.syncTimeout = syncsMax * l.prospect(to).Sync
 	c.nextHandOver = c.leadTicks + 2*l.n.cfg.ElectionTicks
 }

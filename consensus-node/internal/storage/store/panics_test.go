@@ -44,7 +44,7 @@ func TestABugIsNoDamageOfAnOpenStore(t *testing.T) {
 		require.Panics(t, inGuard(bug), name)
 		require.NoError(t, s.Damage(), name)
 	}
-	// Damage that hides a bucket causes the same panic, so only the file can tell the two apart.
+	// Damage that hides a bucket causes the same panic, so only a check of the file can distinguish the two.
 	require.Panics(t, inGuard(func(tx *bbolt.Tx) { tx.Bucket([]byte("unknown")).Cursor() }))
 	require.NoError(t, s.Damage())
 }
