@@ -15,8 +15,8 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/data/history"
 )
 
 // loggedChange is one line of "backup log". Every key is always present.

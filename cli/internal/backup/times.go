@@ -3,7 +3,7 @@ package backup
 import (
 	"time"
 
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // longDuration is a flag value that also accepts days and weeks, as in 7d.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // History returns the client's cluster for package history. timeout limits the wait for each

@@ -1,5 +1,5 @@
 // Package history implements the commands history, diff, undo, export, import, copy and move with
-// services/data/history.
+// services/cluster/history.
 //
 // Keys and values are untrusted. They reach the output only through showKey, shellPrefix, package keyfile and the
 // renderers of values, which let no control character through.
@@ -23,7 +23,7 @@ import (
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/host"
 	"github.com/holdfastdb/holdfast/services/cluster"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

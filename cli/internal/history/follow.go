@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

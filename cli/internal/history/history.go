@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/config"
-	"github.com/holdfastdb/holdfast/services/data/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

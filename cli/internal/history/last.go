@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // choose is session.find, except that after an unfinished undo of the same keys, "last" still means the

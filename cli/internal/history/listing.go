@@ -8,7 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/holdfastdb/holdfast/cli/internal/backup/replay"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // listing writes a page of changes as they arrive. Its writer keeps the error of finish.

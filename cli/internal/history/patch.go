@@ -13,7 +13,7 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/data/kubernetes"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
 )

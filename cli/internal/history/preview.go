@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // previewWrites is the number of writes that are listed before the question.

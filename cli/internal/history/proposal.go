@@ -14,7 +14,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/services/base/timing"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/process/command"
 )
 

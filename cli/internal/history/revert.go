@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // planRevert plans the undo of a revision or, for 0, of the last change.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 	"github.com/holdfastdb/holdfast/services/observe/logging"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/connect"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // This file decides whether the source's history continues the one that the target has copied. Each check

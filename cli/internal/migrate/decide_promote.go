@@ -7,7 +7,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 var errIncomplete = errors.New(`the standby has only a part of a snapshot, so it cannot be promoted: ` +

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	migrationv1 "github.com/holdfastdb/holdfast/proto/holdfast/migration/v1"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // load brings the target to the state of a snapshot, by adding the rows above the target's revision.

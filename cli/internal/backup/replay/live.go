@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
 	"github.com/holdfastdb/holdfast/services/base/clock"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // Compare returns an error unless a running cluster has the range's history: the same keys at its last

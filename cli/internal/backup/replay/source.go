@@ -15,7 +15,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // Source is a backup as a history.Source. Each read stays within one timeline.

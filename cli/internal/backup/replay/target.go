@@ -11,7 +11,7 @@ import (
 	"github.com/holdfastdb/holdfast/cli/internal/backup/archive"
 	"github.com/holdfastdb/holdfast/cli/internal/follow"
 	"github.com/holdfastdb/holdfast/cli/internal/progress"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // Replayer reads an archive. It may be used while a backup is writing to that archive.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 // openEnd is the end of a range that includes all later keys.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	historyv1 "github.com/holdfastdb/holdfast/proto/holdfast/history/v1"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 const changesPerPage = 20

@@ -12,7 +12,7 @@ import (
 
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/data/history"
+	"github.com/holdfastdb/holdfast/services/cluster/history"
 )
 
 const (
