@@ -110,7 +110,7 @@ linters:
     rules:
       # Clocks are forbidden only in the pure cores.
       - linters: [forbidigo]
-        path-except: (consensus-node/internal/(state|raft/outlier|raft/successor|api/liveness)|watch-hub/internal/(window|match|hub|egress)|lease-service/internal/(assignment|expiry|decider|sequencer)|proxy/internal/(nodes/routing|wire))/.*\.go$|proxy/internal/watch/[^/]*\.go$
+        path-except: (consensus-node/internal/(state|raft/outlier|raft/successor|api/liveness)|watch-hub/internal/(window|match|hub|egress)|lease-service/internal/(assignment|expiry|decider|sequencer)|proxy/internal/wire|services/cluster/routing)/.*\.go$|proxy/internal/watch/[^/]*\.go$
       # Tests of a core may measure their own duration.
       - linters: [forbidigo]
         path: _test\.go$

@@ -7,10 +7,10 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/freshness"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // follows reports whether watches may start without a quorum. That requires periodic barriers that succeed, because

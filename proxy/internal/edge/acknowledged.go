@@ -5,9 +5,9 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // acknowledge records a revision that later reads must include. They would wait for ever if the cluster lost it,

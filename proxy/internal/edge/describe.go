@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 func writes(call *calls.Call, _ *routing.Table) { call.Class = routing.Write }

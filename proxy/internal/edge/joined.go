@@ -7,7 +7,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/clients"
 	"github.com/holdfastdb/holdfast/proxy/internal/edge/startgate"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // AwaitJoined passes a call that needs the cluster through Config.Gate, and returns the gate's error.

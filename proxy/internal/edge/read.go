@@ -10,8 +10,8 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/fetch"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 )

@@ -7,8 +7,8 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // serving serves one unary call and stores its response in x. conn may be nil.

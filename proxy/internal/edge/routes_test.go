@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // A transaction that reads much, and a deletion that returns previous values, are routed like

@@ -27,7 +27,7 @@ var layers = map[string][]string{
 var pureCores = []string{
 	"consensus-node/internal/state", "consensus-node/internal/api/liveness", "consensus-node/internal/raft/outlier",
 	"consensus-node/internal/raft/successor",
-	"proxy/internal/nodes/routing", "proxy/internal/watch", "proxy/internal/wire",
+	"services/cluster/routing", "proxy/internal/watch", "proxy/internal/wire",
 }
 
 // rules has all other rules on who may import what.
@@ -40,7 +40,8 @@ var rules = []rule{
 			"net/url", "sync/atomic", "google.golang.org/grpc/codes", "google.golang.org/grpc/status",
 			"google.golang.org/grpc/encoding", "google.golang.org/grpc/mem",
 		},
-		in: pureCores, allowed: []string{"proxy/internal/watch/fanout"}, testsMay: true,
+		in: pureCores, testsMay: true,
+		allowed: []string{"proxy/internal/watch/fanout", "proxy/internal/watch/freshness"},
 		because: "a pure core has no network, files, goroutines, randomness or logger",
 	},
 	{

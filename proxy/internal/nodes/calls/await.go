@@ -9,10 +9,10 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // ask makes one attempt, which starts at the candidate.

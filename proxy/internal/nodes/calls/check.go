@@ -4,8 +4,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/api"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // check asks any node to validate a call for which there is no leader, so that an invalid request

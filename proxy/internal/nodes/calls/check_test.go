@@ -12,7 +12,7 @@ import (
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/batch"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/testutil"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // stalledWait is how long a call waits for a quorum although the leader is stalled. If a follower has acknowledged a

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/testutil"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // quorumAlarm closes a channel when the table's quorum counts as lost. The Follower's mutex guards it.

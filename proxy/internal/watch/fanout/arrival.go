@@ -4,7 +4,7 @@ import (
 	"time"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/testutil"
 )
 

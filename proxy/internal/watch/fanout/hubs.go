@@ -14,13 +14,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/cluster"
 	"github.com/holdfastdb/holdfast/services/cluster/rendezvous"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )

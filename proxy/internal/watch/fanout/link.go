@@ -14,11 +14,11 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/network/codec"
 	"github.com/holdfastdb/holdfast/services/network/flowcontrol"
 )

@@ -15,9 +15,9 @@ import (
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // bytesPerWatch bounds what an idle watch takes in a proxy, on a stream with many.

@@ -18,10 +18,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/memory"
 	"github.com/holdfastdb/holdfast/services/memory/unsent"
 	"github.com/holdfastdb/holdfast/services/testutil"

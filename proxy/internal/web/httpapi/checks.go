@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/freshness"
 )
 
 // check is one of the checks of /livez and /readyz.

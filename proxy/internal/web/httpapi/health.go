@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/freshness"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 // healthResponse is etcd's: Health is the string "true" or "false".

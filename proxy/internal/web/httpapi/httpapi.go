@@ -11,7 +11,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/topology"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/freshness"
 	"github.com/holdfastdb/holdfast/services/base/version"
 )
 

@@ -14,12 +14,12 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/proxy/internal/nodes/calls"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
-	"github.com/holdfastdb/holdfast/proxy/internal/report/freshness"
+	"github.com/holdfastdb/holdfast/proxy/internal/watch/freshness"
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/process/health"
 )
 

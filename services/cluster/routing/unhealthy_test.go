@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	"github.com/holdfastdb/holdfast/proxy/internal/nodes/routing"
 	"github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/cluster/routing"
 )
 
 func TestReadsAvoidUnhealthyMembers(t *testing.T) {
