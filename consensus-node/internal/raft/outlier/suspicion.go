@@ -25,9 +25,11 @@ const (
 	busyLateness = 400 * time.Millisecond
 	busySync     = 100 * time.Millisecond
 	// A suspicion stays confirmed until the member has been fast for holdLeast. The time doubles with each
-	// relapse within holdMax.
-	holdLeast = 15 * time.Second
-	holdMax   = 16 * time.Minute
+	// relapse within relapseWindow, up to holdMax. A longer hold would keep clients away from a member, and report
+	// it as slow, long after its repair.
+	holdLeast     = 15 * time.Second
+	holdMax       = 4 * time.Minute
+	relapseWindow = 16 * time.Minute
 )
 
 // delay returns what a member adds to a commit, and the main cause. report is the member's own, and lateness
@@ -83,7 +85,7 @@ func (s *suspicion) fast() {
 }
 
 func (s *suspicion) confirm(now time.Duration) {
-	if s.hold == 0 || now-s.until > holdMax {
+	if s.hold == 0 || now-s.until > relapseWindow {
 		s.hold = holdLeast
 	} else {
 		s.hold = min(2*s.hold, holdMax)
