@@ -16,6 +16,7 @@ package sim
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"flag"
 	"fmt"
 	"net"
@@ -113,6 +114,10 @@ func runChild(t *testing.T, flags []string) {
 		}
 	})
 	args = append(append(args, flags...), "-test.v", "-test.run="+strings.Join(pattern, "/"))
+	// A test cache must also know the files that the child opens.
+	if log := flag.Lookup("test.testlogfile").Value.String(); log != "" {
+		args = append(args, "-test.testlogfile="+log+"."+rand.Text())
+	}
 	binary, err := executable()
 	if err != nil {
 		t.Fatal(err)
