@@ -25,16 +25,20 @@ RELEASED_SOURCE := bin/source-$(RELEASE_ABBREVIATED)
 # The other programs that the tests run.
 TEST_TOOLS := bin/etcdctl bin/etcdutl bin/nats-server bin/etcd bin/haproxy $(RELEASED)
 # tests/internal/sim needs these. Without them it builds each test binary a second time.
-SIMULATION_FLAGS := -tags=simulation,invariants -ldflags=-checklinkname=0
+SIMULATION_TAGS := -tags=simulation,invariants
+SIMULATION_LINKING := -checklinkname=0
+SIMULATION_FLAGS := $(SIMULATION_TAGS) -ldflags=$(SIMULATION_LINKING)
 # `make lint` runs go vet. Many tests wait for timers, so it takes three packages to keep two CPUs busy. More
 # would starve the servers, whose timeouts are real.
 CACHEABLE_TEST_FLAGS := -p 3 -timeout 30m -vet=off $(SIMULATION_FLAGS)
 GO_TEST_FLAGS := -shuffle=on $(CACHEABLE_TEST_FLAGS)
-# The tests of `make ci` keep their data in memory, so that their results do not depend on the speed of the disk. Each
-# run has a new TMPDIR, so Go does not reuse cached results.
-GO_TEST = '$(CURDIR)/tools/scripts/in-memory.sh' $(if $(TEST_REPORTS),$(RECORDED_TEST),go test)
-# `make ci` sets TEST_REPORTS to a directory, in which each target records the output of `go test -json`.
-RECORDED_TEST = '$(CURDIR)/bin/gotestsum' --format pkgname --format-hide-empty-pkg --hide-summary skipped --jsonfile '$(TEST_REPORTS)/$@.json' --
+# Tests keep their data in memory, so that their results do not depend on the speed of the disk.
+IN_MEMORY := '$(CURDIR)/tools/scripts/in-memory.sh'
+GO_TEST := $(IN_MEMORY) go test
+# Like go test with GO_TEST_FLAGS, but it leaves out the packages that have passed with the same inputs, unless
+# REUSE=off is set. See tests/repo/reuse.
+REUSING_TEST := '$(CURDIR)/bin/reuse' test -p 3 -with=-test.timeout=30m -with=-test.shuffle=on \
+	-build=$(SIMULATION_TAGS) -build='-ldflags=-s -w $(SIMULATION_LINKING)'
 
 # $(call skip,REASON) ends a recipe line that cannot run on this machine. That is a failure if CI is set.
 skip = { echo 'cannot run $@: $(1)' >&2; [ -z "$${CI:-}" ] || exit 1; echo 'SKIPPED: $@' >&2; exit 0; }
@@ -114,8 +118,10 @@ clean-data:
 
 # ---- Tests ----------------------------------------------------------------------------------------
 
-.PHONY: test-programs
-test-programs: build bin/cluster bin/certs $(TEST_TOOLS)
+.PHONY: test-programs bin/reuse
+test-programs: build bin/cluster bin/certs bin/reuse $(TEST_TOOLS)
+bin/reuse:
+	@go build -o $@ ./tests/repo/reuse
 
 # The race detector would find nothing of ours in the suites that only drive binaries, or in the simulations that
 # have one goroutine. The longest come first, so that they do not end the run alone.
@@ -129,7 +135,10 @@ RACED = $(filter-out $(SUITES) $(SEPARATE_SUITES),$(patsubst github.com/holdfast
 # Page faults in the detector's shadow memory can take half of a test's CPU time. So the detector uses huge pages, and
 # clears up to 4 MiB by writing to them instead of mapping new ones.
 RACE_OPTIONS := atexit_sleep_ms=0 no_huge_pages_for_shadow=0 clear_shadow_mmap_threshold=4194304
-GO_TEST_RACE = CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}" $(GO_TEST) -race
+RACE_ENVIRONMENT := CGO_ENABLED=1 GORACE="$(RACE_OPTIONS) $${GORACE:-}"
+GO_TEST_RACE = $(RACE_ENVIRONMENT) $(GO_TEST) -race
+TEST_WITHOUT_RACE = $(IN_MEMORY) $(REUSING_TEST)
+TEST_WITH_RACE = $(RACE_ENVIRONMENT) $(TEST_WITHOUT_RACE) -build=-race
 
 # The quick set. With -short, it must not need root, etcd or a released build.
 QUICK_RACED = tests/components/watchsim $(filter-out tests/% consensus-node/app,$(RACED))
@@ -144,10 +153,10 @@ ALL ?= $(filter test-all,$(MAKECMDGOALS))
 # With TESTS_BIN, a suite does not build the tools that only its other tests need.
 ## test: Run the quick tests: unit tests, short simulations and each shape with real clients; RACE=1 adds the race detector
 .PHONY: test
-test: build bin/cluster bin/etcdctl bin/etcdutl bin/nats-server
+test: build bin/cluster bin/reuse bin/etcdctl bin/etcdutl bin/nats-server
 	@failed=0; export TESTS_BIN="$${TESTS_BIN:-$(CURDIR)/bin}"; \
-	$(if $(RACE),$(GO_TEST_RACE),$(GO_TEST)) $(GO_TEST_FLAGS) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
-	$(if $(ALL),,$(GO_TEST) $(GO_TEST_FLAGS) -short $(addprefix ./,$(QUICK_SUITES)) || failed=1;) exit $$failed
+	$(if $(RACE),$(TEST_WITH_RACE),$(TEST_WITHOUT_RACE)) $(addprefix ./,$(QUICK_RACED)) || failed=1; \
+	$(if $(ALL),,$(TEST_WITHOUT_RACE) -with=-test.short $(addprefix ./,$(QUICK_SUITES)) || failed=1;) exit $$failed
 
 BASE ?= HEAD
 
@@ -165,16 +174,22 @@ test-all:
 ## test-race: Run the tests that have Holdfast's code in their own process, with the race detector
 .PHONY: test-race
 test-race: test-programs
-	@$(GO_TEST_RACE) $(GO_TEST_FLAGS) $(addprefix ./,$(filter-out $(if $(ALL),$(QUICK_RACED)),$(RACED)))
+	@$(TEST_WITH_RACE) $(addprefix ./,$(filter-out $(if $(ALL),$(QUICK_RACED)),$(RACED)))
 
 ## test-suites: Run the suites that start real processes, and the single-threaded simulations
 .PHONY: test-suites
 test-suites: test-programs
-	@$(GO_TEST) $(GO_TEST_FLAGS) $(addprefix ./,$(SUITES))
+	@$(TEST_WITHOUT_RACE) $(addprefix ./,$(SUITES))
 
-## ci: Run every check that a change must pass
+## ci: Run every check that a change must pass, except those that have passed on this machine with the same inputs
 .PHONY: ci
 ci:
 	@tools/scripts/ci.sh
+
+## ci-full: Run all steps of ci again, and add the tests that only a release must pass
+.PHONY: ci-full
+ci-full:
+	@cache=$$(mktemp -d); trap 'rm -rf "$$cache"' EXIT; \
+	REUSE=off TESTS_FULL=1 GOLANGCI_LINT_CACHE="$$cache" tools/scripts/ci.sh
 
 include $(addprefix tools/make/,tools.mk packages.mk containers.mk long.mk checks.mk bench.mk external.mk)

@@ -43,7 +43,7 @@ jobs:
           check-latest: true
           cache: false
       - run: sudo apt-get update -qq
-      - run: sudo --preserve-env env "PATH=$PATH" make --keep-going compat-check cross-check test-all
+      - run: sudo --preserve-env env "PATH=$PATH" TESTS_FULL=1 make --keep-going compat-check cross-check test-all
 
   kubernetes:
     strategy:

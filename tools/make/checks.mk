@@ -1,12 +1,13 @@
 # ---- Checks and generated code --------------------------------------------------------------------
 
-## lint: Run golangci-lint, gofmt, go vet and buf lint
-.PHONY: lint
-lint: bin/golangci-lint bin/buf modules dead-code line-length
-	cd proto && ../bin/buf lint
-	@unformatted=$$(gofmt -l $(PACKAGED)); test -z "$$unformatted" || { echo "not gofmt-ed: $$unformatted" >&2; exit 1; }
+## lint: Run golangci-lint, go vet and buf lint, and check the modules and for dead code
+.PHONY: lint lint-go lint-proto
+lint: modules dead-code lint-proto lint-go
+lint-go: bin/golangci-lint line-length
 	go vet $(PATTERNS)
 	bin/golangci-lint run $(PATTERNS)
+lint-proto: bin/buf
+	cd proto && ../bin/buf lint
 
 # The analysis starts at the programs outside tests/, so code that only tests reach counts as dead.
 ## dead-code: Check that the programs can reach every function, except tools/build/deadcode/test-support.txt
@@ -89,8 +90,8 @@ bin/promtool:
 
 ## manifests-check: Check the Helm chart, the Kubernetes manifests, the Compose files and the GitHub workflows
 .PHONY: manifests-check
-manifests-check: build bin/certs
-	cd tests/external/manifests && GOWORK=off $(GO_TEST) -count=1 -timeout 30m ./...
+manifests-check: build bin/certs bin/reuse
+	@cd tests/external/manifests && GOWORK=off $(TEST_WITHOUT_RACE) ./...
 
 ## tidy: Tidy every go.mod and align dependency versions
 .PHONY: tidy

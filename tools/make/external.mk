@@ -79,8 +79,8 @@ test-drop-in: $(RELEASED)
 
 ## test-clients: Run programs in Python and Java on etcd and Holdfast; needs Debian's client libraries
 .PHONY: test-clients
-test-clients: build bin/etcd bin/nats-server bin/haproxy
-	$(GO_TEST) -count=1 -v -vet=off -timeout 10m ./tests/external/clients -clients
+test-clients: build bin/reuse bin/etcd bin/nats-server bin/haproxy
+	@$(TEST_WITHOUT_RACE) -with=-test.v -with=-clients ./tests/external/clients
 
 ## test-s3: Test backup, retention, takeover and restore on Ceph's S3 gateway; needs Docker, root and debootstrap
 .PHONY: test-s3
@@ -153,16 +153,18 @@ bin/qemu-aarch64:
 
 ## test-packages: Test the packages for this Linux host, make install, and a release in a temporary clone; needs dpkg-deb
 .PHONY: test-packages
-test-packages:
+test-packages: bin/reuse
 	@command -v dpkg-deb >/dev/null || $(call skip,dpkg-deb is not installed); \
-	$(MAKE) --no-print-directory bin/modsum dist PLATFORMS="linux/$$(go env GOARCH)"; \
-	GOWORK=off go -C deploy mod download; \
-	cd tests && $(GO_TEST) -count=1 -vet=off -timeout 30m ./external/packages -packages
+	$(TEST_WITHOUT_RACE) -with=-packages \
+	-prepare 'make -s bin/modsum dist PLATFORMS=linux/$$(go env GOARCH); GOWORK=off go -C deploy mod download' \
+	./tests/external/packages
 
-# Building Jaeger takes too long on a fresh machine, so only test-compose checks traces.
+# Building Jaeger takes too long on a fresh machine, so only test-compose checks traces. `make ci` builds the
+# images in an earlier phase, and then sets IMAGES_BUILT.
 ## compose-ci: Run test-compose without Jaeger
 .PHONY: compose-ci
-compose-ci:
-	@if ! docker version >/dev/null 2>&1; then $(call skip,Docker is not available); \
-	else $(MAKE) --no-print-directory images bin/certs bin/docker-compose && $(THIRD_PARTY_IMAGES) nats haproxy && \
-	cd tests && go test -count=1 -v -vet=off -timeout 15m ./external/compose -compose -jaeger=false -skip 'Balancers|Update'; fi
+compose-ci: bin/reuse
+	@docker version >/dev/null 2>&1 || $(call skip,Docker is not available); \
+	$(REUSING_TEST) -with=-test.v -with=-test.skip='Balancers|Update' -with=-compose -with=-jaeger=false \
+	-prepare '[ -n "$${IMAGES_BUILT:-}" ] || { make -s images bin/certs bin/docker-compose; $(THIRD_PARTY_IMAGES) nats haproxy; }' \
+	./tests/external/compose

@@ -16,7 +16,6 @@ $(eval $(call tool,nats-server,peers/nats-server,github.com/nats-io/nats-server/
 $(eval $(call tool,jaeger,peers/jaeger,github.com/jaegertracing/jaeger/cmd/jaeger))
 $(eval $(call tool,golangci-lint,build/golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golangci-lint))
 $(eval $(call tool,deadcode,build/deadcode,golang.org/x/tools/cmd/deadcode))
-$(eval $(call tool,gotestsum,build/gotestsum,gotest.tools/gotestsum))
 $(eval $(call tool,apidiff,build/apidiff,golang.org/x/exp/cmd/apidiff))
 $(eval $(call tool,nfpm,build/nfpm,github.com/goreleaser/nfpm/v2/cmd/nfpm))
 # Compose compiles faster without inlining and debug information. It shares the standard library with other builds.

@@ -1,51 +1,65 @@
 #!/usr/bin/env bash
-# Runs the steps of `make ci` and prints how long each took. A step that cannot run on this machine fails,
-# unless CI is set to the empty string.
+# Runs the steps of `make ci`, and reports how long each took. bin/reuse leaves out those that have passed on this
+# machine with the same inputs. A step that cannot run here fails, unless CI is set to the empty string.
+#
+# The phases keep compilers away from servers, whose timeouts are real.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export CI=${CI-true}
 
-# steps NICENESS TARGET...
-steps() {
-	local niceness=$1 target
-	shift
-	for target; do
-		local TIMEFORMAT="ci: $target took %0R s, with %0U s of user and %0S s of system CPU time"
-		time nice -n "$niceness" make --no-print-directory "$target" || { echo "ci: $target FAILED"; return 1; }
-	done
-}
+reports=$PWD/bin/test-reports
+rm -rf "$reports" bin/tests && mkdir -p "$reports"
+export REUSE_REPORT=$reports/steps.txt
+: >"$REUSE_REPORT"
 
-export TEST_REPORTS=$PWD/bin/test-reports
-rm -rf "$TEST_REPORTS" && mkdir -p "$TEST_REPORTS"
-steps 0 test-programs bin/gotestsum compose-check rules-check
+failed=0
+# attempt COMMAND... goes on after a failure, so that one run finds all of them.
+attempt() { "$@" 2>&1 | tee -a "$reports/output.txt" || failed=1; }
+targets() { make --no-print-directory --keep-going --jobs=1 "$@"; }
+# check SCOPE TARGET [VARIABLE=VALUE]
+check() { attempt bin/reuse check -scope="$1" "$2" make --no-print-directory "${@:2}"; }
+phase() { echo "ci: after $SECONDS s: $1"; }
 
-logs=$(mktemp -d)
-trap 'rm -rf "$logs"' EXIT
-# The static checks have no timeouts, so they can make do with the CPU time that the tests leave while they wait.
+phase 'building the programs'
+targets test-programs
+
+phase 'static checks'
+# These two are quick, and depend on the machine's tools.
+REUSE=off check programs compose-check
+REUSE=off check programs rules-check
+for target in gen-check lint-proto dead-code compat-check; do check programs $target; done
+for target in modules lint-go; do check code $target; done
 # One platform that differs in both system and CPU finds most faults; the scheduled workflow compiles for all.
-PLATFORMS=darwin/arm64 steps 19 gen-check lint compat-check cross-check >"$logs/static" 2>&1 &
-static=$!
-# The container and client tests mostly wait for timers. They come first, to run beside the unit tests rather than
-# other clusters. The two steps after them mostly compile, but also start programs that must not starve.
-{ steps 0 compose-ci test-clients && steps 10 manifests-check test-packages; } >"$logs/deployments" 2>&1 &
-deployments=$!
+check code cross-check PLATFORMS=darwin/arm64
 
-failed=0 began=$SECONDS
-# One make for both targets runs each test once, and the quick ones with the race detector.
-make --no-print-directory --keep-going --jobs=1 test test-all | tee "$logs/tests" || failed=1
-took=$((SECONDS - began))
-wait $static || failed=1
-wait $deployments || failed=1
-cat "$logs/static" "$logs/deployments"
-echo "ci: the twenty slowest tests; $TEST_REPORTS has the times of all"
-cat "$TEST_REPORTS"/*.json | bin/gotestsum tool slowest --num 20 | sed 's|^github.com/holdfastdb/holdfast/|  |'
-echo "ci: test and test-all took $took s"
-times >"$logs/times" # not in a pipeline, whose subshell has no children
-echo "ci: user and system CPU time of all steps, without containers: $(tail -n 1 "$logs/times")"
+phase 'tests that mostly need CPU time'
+attempt targets manifests-check test-packages
+# Here the quick tests have the race detector. ALL leaves the quick part of each suite to test-suites.
+attempt targets test RACE=1 ALL=1
+
+phase 'building the other tests and the images'
+REUSE=build targets test-race test-suites compose-ci test-clients ALL=1
+sync # writing those files back would stall the containers' disks
+
+phase 'tests in real time'
+# These mostly wait for timers. No target needs to build its programs again.
+built=(--old-file={build,test-programs,bin/reuse} IMAGES_BUILT=1)
+targets "${built[@]}" compose-ci test-clients >"$reports/containers.txt" 2>&1 &
+containers=$!
+attempt targets "${built[@]}" test-race test-suites ALL=1
+wait $containers || failed=1
+attempt cat "$reports/containers.txt"
+
+phase "the slowest steps, with their wall and CPU time in seconds; $REUSE_REPORT has all"
+grep -v '^reused' "$REUSE_REPORT" | sort -k2,2nr | sed -n -e 's|github.com/holdfastdb/holdfast/||' -e '1,20s/^/  /p' || true
+times >"$reports/times.txt" # not in a pipeline, whose subshell has no children
+echo "ci: user and system CPU time of all steps, without containers: $(tail -n 1 "$reports/times.txt")"
 if [ $failed = 1 ]; then
 	echo 'ci: the failures again, without the logs of servers'
-	sed -n -e '/^ci: .* FAILED$/p' -e '/^FAIL./p' -e '/^=== FAIL/p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' -e '/Messages: /p' \
-		"$logs"/* | cut -c1-240 | sed -n 1,60p
-	exit 1
+	sed -n -e '/^FAIL./p' -e '/^make.*\*\*\*/p' -e '/--- FAIL/p' -e '/Error Trace:/,/Test: /p' -e '/Messages: /p' \
+		"$reports/output.txt" | cut -c1-600 | sed -n 1,60p
 fi
-echo "ci: all steps passed in $SECONDS s"
+count() { grep -cE "^($1)" "$REUSE_REPORT" || true; }
+echo "ci: $(count 'passed|failed') steps ran, of which $(count failed) failed, and $(count reused) were reused, in $SECONDS s"
+[ $failed = 0 ] || { echo 'ci: FAILED'; exit 1; }
+echo 'ci: passed'
