@@ -31,11 +31,6 @@ func (c *Client) checkRestrictions(state *State) bool {
 		guard.SawAuth(api.AuthVersion(report.GetAuthVersion()))
 	}
 	guard.SawServices(slices.Collect(state.services))
-	if state.own == "" { // a member knows the releases of the others from its Raft connections
-		guard.SawNodeWithoutProof(slices.ContainsFunc(reports, func(t *consensusv1.Topology) bool {
-			return t.GetRelease() == ""
-		}))
-	}
 	return true
 }
 

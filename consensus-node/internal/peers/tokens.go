@@ -27,8 +27,6 @@ type Tokens struct {
 	// given has what each member has given to this one. Members pass on the tokens of the others, for a member that
 	// can call one of them but cannot be dialled by it.
 	given map[uint64]map[uint64]string
-	// withoutProof has the members that ran release 0.9 when they last answered.
-	withoutProof map[uint64]bool
 }
 
 // tokenBytesMax limits a token, which becomes part of a header.
@@ -69,28 +67,6 @@ func (t *Tokens) Take(id uint64, tokens map[uint64]string) {
 	if len(tokens) <= announcedMax {
 		t.given[id] = tokens
 	}
-}
-
-// Identified implements transport.Tokens.
-func (t *Tokens) Identified(id uint64, release string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if release != "" {
-		delete(t.withoutProof, id)
-		return
-	}
-	if t.withoutProof == nil {
-		t.withoutProof = map[uint64]bool{}
-	}
-	t.withoutProof[id] = true
-}
-
-// AnyWithoutProof implements peerauth.Members.
-func (t *Tokens) AnyWithoutProof() bool {
-	members := t.Members()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.ContainsFunc(members, func(m member.Member) bool { return t.withoutProof[m.ID] })
 }
 
 // At implements peerauth.Members.

@@ -22,11 +22,4 @@ func TestTokensGoOnlyToListedMembers(t *testing.T) {
 	require.Equal(t, []string{"B"}, tokens.Tokens(tokens.At([]string{"b:1"})))
 	require.Equal(t, []string{"OLDC", "C"}, tokens.Tokens(tokens.At([]string{"http://c:1"})))
 	require.Empty(t, tokens.At([]string{"https://b:1", "d:1"}))
-
-	tokens.Identified(9, "")
-	require.False(t, tokens.AnyWithoutProof(), "any caller can make this member dial it")
-	tokens.Identified(3, "")
-	require.True(t, tokens.AnyWithoutProof())
-	members = members[:2]
-	require.False(t, tokens.AnyWithoutProof())
 }

@@ -36,8 +36,6 @@ type Members interface {
 	At(endpoints []string) []uint64
 	// Tokens returns the tokens that these members may have.
 	Tokens(ids []uint64) []string
-	// AnyWithoutProof reports whether a member runs release 0.9, which sends no proof.
-	AnyWithoutProof() bool
 }
 
 // Guard holds the proofs of one process, and checks those of its callers. It is safe for concurrent use. A nil
@@ -53,11 +51,9 @@ type Guard struct {
 type state struct {
 	Ports
 	// standalone makes the process require a proof even if it has no secret.
-	standalone bool
-	secrets    *certs.Watched[[]string] // nil without --cluster-secret-file
-	// nodeWithoutProof is set in a separate service while one of its nodes runs release 0.9.
-	nodeWithoutProof bool
-	authVersion      api.AuthVersion
+	standalone  bool
+	secrets     *certs.Watched[[]string] // nil without --cluster-secret-file
+	authVersion api.AuthVersion
 	// proxies has the restrictions of every proxy that has ever been seen, so that they outlast its restart.
 	proxies Restriction
 
@@ -130,13 +126,6 @@ func (g *Guard) SawAuth(version api.AuthVersion) {
 func (g *Guard) SawServices(services []*consensusv1.Announcement) {
 	if announced := announcedBy(services); !g.state().proxies.includes(announced) {
 		g.update(func(s *state) { s.proxies = s.proxies.with(announced) })
-	}
-}
-
-// SawNodeWithoutProof records, in a separate service, whether one of its nodes runs release 0.9.
-func (g *Guard) SawNodeWithoutProof(seen bool) {
-	if seen != g.state().nodeWithoutProof {
-		g.update(func(s *state) { s.nodeWithoutProof = seen })
 	}
 }
 

@@ -74,7 +74,7 @@ func TestProcessesThatStartTogetherCreateOneSecret(t *testing.T) {
 	require.NoError(t, err)
 	for _, g := range guards {
 		require.True(t, g.accepts(g.state(), sent[header]))
-		require.False(t, g.accepts(g.state(), ","+noProof))
+		require.False(t, g.accepts(g.state(), ",none"))
 	}
 	files, err := os.ReadDir(dir)
 	require.NoError(t, err)

@@ -10,12 +10,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-const (
-	// header is the metadata key of a caller's proofs, which commas separate.
-	header = "holdfast-proof"
-	// noProof is the header's value if the caller has none. Only a caller of release 0.9 omits the header.
-	noProof = "none"
-)
+// header is the metadata key of a caller's proofs, which commas separate.
+const header = "holdfast-proof"
 
 // accepts reports whether the value of a header has this process's token or one of its secrets.
 func (g *Guard) accepts(s *state, value string) bool {
@@ -60,7 +56,7 @@ func (p *prover) GetRequestMetadata(context.Context, ...string) (map[string]stri
 		}
 	}
 	if len(proofs) == 0 {
-		proofs = []string{noProof}
+		return map[string]string{}, nil
 	}
 	return map[string]string{header: strings.Join(proofs, ",")}, nil
 }

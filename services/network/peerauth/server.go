@@ -85,16 +85,16 @@ func (g *Guard) Proven(ctx context.Context) bool {
 // caller is the other side of one call.
 type caller struct {
 	guard *Guard
-	// hasHeader is false for a caller of release 0.9. hasProof is set if the header has the token or a secret.
-	hasHeader, hasProof bool
-	chains              [][]*x509.Certificate
+	// hasProof is set if the header has the token or a secret.
+	hasProof bool
+	chains   [][]*x509.Certificate
 	// admittedIn is the last state whose settings have admitted the caller.
 	admittedIn atomic.Pointer[state]
 }
 
 func (g *Guard) callerOf(ctx context.Context) *caller {
 	values := metadata.ValueFromIncomingContext(ctx, header)
-	c := &caller{guard: g, hasHeader: len(values) > 0, hasProof: g.accepts(g.state(), strings.Join(values, ","))}
+	c := &caller{guard: g, hasProof: g.accepts(g.state(), strings.Join(values, ","))}
 	if from, ok := peer.FromContext(ctx); ok {
 		if secure, ok := from.AuthInfo.(credentials.TLSInfo); ok {
 			c.chains = secure.State.VerifiedChains
@@ -113,9 +113,7 @@ func (c *caller) admitted() bool {
 		c.admittedIn.Store(s)
 		return true
 	}
-	// During a rolling upgrade, the port closes once the last member is new.
-	members := c.guard.members.Load()
-	return !c.hasHeader && (s.nodeWithoutProof || members != nil && (*members).AnyWithoutProof())
+	return false
 }
 
 // recheckedStream carries no more messages once its caller is no longer admitted.

@@ -11,14 +11,6 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 )
 
-// releases is a member list of which only the releases are known.
-type releases struct {
-	Members
-	withoutProof bool
-}
-
-func (r *releases) AnyWithoutProof() bool { return r.withoutProof }
-
 // openStream is the stream of a caller, on which every message succeeds.
 type openStream struct {
 	grpc.ServerStream
@@ -28,31 +20,34 @@ type openStream struct {
 func (s openStream) Context() context.Context { return s.ctx }
 func (openStream) SendMsg(any) error          { return nil }
 
-func TestThePortClosesWithTheLastUpgradeAndOpensForARollback(t *testing.T) {
-	g, members := New(), &releases{}
+// openFeed opens a stream that needs a proof, for a caller whose call has the given metadata.
+func openFeed(t *testing.T, g *Guard, md metadata.MD) (opened grpc.ServerStream, err error) {
+	t.Helper()
+	info := &grpc.StreamServerInfo{FullMethod: consensusv1.Consensus_Feed_FullMethodName}
+	stream := openStream{ctx: metadata.NewIncomingContext(t.Context(), md)}
+	err = g.stream(nil, stream, info, func(_ any, s grpc.ServerStream) error {
+		opened = s
+		return nil
+	})
+	return opened, err
+}
+
+func TestOmittingTheHeaderDoesNotOpenThePort(t *testing.T) {
+	g := New()
 	g.SetStandalone()
-	g.SetMembers(members)
-	feed := func(ctx context.Context) (opened grpc.ServerStream, err error) {
-		info := &grpc.StreamServerInfo{FullMethod: consensusv1.Consensus_Feed_FullMethodName}
-		//nolint:contextcheck // the stream carries the context
-		err = g.stream(nil, openStream{ctx: ctx}, info, func(_ any, s grpc.ServerStream) error {
-			opened = s
-			return nil
-		})
-		return opened, err
+	for _, md := range []metadata.MD{{}, metadata.Pairs(header, ""), metadata.Pairs(header, "none")} {
+		_, err := openFeed(t, g, md)
+		require.ErrorIs(t, err, ErrUnproven, md)
 	}
-	for range 2 {
-		_, err := feed(t.Context())
-		require.ErrorIs(t, err, ErrUnproven)
+	_, err := openFeed(t, g, metadata.Pairs(header, g.Token()))
+	require.NoError(t, err)
+}
 
-		members.withoutProof = true
-		_, err = feed(metadata.NewIncomingContext(t.Context(), metadata.Pairs(header, noProof)))
-		require.ErrorIs(t, err, ErrUnproven, "a caller with the header does not run 0.9")
-		stream, err := feed(t.Context())
-		require.NoError(t, err)
-		require.NoError(t, stream.SendMsg(nil))
-
-		members.withoutProof = false
-		require.ErrorIs(t, stream.SendMsg(nil), ErrUnproven, "the open stream ends")
-	}
+func TestAStreamWithoutAProofEndsWhenClientsAreRestricted(t *testing.T) {
+	g := New()
+	stream, err := openFeed(t, g, metadata.MD{})
+	require.NoError(t, err)
+	require.NoError(t, stream.SendMsg(nil))
+	g.SawAuth(1)
+	require.ErrorIs(t, stream.SendMsg(nil), ErrUnproven)
 }

@@ -77,8 +77,6 @@ type Tokens interface {
 	// For returns the tokens to give to member id, and Take records those that it has given to this member.
 	For(id uint64) map[uint64]string
 	Take(id uint64, tokens map[uint64]string)
-	// Identified records the release that member id has named at one of its addresses.
-	Identified(id uint64, release string)
 }
 
 // Config is common to the sending and the receiving side of one member. All of its functions and interfaces, and

@@ -47,7 +47,6 @@ type noTokens struct{}
 
 func (noTokens) For(uint64) map[uint64]string   { return nil }
 func (noTokens) Take(uint64, map[uint64]string) {}
-func (noTokens) Identified(uint64, string)      {}
 
 // noWitness has no running hash.
 type noWitness struct{}

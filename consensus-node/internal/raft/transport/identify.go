@@ -61,7 +61,6 @@ func (p *peer) identify(ctx context.Context, conn grpc.ClientConnInterface, to t
 	p.mu.Lock()
 	p.link.level, p.link.replica = max(feature.Level(who.GetFeatureLevel()), feature.Base), who.GetReplica()
 	p.mu.Unlock()
-	p.cfg.Tokens.Identified(p.id, who.GetRelease())
 	p.cfg.OnHints(p.id, who.GetHints())
 	return p.check(ctx, who, to)
 }
