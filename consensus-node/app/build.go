@@ -258,8 +258,7 @@ func (n *Node) buildTransport(applied *apply.View) {
 		OnOtherGeneration: n.prober.Called, Replica: n.cfg.auto.Replica,
 		SnapshotBytesPerSecond: transportRate(n.cfg.SnapshotBytesPerSecond), ClaimCopy: n.claimSnapshot, Unverified: n.verifier.Err,
 		Compress: n.cfg.storage.compress, Confidential: n.views.Confidential, Admit: n.admit,
-		CheckRelease: func(id uint64) error { return n.transport.CheckRelease(id) },
-		KeepRate:     n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
+		KeepRate: n.cfg.SnapshotBytesPerSecond > 0 && n.cfg.SnapshotBytesPerSecond < slowLinkRate,
 	}
 	n.transport, n.peerServer = transport.New(cfg), transport.NewServer(cfg, peers.Receiver{Node: n.raft})
 	n.levels = peers.Levels{Views: n.views, Transport: n.transport}

@@ -290,11 +290,11 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	client := consensusv1.NewConsensusClient(conn)
-	for _, tooOld := range []string{"", "0.8.0-dev"} {
+	for _, tooOld := range []string{"", "0.9.0-dev"} {
 		stream, err := client.Join(ctx)
 		require.NoError(t, err)
 		require.NoError(t, stream.Send(&consensusv1.Announcement{
-			Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: "old", Version: tooOld, EnforcesAuth: true,
+			Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: "old", Version: tooOld,
 		}))
 		_, err = stream.Recv()
 		require.Equal(t, codes.FailedPrecondition, status.Code(err))
@@ -304,7 +304,7 @@ func suiteJoin(t *testing.T, conn grpc.ClientConnInterface) {
 	require.NoError(t, err)
 	require.NoError(t, stream.Send(&consensusv1.Announcement{
 		Kind: consensusv1.ServiceKind_SERVICE_KIND_WATCH_HUB, Name: "hub", Run: 1, Address: "127.0.0.1:1",
-		Version: "0.9.0-dev",
+		Version: "0.10.0-dev",
 	}))
 	for {
 		topology, err := stream.Recv()

@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 timeout=${HEALTH_TIMEOUT:-120}
-included=holdfast.configuration # the label of an image that contains its configuration; 0.9's script reads it
+included=holdfast.configuration # the label of an image that contains its configuration
 
 say() { echo "compose-update: $*"; }
 fail() {

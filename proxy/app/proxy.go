@@ -205,7 +205,6 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 	}
 	self := &consensusv1.Announcement{
 		Kind: consensusv1.ServiceKind_SERVICE_KIND_PROXY, Name: p.config.Name, Run: deps.Run, Zone: p.config.Zone,
-		EnforcesAuth: true, // nodes of 0.9 require it
 	}
 	self.TraceKeys = string(p.config.shownKeys())
 	if len(listeners) > 0 {

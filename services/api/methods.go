@@ -12,7 +12,7 @@ import (
 // new RPC starts with a row here.
 
 // PrimaryCheck is the Call.Checked of a read barrier that must fail if another cluster decides when leases end.
-// Nothing is revoked: this is the value that nodes of 0.9 expect.
+// Nothing is revoked: the value only selects that check, and cannot change because running nodes expect it.
 const PrimaryCheck = consensusv1.Method_METHOD_LEASE_REVOKE
 
 // Method describes one RPC.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -33,8 +32,7 @@ type announcer struct {
 }
 
 func newAnnouncer(identity *consensusv1.Announcement) *announcer {
-	// Nodes of 0.9 read the two capabilities.
-	first := &consensusv1.Announcement{Version: version.Holdfast, AwaitsLineage: true, AcceptsUnchanged: true}
+	first := &consensusv1.Announcement{Version: version.Holdfast}
 	proto.Merge(first, identity)
 	a := &announcer{}
 	a.current.set(first)
@@ -55,13 +53,13 @@ func (a *announcer) update(change func(*consensusv1.Announcement)) {
 }
 
 // send sends the announcement and each update until the stream ends. A Send error is dropped, because Recv on
-// the same stream reports the failure. Once abbreviate is set, an update that changes nothing only says so.
-func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinClient, abbreviate *atomic.Bool) {
+// the same stream reports the failure. An update that changes nothing only says so.
+func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinClient) {
 	var sent *consensusv1.Announcement
 	for {
 		current, updated := a.current.get()
 		message := &consensusv1.Announcement{Unchanged: true}
-		if current != sent || !abbreviate.Load() {
+		if current != sent {
 			message, sent = proto.CloneOf(current), current
 		}
 		if stream.Send(message) != nil {

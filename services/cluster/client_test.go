@@ -21,7 +21,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
-	statusv1 "github.com/holdfastdb/holdfast/proto/holdfast/status/v1"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/network/inprocess"
@@ -31,10 +30,8 @@ import (
 // fakeNode reports every second and after each announcement, like a real node.
 type fakeNode struct {
 	consensusv1.UnimplementedConsensusServer
-	statusv1.UnimplementedNodeServer
-	report *consensusv1.Topology
-	// version is what Describe returns. If it is empty, the node lacks that call.
-	version string
+	report  *consensusv1.Topology
+	release string
 
 	mu        sync.Mutex
 	silent    bool
@@ -69,12 +66,13 @@ func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
 		}
 		n.mu.Lock()
 		report, silent := proto.CloneOf(n.report), n.silent
+		report.Release = n.release
 		report.Services = []*consensusv1.Announcement{n.announced}
 		n.mu.Unlock()
 		if silent {
 			continue
 		}
-		if proto.Equal(report, last) && report.GetServices()[0].GetAcceptsUnchanged() {
+		if proto.Equal(report, last) {
 			report = &consensusv1.Topology{Unchanged: true}
 		} else {
 			last = proto.CloneOf(report)
@@ -83,17 +81,6 @@ func (n *fakeNode) Join(stream consensusv1.Consensus_JoinServer) error {
 			return err
 		}
 	}
-}
-
-func (n *fakeNode) Describe(ctx context.Context, r *statusv1.DescribeRequest) (*statusv1.DescribeResponse, error) {
-	switch n.version {
-	case "":
-		return n.UnimplementedNodeServer.Describe(ctx, r)
-	case "hangs":
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}
-	return &statusv1.DescribeResponse{Version: n.version}, nil
 }
 
 func (n *fakeNode) setSilent(silent bool) {
@@ -122,7 +109,7 @@ func (c directConn) Close() error { c.Conn.Close(); return nil }
 type fakeNodes struct{ sync.Map }
 
 func (f *fakeNodes) add(address string, report *consensusv1.Topology) *fakeNode {
-	node := &fakeNode{report: report, version: version.Holdfast}
+	node := &fakeNode{report: report, release: version.Holdfast}
 	f.Store(address, node)
 	return node
 }
@@ -134,7 +121,6 @@ func (f *fakeNodes) dial(address string) (Conn, error) {
 	}
 	conn := inprocess.New(address)
 	consensusv1.RegisterConsensusServer(conn, node.(*fakeNode))
-	statusv1.RegisterNodeServer(conn, node.(*fakeNode))
 	return directConn{conn}, nil
 }
 
@@ -202,9 +188,7 @@ func TestEveryMemberGetsTheAnnouncements(t *testing.T) {
 func TestAnUnchangedAnnouncementIsOnlyConfirmed(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
 		nodes := &fakeNodes{}
-		topology := report(1, 1, 1, 1, "a", "b")
-		topology.Release = version.Holdfast
-		current, old := nodes.add("a:1", topology), nodes.add("b:1", report(2, 1, 1, 1, "a", "b"))
+		current := nodes.add("a:1", report(1, 1, 1, 1, "a"))
 		var lag atomic.Uint64
 		start(t, Config{
 			Endpoints: []string{"http://a:1"}, Dial: nodes.dial,
@@ -214,7 +198,6 @@ func TestAnUnchangedAnnouncementIsOnlyConfirmed(t *testing.T) {
 		before := current.confirmations()
 		synctest.Sleep(10 * announceEvery)
 		require.Equal(t, before+10, current.confirmations())
-		require.Zero(t, old.confirmations(), "a node of 0.9 would lose the announcement")
 		lag.Store(3)
 		synctest.Sleep(announceEvery)
 		require.EqualValues(t, 3, current.last().GetHealth().GetLag())
@@ -222,11 +205,11 @@ func TestAnUnchangedAnnouncementIsOnlyConfirmed(t *testing.T) {
 }
 
 func TestANodeThatIsTooOldIsNotUsed(t *testing.T) {
-	for release, refused := range map[string]bool{"": true, "0.8.0-dev": true, "0.9.0-dev": false, "hangs": false} {
+	for release, refused := range map[string]bool{"": true, "0.9.0-dev": true, "0.10.0-dev": false} {
 		t.Run(release, func(t *testing.T) {
 			testutil.Simulate(t, func(t *testing.T) {
 				nodes := &fakeNodes{}
-				nodes.add("a:1", report(1, 1, 1, 1, "a")).version = release
+				nodes.add("a:1", report(1, 1, 1, 1, "a")).release = release
 				c, log, _ := start(t, Config{Endpoints: []string{"http://a:1"}, Dial: nodes.dial})
 				synctest.Sleep(time.Minute)
 				state, _ := c.State()

@@ -45,7 +45,7 @@ func CheckRollback(seen, result Position) error {
 	switch {
 	case result.Revision < seen.Revision:
 		return behind("revision", result.Revision, seen.Revision)
-	case result.Auth != 0 && result.Auth < seen.Auth: // the first release reports no auth version
+	case result.Auth < seen.Auth:
 		return behind("auth version", result.Auth, seen.Auth)
 	case result.LeaseSequence < seen.LeaseSequence:
 		return behind("lease sequence", result.LeaseSequence, seen.LeaseSequence)

@@ -15,6 +15,7 @@ import (
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/timing"
+	"github.com/holdfastdb/holdfast/services/base/version"
 	"github.com/holdfastdb/holdfast/services/network/peerauth"
 )
 
@@ -142,9 +143,8 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 	if err != nil {
 		return false, explain(ctx, err)
 	}
-	var abbreviate atomic.Bool
-	sending.Go(func() { s.announcer.send(ctx, stream, &abbreviate) })
-	for report, opened, first := new(consensusv1.Topology), time.Now(), true; ; first = false {
+	sending.Go(func() { s.announcer.send(ctx, stream) })
+	for report, opened := new(consensusv1.Topology), time.Now(); ; {
 		next, err := stream.Recv()
 		if err != nil {
 			return joined, explain(ctx, err)
@@ -152,11 +152,8 @@ func (s *session) join(ctx context.Context) (joined bool, err error) {
 			report = next
 		}
 		silence.Stop()
-		if first {
-			if err := CheckRelease(ctx, conn, report.GetRelease(), s.client.Timing().Of(timing.T)); err != nil {
-				return false, err
-			}
-			abbreviate.Store(report.GetRelease() != "") // a node of 0.9 needs complete announcements
+		if err := version.CheckPeer(report.GetRelease()); err != nil {
+			return joined, err
 		}
 		s.update(ctx, func(state *State) *State {
 			if !proto.Equal(report, state.Reports[s.endpoint.Address]) {

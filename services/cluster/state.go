@@ -153,11 +153,10 @@ func (s *State) Member(id uint64) Member {
 }
 
 // Published reports whether a bus message comes from the process that answered last at the address of its member.
-// A copy of a member has the same IDs and generation, and may reach the same bus. A node of 0.9 does not identify
-// its process.
+// A copy of a member has the same IDs and generation, and may reach the same bus.
 func (s *State) Published(m *feedv1.Message) bool {
 	run, known := s.runs[m.GetPublisher()]
-	return known && (run == 0 || run == m.GetPublisherRun()) && m.GetClusterId() == s.ClusterID && !s.History.Excludes(m)
+	return known && run == m.GetPublisherRun() && m.GetClusterId() == s.ClusterID && !s.History.Excludes(m)
 }
 
 func (s *State) clone() *State {

@@ -181,7 +181,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 			}
 		}
 		n.world.mu.Unlock()
-		topology.Release = version.Holdfast
+		topology.Release, topology.Run = version.Holdfast, 1
 		if err := stream.Send(topology); err != nil {
 			return err
 		}

@@ -7,11 +7,11 @@ import (
 )
 
 // Minimum is the oldest release whose processes may run in one cluster with this build.
-const Minimum = "0.9"
+const Minimum = "0.10"
 
-// beforeMinimum matches the versions of the releases before Minimum, with or without a tag's "v". The services of the
-// first release announce no version at all.
-var beforeMinimum = regexp.MustCompile(`^(v?0\.[0-8]\.|$)`)
+// beforeMinimum matches the versions of the releases before Minimum, with or without a tag's "v". It also matches the
+// empty version, because their nodes name none.
+var beforeMinimum = regexp.MustCompile(`^(v?0\.[0-9]\.|$)`)
 
 // CheckPeer returns an error that says how to upgrade if another process of the cluster, whose Holdfast version is
 // theirs, is older than Minimum. A development build counts as the release that it leads to. A build with a
@@ -22,5 +22,5 @@ func CheckPeer(theirs string) error {
 	}
 	return fmt.Errorf("Holdfast %s cannot run in one cluster with %s: "+ //nolint:staticcheck // a proper name
 		"stop all processes and upgrade them together, or upgrade them all to %s first",
-		cmp.Or(theirs, "0.1"), Holdfast, Minimum)
+		cmp.Or(theirs, "0.9 or earlier"), Holdfast, Minimum)
 }

@@ -170,6 +170,7 @@ func (n *node) Join(stream consensusv1.Consensus_JoinServer) error {
 // topology is what this node knows; the caller holds the lock.
 func (n *node) topology() *consensusv1.Topology {
 	t := &consensusv1.Topology{ClusterId: clusterID, MemberId: n.id, Leader: n.world.leader, Term: n.world.term, MembersVersion: 3}
+	t.Run = n.run
 	for id := uint64(1); id <= uint64(len(n.world.nodes)); id++ {
 		t.Members = append(t.Members, &consensusv1.Member{Id: id, PeerUrls: []string{"http://" + nodeAddress(id)}})
 	}

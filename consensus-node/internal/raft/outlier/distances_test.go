@@ -39,8 +39,4 @@ func TestDistancesAreSentOnlyToAVoterThatMayLackThem(t *testing.T) {
 	c.run(10 * time.Second)
 	require.Zero(t, distancesSent())
 	require.Equal(t, near, second.detector.RoundTrip(1, 3))
-
-	second.dropsDistances = true
-	c.run(time.Second)
-	require.Equal(t, 2*10, distancesSent(), "each report of the two others")
 }

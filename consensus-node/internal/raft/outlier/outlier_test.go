@@ -47,9 +47,8 @@ type member struct {
 	nextTick time.Duration
 	inbox    []message
 	verdicts string
-	// distancesReceived counts the reports with distances. dropsDistances is set for release 0.9.
+	// distancesReceived counts the reports with distances.
 	distancesReceived int
-	dropsDistances    bool
 }
 
 type message struct {
@@ -214,7 +213,6 @@ func (c *cluster) send(from, to *member, report *peerv1.LatencyReport) {
 		return
 	}
 	report.Calm = report.GetCalm() && !from.older && !to.older
-	report.KeepsDistances = report.GetKeepsDistances() && !from.dropsDistances
 	if len(report.GetDistances()) > 0 {
 		to.distancesReceived++
 	}

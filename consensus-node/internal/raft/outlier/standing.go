@@ -69,7 +69,7 @@ func sameDistance(a, b *peerv1.Distance) bool {
 // hasDistances reports whether v is known to have this member's current distances. A voter that has lost them in a
 // restart is not calm, which ends the rest.
 func (d *Detector) hasDistances(v *voter) bool {
-	return d.resting && v.report.GetKeepsDistances() && v.link.lastEchoed >= d.distancesFrom
+	return d.resting && v.link.lastEchoed >= d.distancesFrom
 }
 
 // RoundTrip returns the distance between two voters, as either has reported it. If neither has, it returns the

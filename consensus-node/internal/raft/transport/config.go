@@ -132,8 +132,6 @@ type Config struct {
 	// identifyEvery. An error disconnects the member. It is not called for a member that reports that its generation has
 	// not begun. It may block until ctx ends, and is called concurrently.
 	Admit func(ctx context.Context, id uint64, peerURLs []string) error
-	// CheckRelease is Transport.CheckRelease. The Server needs it for members whose hello names no release.
-	CheckRelease func(id uint64) error
 	// OnOtherGeneration is called with the advertised URLs of each caller that belongs to another cluster or
 	// generation. It must not block.
 	OnOtherGeneration func(peerURLs []string)
@@ -198,8 +196,8 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	case h.GetFrom() == 0 || h.GetFrom() == c.ID:
 		return refuse("invalid sender member ID %x", h.GetFrom())
 	}
-	if err := c.checkRelease(h); err != nil {
-		return err
+	if err := version.CheckPeer(h.GetRelease()); err != nil {
+		return refuse("%v", err)
 	}
 	// A member that --force-new-cluster removed gets that answer, so that it exits. A member of a later
 	// generation does not: a restore can give it an ID that this generation has removed.
@@ -211,17 +209,6 @@ func (c *Config) checkHello(h *peerv1.Hello) error {
 	if otherGeneration(own, h) || otherGeneration(h, own) {
 		return refuse("member %x belongs to another generation of the cluster than member %x: "+
 			"keep the data of both until holdfast status has shown which is wanted", h.GetFrom(), c.ID)
-	}
-	return nil
-}
-
-// checkRelease returns FailedPrecondition if the sender of h is known to be too old.
-func (c *Config) checkRelease(h *peerv1.Hello) error {
-	if h.GetRelease() != "" { // only releases after 0.9 set it
-		return nil
-	}
-	if err := c.CheckRelease(h.GetFrom()); err != nil {
-		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
+	"github.com/holdfastdb/holdfast/services/base/version"
 )
 
 func newTransport(cfg Config) *Transport { return New(withFakes(cfg)) }
@@ -21,9 +22,6 @@ func withFakes(c Config) Config {
 	c.OnHints = func(uint64, *peerv1.Hints) {}
 	c.OnOtherGeneration = func([]string) {}
 	c.Generation = func() (own, predecessor *uint64) { return nil, nil }
-	if c.CheckRelease == nil {
-		c.CheckRelease = func(uint64) error { return nil }
-	}
 	if c.Reporter == nil {
 		c.Reporter = &fakeNode{}
 	}
@@ -40,6 +38,11 @@ func withFakes(c Config) Config {
 		c.OnRemoved = func() {}
 	}
 	return c
+}
+
+// helloOf returns a valid hello of a member to member 2.
+func helloOf(from uint64) *peerv1.Hello {
+	return &peerv1.Hello{Version: Version, ClusterId: cluster, From: from, To: 2, Release: version.Holdfast}
 }
 
 // noTokens exchanges nothing.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/feature"
 	peerv1 "github.com/holdfastdb/holdfast/proto/holdfast/peer/v1"
-	nodes "github.com/holdfastdb/holdfast/services/cluster"
+	"github.com/holdfastdb/holdfast/services/base/version"
 )
 
 // RunningHash returns the running hash that member id reports at one of urls. It works before AddPeer,
@@ -29,31 +29,13 @@ func (t *Transport) RunningHash(ctx context.Context, id uint64, urls []string) (
 	return nil, err
 }
 
-// CheckRelease returns an error if the last attempt to connect to member id has found its release too old.
-func (t *Transport) CheckRelease(id uint64) error {
-	t.mu.RLock()
-	p := t.peers[id]
-	t.mu.RUnlock()
-	if p == nil {
-		return nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.tooOld
-}
-
 // identify verifies that the address belongs to the member, so that no message is sent to the wrong
 // one, that the member's release is supported, and that the member has applied the same entries as this one.
 func (p *peer) identify(ctx context.Context, conn grpc.ClientConnInterface, to target) error {
 	who, err := p.ask(ctx, peerv1.NewPeerClient(conn), to)
-	var tooOld error
 	if err == nil {
-		tooOld = nodes.CheckRelease(ctx, conn, who.GetRelease(), p.cfg.Timing.Of(dialTimeout))
-		err = tooOld
+		err = version.CheckPeer(who.GetRelease())
 	}
-	p.mu.Lock()
-	p.tooOld = tooOld
-	p.mu.Unlock()
 	if err != nil {
 		p.cfg.Witness.Forget(p.id)
 		return err

@@ -27,7 +27,8 @@ func (p *peer) monitor(ctx context.Context, client peerv1.PeerClient, to target)
 		var who *peerv1.IdentifyResponse
 		began := time.Now()
 		if streaming {
-			if who, err = stream.ask(p.question()); err != nil { // for example, the member runs release 0.9
+			// The member ends the stream if it refuses the hello. Identify still answers, so the checks go on.
+			if who, err = stream.ask(p.question()); err != nil {
 				streaming = false
 				continue
 			}

@@ -33,18 +33,18 @@ func (w *echoWitness) Check(_ uint64, theirs *peerv1.History) error {
 	return nil
 }
 
-// withoutMonitor is a member of release 0.9.
+// withoutMonitor is a member that refuses the Monitor stream.
 type withoutMonitor struct{ *Server }
 
 func (withoutMonitor) Monitor(peerv1.Peer_MonitorServer) error {
-	return status.Error(codes.Unimplemented, "unknown method")
+	return status.Error(codes.FailedPrecondition, "refused")
 }
 
 func TestHashesAndHintsAreExchangedWhetherOrNotTheyChange(t *testing.T) {
 	t.Parallel()
 	for name, wrap := range map[string]func(*Server) peerv1.PeerServer{
-		"current": func(s *Server) peerv1.PeerServer { return s },
-		"0.9":     func(s *Server) peerv1.PeerServer { return withoutMonitor{s} },
+		"stream":    func(s *Server) peerv1.PeerServer { return s },
+		"no stream": func(s *Server) peerv1.PeerServer { return withoutMonitor{s} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -52,7 +52,6 @@ type peer struct {
 	next    int    // index of the one to try next, modulo len(targets)
 	moved   context.CancelFunc
 	link    link
-	tooOld  error // see Transport.CheckRelease
 
 	clockWarnings logging.Limiter
 	refusals      int              // consecutive sessions whose connection was refused

@@ -117,7 +117,7 @@ func TestRefusalsAreLoggedOnce(t *testing.T) {
 		{Version: 2, ClusterId: cluster, From: 1, To: 2},
 		{Version: 1, ClusterId: 7, From: 1, To: 2},
 		{Version: 1, ClusterId: cluster, From: 1, To: 3},
-		{Version: 1, ClusterId: cluster, From: 9, To: 2},
+		helloOf(9),
 	} {
 		before := strings.Count(log.String(), "\n")
 		for range 5 {

@@ -121,10 +121,6 @@ func (s *Server) takeAll(
 	defer decoder.Restart()
 	bytes, failed := s.cfg.Metrics.receivedBytes.WithLabelValues(label(from)), s.cfg.Metrics.receivedFailed.WithLabelValues(label(from))
 	for taken := uint64(1); ; taken++ {
-		// The stream may have opened before this member learned the sender's release.
-		if err := s.cfg.checkRelease(hello); err != nil {
-			return err
-		}
 		bytes.Add(float64(batchBytes(batch.GetMessages()) + len(batch.GetCompressed())))
 		if batch, err = expand(&decoder, batch); err == nil {
 			err = s.take(stream.Context(), &from, batch)

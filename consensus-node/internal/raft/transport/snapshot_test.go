@@ -134,7 +134,7 @@ func TestDamagedChunksAreRefused(t *testing.T) {
 	sum := sha256.Sum256(data)
 	good := func() *peerv1.SnapshotChunk {
 		return &peerv1.SnapshotChunk{
-			Hello:   &peerv1.Hello{Version: 1, ClusterId: cluster, From: 1, To: 2},
+			Hello:   helloOf(1),
 			Message: raw, Size: 100, Data: data, Crc: crc32.Checksum(data, castagnoli), Sha256: sum[:],
 		}
 	}

@@ -365,7 +365,7 @@ func TestHelloIsChecked(t *testing.T) {
 		ID: 2, ClusterID: cluster, Name: "n2", Dir: t.TempDir(), Removed: func(id uint64) bool { return id == 9 },
 	}, n, "127.0.0.1:0")
 	c := client(t, url)
-	good := func() *peerv1.Hello { return &peerv1.Hello{Version: 1, ClusterId: cluster, From: 1, To: 2} }
+	good := func() *peerv1.Hello { return helloOf(1) }
 	for _, tc := range []struct {
 		change func(h *peerv1.Hello) *peerv1.Hello
 		code   codes.Code
@@ -409,7 +409,7 @@ func TestMalformedMessagesEndTheStream(t *testing.T) {
 		stream, err := c.Messages(t.Context())
 		require.NoError(t, err)
 		require.NoError(t, stream.Send(&peerv1.MessageBatch{
-			Hello:    &peerv1.Hello{Version: 1, ClusterId: cluster, From: 1, To: 2},
+			Hello:    helloOf(1),
 			Messages: [][]byte{raw},
 		}))
 		_, err = stream.Recv()
@@ -423,7 +423,7 @@ func TestTheHelloIsAcknowledged(t *testing.T) {
 	url, _ := serve(t, Config{ID: 2, ClusterID: cluster}, &fakeNode{}, "127.0.0.1:0")
 	stream, err := client(t, url).Messages(t.Context())
 	require.NoError(t, err)
-	require.NoError(t, stream.Send(&peerv1.MessageBatch{Hello: &peerv1.Hello{Version: 1, ClusterId: cluster, From: 1, To: 2}}))
+	require.NoError(t, stream.Send(&peerv1.MessageBatch{Hello: helloOf(1)}))
 	require.NoError(t, stream.CloseSend())
 	ack, err := stream.Recv()
 	require.NoError(t, err)

@@ -73,7 +73,7 @@ func (a *attempts) landFromFollower(r *round) *consensusv1.Answer {
 	if f.err != nil || f.answer.GetCode() != uint32(codes.OK) {
 		return nil
 	}
-	if a.call.revokes() && f.answer.GetLeaseEpoch() == 0 { // the caller needs it, and release 0.9 omits it
+	if a.call.revokes() && f.answer.GetLeaseEpoch() == 0 { // the caller needs it, and a follower that stops omits it
 		return nil
 	}
 	a.client.written.record(f.answer)
