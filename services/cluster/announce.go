@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/version"
 )
@@ -28,14 +29,14 @@ const (
 // to the consensus nodes.
 type announcer struct {
 	mu      sync.Mutex
-	current latest[consensusv1.Announcement]
+	current await.Value[*consensusv1.Announcement]
 }
 
 func newAnnouncer(identity *consensusv1.Announcement) *announcer {
 	first := &consensusv1.Announcement{Version: version.Holdfast}
 	proto.Merge(first, identity)
 	a := &announcer{}
-	a.current.set(first)
+	a.current.Store(first)
 	return a
 }
 
@@ -43,13 +44,13 @@ func newAnnouncer(identity *consensusv1.Announcement) *announcer {
 func (a *announcer) update(change func(*consensusv1.Announcement)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	current, _ := a.current.get()
+	current := a.current.Load()
 	next := proto.CloneOf(current)
 	change(next)
 	if proto.Equal(next, current) {
 		next = current
 	}
-	a.current.set(next)
+	a.current.Store(next)
 }
 
 // send sends the announcement and each update until the stream ends. A Send error is dropped, because Recv on
@@ -57,7 +58,7 @@ func (a *announcer) update(change func(*consensusv1.Announcement)) {
 func (a *announcer) send(ctx context.Context, stream consensusv1.Consensus_JoinClient) {
 	var sent *consensusv1.Announcement
 	for {
-		current, updated := a.current.get()
+		current, updated := a.current.Watch()
 		message := &consensusv1.Announcement{Unchanged: true}
 		if current != sent {
 			message, sent = proto.CloneOf(current), current
@@ -146,7 +147,7 @@ func (c *Client) leave(ctx context.Context) error {
 	c.Drain()
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	c.await(ctx, func(state *State) bool { return !c.listedAsRunning(state) })
+	await.Until(ctx, c.State, func(state *State) bool { return !c.listedAsRunning(state) })
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/cluster/generation"
 )
 
@@ -39,7 +40,7 @@ func (c *Client) choose(ctx context.Context) {
 		sessions.Go(func() { s.run(asking) })
 	}
 	var chosen generation.ID
-	c.await(ctx, func(state *State) bool {
+	await.Until(ctx, c.State, func(state *State) bool {
 		chosen = state.choice()
 		return chosen.Cluster != 0
 	})

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
+	"github.com/holdfastdb/holdfast/services/base/await"
 	"github.com/holdfastdb/holdfast/services/base/clock"
 	"github.com/holdfastdb/holdfast/services/base/lifecycle"
 	"github.com/holdfastdb/holdfast/services/base/timing"
@@ -54,7 +55,7 @@ type Client struct {
 	restricts atomic.Bool
 
 	mu    sync.Mutex // serializes updates of state
-	state latest[State]
+	state await.Value[*State]
 
 	busSilence busSilence
 }
@@ -64,23 +65,12 @@ func New(config Config) *Client {
 	c := &Client{config: config, replaced: make(chan struct{}, 1), announcer: newAnnouncer(config.Announcement)}
 	c.refused = make(chan error, 1)
 	c.pool = NewPool(c.Dial)
-	c.state.set(NewState(config.Endpoints, config.Own))
+	c.state.Store(NewState(config.Endpoints, config.Own))
 	return c
 }
 
 // State returns the current State and a channel that is closed when it is replaced. It never blocks.
-func (c *Client) State() (*State, <-chan struct{}) { return c.state.get() }
-
-// await returns once done accepts the current State, or ctx has ended.
-func (c *Client) await(ctx context.Context, done func(*State) bool) {
-	for state, changed := c.State(); !done(state); state, changed = c.State() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
+func (c *Client) State() (*State, <-chan struct{}) { return c.state.Watch() }
 
 // Timing returns the Timing of the current State. It never blocks.
 func (c *Client) Timing() timing.Model {
@@ -207,27 +197,8 @@ func (c *Client) update(change func(*State) *State) {
 	if !c.checkRestrictions(after) {
 		return
 	}
-	c.state.set(after)
+	c.state.Store(after)
 	if c.config.OnChange != nil {
 		c.config.OnChange(after)
-	}
-}
-
-// latest holds a value that readers load without locking and can wait on. Callers must serialize calls to set.
-type latest[T any] struct{ current atomic.Pointer[versioned[T]] }
-
-type versioned[T any] struct {
-	value    *T
-	replaced chan struct{}
-}
-
-func (l *latest[T]) get() (*T, <-chan struct{}) {
-	v := l.current.Load()
-	return v.value, v.replaced
-}
-
-func (l *latest[T]) set(value *T) {
-	if old := l.current.Swap(&versioned[T]{value, make(chan struct{})}); old != nil {
-		close(old.replaced)
 	}
 }

@@ -1,5 +1,5 @@
 // Package await has the loops that wait for a change or for the next tick, until a context ends, and
-// the call that wakes a loop. It also has a number that several goroutines raise.
+// the call that wakes a loop. It also has a value that can be watched, and a number that several goroutines raise.
 package await
 
 import (

@@ -43,7 +43,7 @@ type Members interface {
 type Guard struct {
 	token   string
 	members atomic.Pointer[Members]
-	now     atomic.Pointer[state]
+	now     await.Value[*state]
 	mu      sync.Mutex // serializes updates of now
 }
 
@@ -60,13 +60,12 @@ type state struct {
 	// restriction and openPorts follow from the fields above.
 	restriction Restriction
 	openPorts   []*consensusv1.OpenPort
-	replaced    chan struct{}
 }
 
 // New returns a Guard with a new token.
 func New() *Guard {
 	g := &Guard{token: rand.Text()}
-	g.now.Store(&state{replaced: make(chan struct{})})
+	g.now.Store(&state{})
 	return g
 }
 
@@ -83,15 +82,12 @@ func (g *Guard) update(change func(*state)) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	before := g.now.Load()
-	next := *before
+	next := *g.now.Load()
 	change(&next)
 	next.restriction = next.proxies.with(next.ownRestriction())
 	next.restriction.Auth = next.authVersion.Enabled()
 	next.openPorts = next.findOpenPorts()
-	next.replaced = make(chan struct{})
 	g.now.Store(&next)
-	close(before.replaced)
 }
 
 // Token returns the token that this process accepts. Give it only to members.
@@ -182,12 +178,12 @@ func (s *state) exposed() error {
 // StopIfExposed returns the error of Exposed once there is one, or nil when ctx ends. catchUp, if not nil, must
 // first wait until the process has the cluster's current state, because auth may have been disabled since.
 func (g *Guard) StopIfExposed(ctx context.Context, catchUp func(context.Context) error) error {
-	current := func() (*state, <-chan struct{}) {
-		s := g.state()
-		return s, s.replaced
+	if g == nil {
+		<-ctx.Done()
+		return nil
 	}
 	for {
-		_, found := await.Until(ctx, current, func(s *state) bool { return s.exposed() != nil })
+		_, found := await.Until(ctx, g.now.Watch, func(s *state) bool { return s.exposed() != nil })
 		if !found || catchUp != nil && catchUp(ctx) != nil {
 			return nil //nolint:nilerr // catchUp fails only while the process stops
 		}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,7 +29,7 @@ type Follower struct {
 	CrossZone prometheus.Counter
 
 	log  *slog.Logger
-	now  atomic.Pointer[moment]
+	now  await.Value[moment]
 	term await.Highest[uint64]
 	// confirmed is the highest revision passed to Committed. rolledBack has capacity 1.
 	confirmed  await.Highest[int64]
@@ -43,11 +42,10 @@ type Follower struct {
 	overtaken map[string]time.Time
 }
 
-// moment pairs a table with a channel that is closed when the table is replaced.
+// moment pairs a table with the leadership that it shows.
 type moment struct {
-	table   *routing.Table
-	changed chan struct{}
-	led     leadership
+	table *routing.Table
+	led   leadership
 }
 
 // New returns a Follower with an empty table.
@@ -57,7 +55,7 @@ func New(config Config) *Follower {
 		Name: "holdfast_proxy_cross_zone_bytes_total", Help: "Bytes of requests, responses and watch events exchanged with nodes and watch-hubs in other zones.",
 	})
 	table := &routing.Table{Own: config.Own, Zone: config.Announcement.GetZone(), LeaderlessSince: time.Now()}
-	f.now.Store(&moment{table, make(chan struct{}), newLeadership().next(table)})
+	f.now.Store(moment{table, newLeadership().next(table)})
 	config.Keep = func(address string) bool { return f.Table().Lists(address) }
 	config.OnChange = func(*cluster.State) { f.update(func(*routing.Table) {}) }
 	f.Client = cluster.New(config)
@@ -69,8 +67,8 @@ func (f *Follower) Table() *routing.Table { return f.now.Load().table }
 
 // Changed returns the newest table and a channel that is closed when there is a newer one.
 func (f *Follower) Changed() (*routing.Table, <-chan struct{}) {
-	now := f.now.Load()
-	return now.table, now.changed
+	now, changed := f.now.Watch()
+	return now.table, changed
 }
 
 // ObserveLeaseMembership records a lease-service membership that a lease-service reported, if it is newer.
@@ -125,10 +123,9 @@ func (f *Follower) update(change func(*routing.Table)) {
 		_, table.Nodes[i].Overtaken = f.overtaken[n.Endpoint]
 	}
 	f.RaiseTerm(table.Term)
-	f.now.Store(&moment{table, make(chan struct{}), before.led.next(table)})
+	f.now.Store(moment{table, before.led.next(table)})
 	f.quorum.follow(table)
 	if before.table.Leader != table.Leader {
 		f.log.Info("leader changed", "leader", fmt.Sprintf("%x", table.Leader), "term", table.Term)
 	}
-	close(before.changed)
 }

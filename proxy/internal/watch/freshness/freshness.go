@@ -146,11 +146,12 @@ type Checker struct {
 	config  Config
 	began   time.Time
 	watched atomic.Bool
+	// condition is that of the verdict. It is stored under mu.
+	condition await.Value[Condition]
 
 	mu       sync.Mutex
 	evidence evidence
 	verdict  verdict
-	changed  chan struct{} // closed and replaced when the condition changes
 	lost     chan struct{} // closed while the condition is NoHub or NoQuorum
 }
 
@@ -158,17 +159,13 @@ type Checker struct {
 func New(config Config) *Checker {
 	now := time.Now()
 	return &Checker{
-		config: config, began: now, changed: make(chan struct{}), lost: make(chan struct{}),
+		config: config, began: now, lost: make(chan struct{}),
 		evidence: evidence{routed: now, quorum: now, asked: now}, verdict: verdict{checked: now, quorum: now},
 	}
 }
 
 // Condition returns the condition, and a channel that is closed when it changes.
-func (f *Checker) Condition() (Condition, <-chan struct{}) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.verdict.condition, f.changed
-}
+func (f *Checker) Condition() (Condition, <-chan struct{}) { return f.condition.Watch() }
 
 // Health is Condition for the health checks, which decide where clients go. It returns Current instead of NoHub
 // while the cluster has no hub at all: every proxy would fail, and reads and writes would stop with the watches.
@@ -310,7 +307,6 @@ func (f *Checker) check() (used bool) {
 		f.lost = make(chan struct{})
 		f.config.Log.Info("watches are current again")
 	}
-	close(f.changed)
-	f.changed = make(chan struct{})
+	f.condition.Store(after)
 	return used
 }
