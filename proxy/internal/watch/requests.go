@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/proxy/internal/wire"
-	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // invalidID is the watch ID of responses that belong to no watch (clientv3.InvalidWatchID). As in
@@ -151,7 +151,7 @@ func (c *Core) admit(request *pb.WatchCreateRequest, revision int64) (w *Watch, 
 
 func rangeOf(request *pb.WatchCreateRequest) (key, end string) {
 	const smallestKey = "\x00"
-	return cmp.Or(codec.String(request.GetKey()), smallestKey), codec.String(request.GetRangeEnd())
+	return cmp.Or(nocopy.String(request.GetKey()), smallestKey), nocopy.String(request.GetRangeEnd())
 }
 
 // cancel ends a watch, with a reason unless the client asked for it. It silently ignores an unknown ID, as

@@ -2,7 +2,7 @@ package match
 
 import (
 	watchv1 "github.com/holdfastdb/holdfast/proto/holdfast/watch/v1"
-	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // Range is a key range in etcd's encoding: the single key Key if End is empty, all keys from Key on
@@ -28,7 +28,7 @@ type Spec struct {
 // afterwards.
 func SpecOf(r *watchv1.Registration) Spec {
 	return Spec{
-		Key: codec.String(r.GetKey()), End: codec.String(r.GetRangeEnd()),
+		Key: nocopy.String(r.GetKey()), End: nocopy.String(r.GetRangeEnd()),
 		NoPut: r.GetNoPut(), NoDelete: r.GetNoDelete(), PreviousKV: r.GetPreviousKv(),
 	}
 }

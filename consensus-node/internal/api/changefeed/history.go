@@ -19,7 +19,7 @@ import (
 	"github.com/holdfastdb/holdfast/consensus-node/internal/state/packed"
 	consensusv1 "github.com/holdfastdb/holdfast/proto/holdfast/consensus/v1"
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
-	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 	"github.com/holdfastdb/holdfast/services/observe/stage"
 )
 
@@ -214,7 +214,7 @@ func (m *message) fill(past *mvcc.Past, view *node.View, until time.Time) (reach
 func storedRevision(changes []mvcc.Change, values mvcc.Rows) (*feedv1.Revision, error) {
 	revision := &feedv1.Revision{Revision: changes[0].Rev.Main, Events: make([]*feedv1.Event, len(changes))}
 	for i, c := range changes {
-		event := &feedv1.Event{Key: codec.Bytes(c.Key), Deleted: c.Deleted, PreviousModRevision: c.Prev.Main}
+		event := &feedv1.Event{Key: nocopy.Bytes(c.Key), Deleted: c.Deleted, PreviousModRevision: c.Prev.Main}
 		revision.Events[i] = event
 		if c.Deleted {
 			event.Kv = dbformat.Encode(&mvccpb.KeyValue{Key: event.GetKey(), ModRevision: c.Rev.Main})

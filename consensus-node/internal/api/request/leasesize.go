@@ -11,8 +11,8 @@ import (
 
 	"github.com/holdfastdb/holdfast/consensus-node/internal/api/backend"
 	"github.com/holdfastdb/holdfast/services/base/invariants"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 	"github.com/holdfastdb/holdfast/services/memory"
-	"github.com/holdfastdb/holdfast/services/network/codec"
 )
 
 // endingBytes returns the memory of a lease's keys while it ends: that of their deletion, and of their
@@ -34,7 +34,7 @@ func (p *parser) appendLeased(keys []leasedKey, put *pb.PutRequest) []leasedKey 
 	if put.GetLease() == 0 || p.backend.Memory.Limit() == math.MaxInt64 {
 		return keys
 	}
-	return append(keys, leasedKey{put.GetLease(), codec.String(put.GetKey())})
+	return append(keys, leasedKey{put.GetLease(), nocopy.String(put.GetKey())})
 }
 
 // appendAllLeased is appendLeased for each put in either branch of a transaction.

@@ -18,7 +18,7 @@ import (
 	feedv1 "github.com/holdfastdb/holdfast/proto/holdfast/feed/v1"
 	journalv1 "github.com/holdfastdb/holdfast/proto/holdfast/journal/v1"
 	"github.com/holdfastdb/holdfast/services/base/host"
-	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 func (p *parser) grant(call *consensusv1.Call, request *pb.LeaseGrantRequest) (work, error) {
@@ -81,7 +81,7 @@ func (p *parser) timeToLive(_ *consensusv1.Call, request *pb.LeaseTimeToLiveRequ
 				keys := view.Leases.KeyStrings(request.GetID())
 				response.Keys = make([][]byte, len(keys))
 				for i, key := range keys {
-					response.Keys[i] = codec.Bytes(key)
+					response.Keys[i] = nocopy.Bytes(key)
 				}
 			}
 		}

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // Caller is the verified identity behind a request, with its permissions in one snapshot of the auth state.
@@ -110,7 +110,7 @@ func (c Caller) ranges(write bool) (api.Ranges, error) {
 
 func (c Caller) covers(write bool, key, end []byte) error {
 	ranges, err := c.ranges(write)
-	if err == nil && !ranges.Covers(codec.String(key), codec.String(end)) {
+	if err == nil && !ranges.Covers(nocopy.String(key), nocopy.String(end)) {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
 	return err

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfastdb/holdfast/services/api"
-	"github.com/holdfastdb/holdfast/services/network/codec"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // Restricted reports whether auth is enabled and a user lacks the role root. Only then does the cluster have data, if only
@@ -71,7 +71,7 @@ func appendUncovered(parts []api.Range, r api.Range, covered api.Ranges) []api.R
 // Together reports whether two keys are in one interval, and every user who may write one of them may also read it. A user
 // who can change or choose the value of one may then read the other.
 func (p *Partition) Together(a, b []byte) bool {
-	first, second := codec.String(a), codec.String(b)
+	first, second := nocopy.String(a), nocopy.String(b)
 	return p.interval(first) == p.interval(second) && !p.writeOnly.Covers(first, "") && !p.writeOnly.Covers(second, "")
 }
 

@@ -1,6 +1,10 @@
 package mvcc
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
+)
 
 // load fills an empty tree with count keys. entryAt returns them in key order.
 func (t *tree) load(count int, entryAt func(i int) *entry) {
@@ -8,7 +12,7 @@ func (t *tree) load(count int, entryAt func(i int) *entry) {
 	var item []byte
 	for from := 0; from < count; {
 		first := from
-		keys := t.nextKeys(count-first, func(i int) []byte { return bytesOf(entryAt(first + i).key) })
+		keys := t.nextKeys(count-first, func(i int) []byte { return nocopy.Bytes(entryAt(first + i).key) })
 		leaf := &node{keys: keys}
 		leaf.histories = pack(keys.len(), func(i int) []byte {
 			e := entryAt(first + i)

@@ -1,5 +1,7 @@
 package mvcc
 
+import "github.com/holdfastdb/holdfast/services/base/nocopy"
+
 // Copy adds the changes of one main revision imported from another cluster, with its revisions and versions
 // unchanged. writes must not be empty, and must be in order, above the State's revision and accepted by
 // CheckStored. If that leaves out main or sub revisions, the caller must call SkipTo with the new revision
@@ -8,7 +10,7 @@ func (s *State) Copy(writes []Write) Effects {
 	w := s.write(Env{})
 	w.main = writes[0].Rev.Main
 	for _, write := range writes {
-		s.tree.update(borrow(write.KeyValue().Key), func(h history) history { return w.add(write, &h, nil) })
+		s.tree.update(nocopy.String(write.KeyValue().Key), func(h history) history { return w.add(write, &h, nil) })
 	}
 	return w.finish()
 }

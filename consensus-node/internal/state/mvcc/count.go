@@ -1,6 +1,10 @@
 package mvcc
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
+)
 
 // This file counts the keys of a range without visiting them.
 //
@@ -28,7 +32,7 @@ func (s *snapshot) count(keys span, rev int64) int64 {
 		}
 		return 0
 	}
-	c := counter{rev: rev, step: s.step, from: borrow(keys.key), end: borrow(keys.end)}
+	c := counter{rev: rev, step: s.step, from: nocopy.String(keys.key), end: nocopy.String(keys.end)}
 	if !keys.open() && c.end <= c.from {
 		return 0
 	}

@@ -3,6 +3,7 @@ package mvcc
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 	"github.com/holdfastdb/holdfast/services/data/schema/compressed"
 )
 
@@ -25,7 +26,7 @@ func (v *View) estimateRange(req *pb.RangeRequest, vals Rows) int64 {
 		return 0
 	}
 	var bytes, existing int64
-	first, samples := int64(v.tree.rank(borrow(req.GetKey()))), min(indexed, sampleValues)
+	first, samples := int64(v.tree.rank(nocopy.String(req.GetKey()))), min(indexed, sampleValues)
 	for i := range samples { // spread evenly, because deleted keys are often adjacent
 		sampled := v.tree.historyAt(int(first + (2*i+1)*indexed/(2*samples)))
 		if r, ok := sampled.at(rev); ok {

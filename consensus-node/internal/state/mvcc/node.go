@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"slices"
 	"sync/atomic"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // node is a node of a tree: a leaf with keys and their histories, or a branch with children. Once a
@@ -49,7 +51,7 @@ func separator(left, right *node) []byte {
 	if right.leaf() {
 		first = first[:commonPrefixLen(left.key(left.size-1), first)+1]
 	}
-	return bytesOf(first)
+	return nocopy.Bytes(first)
 }
 
 func commonPrefixLen(a, b string) (n int) {
@@ -59,7 +61,7 @@ func commonPrefixLen(a, b string) (n int) {
 	return n
 }
 
-func (n *node) key(i int) string { return borrow(n.keys.at(i)) }
+func (n *node) key(i int) string { return nocopy.String(n.keys.at(i)) }
 
 // childFor returns the index of the child that covers key.
 func (n *node) childFor(key string) int {
@@ -120,7 +122,7 @@ func (n *node) store(i int, found bool, key string, h *history) {
 	item := appendHistory(make([]byte, 0, numberBytesMax+shortBytesMax), h.lease, h.records)
 	switch {
 	case !found:
-		n.keys, n.histories = n.keys.replace(i, i, bytesOf(key)), n.histories.replace(i, i, item)
+		n.keys, n.histories = n.keys.replace(i, i, nocopy.Bytes(key)), n.histories.replace(i, i, item)
 		if n.long != nil {
 			n.long = slices.Insert(n.long, i, nil)
 		}

@@ -1,6 +1,10 @@
 package mvcc
 
-import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
+)
 
 // stepEntries is the number of index entries that a paced scan visits in one step.
 const stepEntries = 128
@@ -38,9 +42,9 @@ func (s *snapshot) CollectsAtMost(req *pb.RangeRequest) int64 {
 	}
 	end := s.tree.root.size
 	if !keys.open() {
-		end = s.tree.rank(borrow(keys.end))
+		end = s.tree.rank(nocopy.String(keys.end))
 	}
-	return min(int64(max(0, end-s.tree.rank(borrow(keys.key)))), collectLimit(req))
+	return min(int64(max(0, end-s.tree.rank(nocopy.String(keys.key)))), collectLimit(req))
 }
 
 // Collects returns the number of keys that a range request holds in memory, which is 0 for a compacted revision. A

@@ -3,6 +3,8 @@ package mvcc
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // packed is an immutable list of byte strings in one allocation that holds no pointers. It begins
@@ -77,11 +79,11 @@ func (p packed) replace(from, to int, items ...[]byte) packed {
 func (p packed) search(low int, key string) (int, bool) {
 	count := p.len()
 	for high := count; low < high; {
-		if middle := (low + high) / 2; borrow(p.at(middle)) < key {
+		if middle := (low + high) / 2; nocopy.String(p.at(middle)) < key {
 			low = middle + 1
 		} else {
 			high = middle
 		}
 	}
-	return low, low < count && borrow(p.at(low)) == key
+	return low, low < count && nocopy.String(p.at(low)) == key
 }

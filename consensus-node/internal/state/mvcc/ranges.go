@@ -1,5 +1,7 @@
 package mvcc
 
+import "github.com/holdfastdb/holdfast/services/base/nocopy"
+
 // Ranges is a set of keys built from ranges in request form. A lookup is one binary search,
 // regardless of the number of ranges. The zero value is empty. Once built, it is safe for
 // concurrent reads.
@@ -26,7 +28,7 @@ func (r *Ranges) Add(key, end []byte) {
 
 // Contain reports whether key is in any of the ranges.
 func (r *Ranges) Contain(key []byte) bool {
-	k := borrow(key)
+	k := nocopy.String(key)
 	return r.open != nil && k >= *r.open || r.bounded.contain(k)
 }
 

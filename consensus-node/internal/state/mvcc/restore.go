@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // Loader builds a State from the stored changes, which must be added in revision order. It groups
@@ -118,7 +120,7 @@ func (l *Loader) lookUp() {
 }
 
 func (l *Loader) take(c *change, key []byte) {
-	at, found := l.place(borrow(key), c.hash)
+	at, found := l.place(nocopy.String(key), c.hash)
 	if !found {
 		l.insert(at, c.hash, l.newEntry(key, c))
 		l.pending = l.pending || (c.tombstone() && c.rev.Main < l.compact)
@@ -136,7 +138,7 @@ func (l *Loader) newEntry(key []byte, c *change) entry {
 	}
 	b := records(append(l.spare, key...)).add(c.record)
 	l.spare = b[len(b):]
-	return entry{key: borrow(b[:len(key)]), records: slices.Clip(b[len(key):]), lease: c.lease}
+	return entry{key: nocopy.String(b[:len(key)]), records: slices.Clip(b[len(key):]), lease: c.lease}
 }
 
 // place returns the key's position in the table, or the free position at which to insert it.

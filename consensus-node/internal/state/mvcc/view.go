@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // Values returns the key-value stored under a revision, from the database or from uncommitted
@@ -57,7 +59,7 @@ type snapshot struct {
 
 // lookup returns the history of key, which is empty if the index has none.
 func (s *snapshot) lookup(key []byte) history {
-	_, h := s.tree.get(borrow(key))
+	_, h := s.tree.get(nocopy.String(key))
 	return h
 }
 

@@ -5,6 +5,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 )
 
 // writer executes one write request. It updates the State's tree immediately and the State's
@@ -91,7 +93,7 @@ func (w *writer) put(req *pb.PutRequest) (*pb.PutResponse, error) {
 	if req.IgnoreValue {
 		kv.Value = prev.GetValue()
 	}
-	w.s.tree.update(borrow(req.Key), func(h history) history {
+	w.s.tree.update(nocopy.String(req.Key), func(h history) history {
 		if !h.last.tombstone() {
 			kv.CreateRevision, kv.Version = h.last.create, h.last.version+1
 			if req.IgnoreLease {
@@ -231,15 +233,15 @@ func netMoves(detach, attach []LeaseKey) (detached, attached []LeaseKey) {
 	}
 	net := make(map[move]int, len(attach)) // net effect: 1 for attached, -1 for detached
 	for _, l := range attach {
-		net[move{l.ID, borrow(l.Key)}]++
+		net[move{l.ID, nocopy.String(l.Key)}]++
 	}
 	for _, l := range detach {
-		net[move{l.ID, borrow(l.Key)}]--
+		net[move{l.ID, nocopy.String(l.Key)}]--
 	}
 	last := func(list []LeaseKey, want int) []LeaseKey {
 		from := len(list)
 		for _, l := range slices.Backward(list) {
-			if m := (move{l.ID, borrow(l.Key)}); net[m] == want {
+			if m := (move{l.ID, nocopy.String(l.Key)}); net[m] == want {
 				net[m] = 0
 				from--
 				list[from] = l

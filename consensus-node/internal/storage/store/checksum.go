@@ -3,10 +3,10 @@ package store
 import (
 	"bytes"
 	"hash/crc32"
-	"unsafe"
 
 	"go.etcd.io/bbolt"
 
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
@@ -47,8 +47,7 @@ func (c *revisionSum) remove(key, value []byte) {
 
 // rowChecksum returns the CRC of a row outside the revision bucket.
 func rowChecksum(bucket string, key, value []byte) uint64 {
-	name := unsafe.Slice(unsafe.StringData(bucket), len(bucket)) //nolint:gosec // only read; a conversion would allocate
-	crc := crc32.Update(uint32(len(key)), castagnoli, name)      // the length separates key and value
+	crc := crc32.Update(uint32(len(key)), castagnoli, nocopy.Bytes(bucket)) // the length separates key and value
 	return uint64(crc32.Update(crc32.Update(crc, castagnoli, key), castagnoli, value))
 }
 

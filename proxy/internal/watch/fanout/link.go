@@ -17,6 +17,7 @@ import (
 	"github.com/holdfastdb/holdfast/proxy/internal/watch"
 	"github.com/holdfastdb/holdfast/services/api"
 	"github.com/holdfastdb/holdfast/services/base/await"
+	"github.com/holdfastdb/holdfast/services/base/nocopy"
 	"github.com/holdfastdb/holdfast/services/base/timing"
 	"github.com/holdfastdb/holdfast/services/cluster/routing"
 	"github.com/holdfastdb/holdfast/services/network/codec"
@@ -84,7 +85,7 @@ func (r *hubRequest) register(c change) {
 		registration = &watchv1.Registration{}
 	}
 	registration.Id, registration.NextRevision = c.id, c.next
-	registration.Key, registration.RangeEnd = codec.Bytes(c.watch.Key), codec.Bytes(c.watch.End)
+	registration.Key, registration.RangeEnd = nocopy.Bytes(c.watch.Key), nocopy.Bytes(c.watch.End)
 	registration.NoPut, registration.NoDelete, registration.PreviousKv = c.watch.NoPut, c.watch.NoDelete, c.watch.PreviousKV
 	r.Register = append(r.Register, registration)
 }

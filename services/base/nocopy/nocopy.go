@@ -1,4 +1,6 @@
-package codec
+// Package nocopy converts between strings and byte slices without copying. The result shares its memory with the
+// argument.
+package nocopy
 
 import "unsafe"
 
