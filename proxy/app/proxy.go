@@ -258,7 +258,7 @@ func (p *Proxy) wire(deps Dependencies, listeners []net.Listener) {
 		Denied: func(ctx context.Context, denial watch.Denial) { p.edge.AuditWatch(ctx, denial) },
 	})
 	p.edge = edge.New(edge.Config{
-		Writes: writes, Reads: fetch.New(fetch.Config{
+		Writes: writes, Fetcher: fetch.New(fetch.Config{
 			Calls: p.calls, Topology: p.topology, Responses: responses, Shared: p.metrics.SharedReads,
 			ClientOf: func(ctx context.Context) memory.Client { return p.edge.ClientOf(ctx) },
 		}),

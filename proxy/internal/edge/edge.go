@@ -37,7 +37,7 @@ import (
 // Config holds the dependencies of an Edge.
 type Config struct {
 	Calls    *calls.Client
-	Reads    *fetch.Reader
+	Fetcher  *fetch.Fetcher
 	Watches  *fanout.Server
 	Leases   *lease.Service
 	Rights   *rights.Authorizer

@@ -33,15 +33,15 @@ func (e *Edge) fetch(ctx context.Context, x *Request, conn *connection) error {
 		call.Client = e.clientOf(ctx, call.Credentials) // a node queues a long read by its client
 	}
 	if call.Method == consensusv1.Method_METHOD_RANGE {
-		hash, duplicate := e.config.Reads.Begin(call.Request)
-		defer e.config.Reads.End(hash)
+		hash, duplicate := e.config.Fetcher.Begin(call.Request)
+		defer e.config.Fetcher.End(hash)
 		if duplicate {
 			if err := e.readShared(ctx, x, conn); !errors.Is(err, rpctypes.ErrGRPCUserEmpty) { // else auth may have just been enabled
 				return err
 			}
 		}
 	}
-	reply, err := e.config.Reads.Alone(ctx, call)
+	reply, err := e.config.Fetcher.Alone(ctx, call)
 	if err == nil {
 		x.respond(ctx, reply, conn, e.config.Buffers)
 		reply.Release()
@@ -62,7 +62,7 @@ func (e *Edge) readShared(ctx context.Context, x *Request, conn *connection) (er
 	case !hasToken && !e.config.Rights.Enabled():
 		call.Credentials = nil
 	}
-	return e.config.Reads.Shared(ctx, call, func(reply fetch.Reply) { x.respond(ctx, reply, conn, nil) })
+	return e.config.Fetcher.Shared(ctx, call, func(reply fetch.Reply) { x.respond(ctx, reply, conn, nil) })
 }
 
 // respond makes the reply the call's response. conn may be nil. pool receives its data once that is sent, so it must

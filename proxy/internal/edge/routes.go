@@ -95,7 +95,7 @@ func (e *Edge) streams() map[string]grpc.StreamHandler {
 // answer returns a handler that responds with the answer of serve.
 func (e *Edge) answer(serve answering) serving {
 	return func(ctx context.Context, x *Request, conn *connection) error {
-		reply, err := e.config.Reads.Do(ctx, &x.call, serve)
+		reply, err := e.config.Fetcher.Do(ctx, &x.call, serve)
 		if err == nil {
 			x.respond(ctx, reply, conn, e.config.Buffers)
 			reply.Release()

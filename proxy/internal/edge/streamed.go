@@ -93,7 +93,7 @@ func (e *Edge) serveStreamed(stream grpc.ServerStream, id consensusv1.Method, de
 func (e *Edge) sendPages(ctx context.Context, stream grpc.ServerStream, conn *connection, call *calls.Call) error {
 	unsent.Uncompressed(ctx)
 	return e.readAtLeast(ctx, call, e.catchUpTo(call, conn), func(ctx context.Context, begin func() bool) error {
-		return e.config.Reads.Pages(ctx, call, ReaderOf(ctx), func(frame *wire.Frame, revision int64) error {
+		return e.config.Fetcher.Pages(ctx, call, ReaderOf(ctx), func(frame *wire.Frame, revision int64) error {
 			if begin() {
 				return e.sendFrame(stream, conn, frame, revision)
 			}

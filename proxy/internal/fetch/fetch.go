@@ -27,7 +27,7 @@ const SmallBytesMax = 64 << 10
 // gRPC's frames, and in one piece.
 const receivedCopies = 2
 
-// Config holds the dependencies of a Reader.
+// Config holds the dependencies of a Fetcher.
 type Config struct {
 	Calls     *calls.Client
 	Topology  *topology.Follower
@@ -38,19 +38,19 @@ type Config struct {
 	Shared prometheus.Counter
 }
 
-// Reader is safe for concurrent use.
-type Reader struct {
+// Fetcher makes reads and writes, and gets their responses within the budget. It is safe for concurrent use.
+type Fetcher struct {
 	config Config
 	// reading counts the reads in progress, and shared serves the equal ones.
 	reading *InFlight
 	shared  Group[*sharer, Reply]
 }
 
-// New returns a Reader.
-func New(config Config) *Reader {
-	r := &Reader{config: config, reading: NewInFlight()}
-	r.shared.Fetch, r.shared.Release = r.fetchShared, Reply.Release
-	return r
+// New returns a Fetcher.
+func New(config Config) *Fetcher {
+	f := &Fetcher{config: config, reading: NewInFlight()}
+	f.shared.Fetch, f.shared.Release = f.fetchShared, Reply.Release
+	return f
 }
 
 // Reply is an encoded response.
@@ -73,38 +73,38 @@ func (r Reply) Release() {
 type Answering = func(context.Context, *calls.Call) (*consensusv1.Answer, error)
 
 // Alone makes a read with a fetch of its own.
-func (r *Reader) Alone(ctx context.Context, call *calls.Call) (Reply, error) {
-	return r.Do(ctx, call, r.config.Calls.Do)
+func (f *Fetcher) Alone(ctx context.Context, call *calls.Call) (Reply, error) {
+	return f.Do(ctx, call, f.config.Calls.Do)
 }
 
 // Do makes any unary call with do, and repeats it if its response has to wait for memory. A write takes effect at
 // most once.
-func (r *Reader) Do(ctx context.Context, call *calls.Call, do Answering) (Reply, error) {
-	answer, err := r.try(ctx, call, do)
+func (f *Fetcher) Do(ctx context.Context, call *calls.Call, do Answering) (Reply, error) {
+	answer, err := f.try(ctx, call, do)
 	if err != nil {
 		return Reply{}, err
 	}
 	bytes := answer.GetWithheldBytes()
 	if bytes == 0 {
-		reply := r.reply(answer)
-		if len(reply.Data) <= SmallBytesMax || r.keep(ctx, call, &reply) {
+		reply := f.reply(answer)
+		if len(reply.Data) <= SmallBytesMax || f.keep(ctx, call, &reply) {
 			return reply, nil
 		}
 		bytes = int64(len(reply.Data))
-		r.config.Responses.Discard(reply.Data)
+		f.config.Responses.Discard(reply.Data)
 	}
 	if call.Work.ReadsKeys() {
-		return r.readLarge(ctx, call, bytes)
+		return f.readLarge(ctx, call, bytes)
 	}
-	return r.repeat(ctx, call, do, bytes)
+	return f.repeat(ctx, call, do, bytes)
 }
 
 // try makes the first attempt of a call, with the size above which a node should withhold the response. A read of keys
 // saves a round trip by assuming that there is memory for a medium response or for one key, if the budget allows that.
-func (r *Reader) try(ctx context.Context, call *calls.Call, do Answering) (*consensusv1.Answer, error) {
+func (f *Fetcher) try(ctx context.Context, call *calls.Call, do Answering) (*consensusv1.Answer, error) {
 	call.ResponseBytesMax = SmallBytesMax
-	if call.Work.ReadsKeys() && r.config.Responses.BeginUnreserved() {
-		defer r.config.Responses.EndUnreserved()
+	if call.Work.ReadsKeys() && f.config.Responses.BeginUnreserved() {
+		defer f.config.Responses.EndUnreserved()
 		if call.ResponseBytesMax = 0; call.Large || call.Method == consensusv1.Method_METHOD_TXN {
 			call.ResponseBytesMax = MediumBytesMax
 		}
@@ -113,25 +113,25 @@ func (r *Reader) try(ctx context.Context, call *calls.Call, do Answering) (*cons
 }
 
 // keep charges a response that has arrived without a reservation, and reports whether it did. It always keeps that of a write.
-func (r *Reader) keep(ctx context.Context, call *calls.Call, reply *Reply) bool {
-	if reply.Charged = r.config.Responses.TryReserve(r.claim(ctx, call, int64(len(reply.Data)))); reply.Charged != nil {
+func (f *Fetcher) keep(ctx context.Context, call *calls.Call, reply *Reply) bool {
+	if reply.Charged = f.config.Responses.TryReserve(f.claim(ctx, call, int64(len(reply.Data)))); reply.Charged != nil {
 		reply.Charged.Fill(reply.Data)
 	} else if call.Class == routing.Write {
-		reply.Charged = r.config.Responses.Adopt(reply.Data)
+		reply.Charged = f.config.Responses.Adopt(reply.Data)
 	}
 	return reply.Charged != nil
 }
 
 // repeat waits for the memory of a response of about the given size, and then makes the call without a limit.
-func (r *Reader) repeat(ctx context.Context, call *calls.Call, do Answering, bytes int64) (Reply, error) {
-	claim := r.claim(ctx, call, bytes)
+func (f *Fetcher) repeat(ctx context.Context, call *calls.Call, do Answering, bytes int64) (Reply, error) {
+	claim := f.claim(ctx, call, bytes)
 	if call.Class == routing.Write {
-		claim.Timeout = r.writeTimeout(ctx, call)
+		claim.Timeout = f.writeTimeout(ctx, call)
 	}
-	if err := memory.FitsEver(r.config.Responses.Memory(), receivedCopies*bytes); err != nil {
+	if err := memory.FitsEver(f.config.Responses.Memory(), receivedCopies*bytes); err != nil {
 		return Reply{}, err
 	}
-	response, err := r.config.Responses.Reserve(ctx, claim)
+	response, err := f.config.Responses.Reserve(ctx, claim)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -141,7 +141,7 @@ func (r *Reader) repeat(ctx context.Context, call *calls.Call, do Answering, byt
 		response.Release()
 		return Reply{}, err
 	}
-	reply := r.reply(answer)
+	reply := f.reply(answer)
 	reply.Charged = response
 	response.Fill(reply.Data)
 	return reply, nil
@@ -150,30 +150,30 @@ func (r *Reader) repeat(ctx context.Context, call *calls.Call, do Answering, byt
 // writeTimeout returns how long a write may wait for the memory of its response, or 0 for no limit. It
 // leaves half of its client's deadline to the node. A large request holds memory that other writes wait
 // for, so it waits no longer than for capacity at a node.
-func (r *Reader) writeTimeout(ctx context.Context, call *calls.Call) time.Duration {
+func (f *Fetcher) writeTimeout(ctx context.Context, call *calls.Call) time.Duration {
 	if len(call.Request) > SmallBytesMax {
-		return r.config.Calls.AdmissionTimeout(ctx)
+		return f.config.Calls.AdmissionTimeout(ctx)
 	}
 	return calls.HalfDeadline(ctx)
 }
 
 // claim returns the claim for a call's response. It sets the call's client if that is not known yet.
-func (r *Reader) claim(ctx context.Context, call *calls.Call, bytes int64) memory.Claim {
+func (f *Fetcher) claim(ctx context.Context, call *calls.Call, bytes int64) memory.Claim {
 	if call.Client == (memory.Client{}) {
-		call.Client = r.config.ClientOf(ctx)
+		call.Client = f.config.ClientOf(ctx)
 	}
 	return memory.Claim{Client: call.Client, Cost: bytes, HeldBytes: len(call.Request)}
 }
 
 // reply returns the response in a node's answer.
-func (r *Reader) reply(answer *consensusv1.Answer) Reply {
-	return Reply{Revision: answer.GetRevision(), Data: r.withCurrentTerm(answer.GetResponse())}
+func (f *Fetcher) reply(answer *consensusv1.Answer) Reply {
+	return Reply{Revision: answer.GetRevision(), Data: f.withCurrentTerm(answer.GetResponse())}
 }
 
 // withCurrentTerm returns a response, or its first part, with the highest term that the proxy has seen.
-func (r *Reader) withCurrentTerm(response []byte) []byte {
+func (f *Fetcher) withCurrentTerm(response []byte) []byte {
 	if term := wire.ResponseTerm(response); term != 0 {
-		if highest := r.config.Topology.RaiseTerm(term); highest > term { // from a member that lags
+		if highest := f.config.Topology.RaiseTerm(term); highest > term { // from a member that lags
 			return wire.WithTerm(response, highest)
 		}
 	}

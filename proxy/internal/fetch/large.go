@@ -21,21 +21,21 @@ var errUnderestimated = errors.New("the response is larger than its reservation"
 
 // readLarge repeats a read of keys whose response has about the given size. Nodes hold nothing for the read
 // while it waits for memory.
-func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (Reply, error) {
+func (f *Fetcher) readLarge(ctx context.Context, call *calls.Call, bytes int64) (Reply, error) {
 	for restarts := 0; ; {
-		response, err := r.config.Responses.Reserve(ctx, r.claim(ctx, call, bytes))
+		response, err := f.config.Responses.Reserve(ctx, f.claim(ctx, call, bytes))
 		if err != nil {
 			return Reply{}, err
 		}
-		f := fetch{into: response, memory: r.config.Responses.Memory(), withCurrentTerm: r.withCurrentTerm}
-		if err = r.fetch(ctx, call, &f); err == nil {
-			return Reply{Revision: f.revision, Charged: response}, nil
+		t := transfer{into: response, memory: f.config.Responses.Memory(), withCurrentTerm: f.withCurrentTerm}
+		if err = f.fetch(ctx, call, &t); err == nil {
+			return Reply{Revision: t.revision, Charged: response}, nil
 		}
 		response.Release()
 		switch code := status.Code(err); {
 		case errors.Is(err, errUnderestimated):
-			bytes = f.total
-		case code == codes.Unavailable && f.begun && restarts < restartsMax:
+			bytes = t.total
+		case code == codes.Unavailable && t.begun && restarts < restartsMax:
 			restarts++
 		default:
 			return Reply{}, err
@@ -43,8 +43,8 @@ func (r *Reader) readLarge(ctx context.Context, call *calls.Call, bytes int64) (
 	}
 }
 
-// fetch is one attempt to read a response in parts.
-type fetch struct {
+// transfer is one attempt to read a response in parts.
+type transfer struct {
 	into                      *Response
 	memory                    *memory.Budget
 	begun                     bool
@@ -52,40 +52,40 @@ type fetch struct {
 	withCurrentTerm           func(response []byte) []byte
 }
 
-func (r *Reader) fetch(ctx context.Context, call *calls.Call, f *fetch) error {
-	if err := r.config.Calls.Stream(ctx, call, f.take); err != nil {
+func (f *Fetcher) fetch(ctx context.Context, call *calls.Call, t *transfer) error {
+	if err := f.config.Calls.Stream(ctx, call, t.take); err != nil {
 		return err
 	}
-	if f.received == 0 || f.received != f.total {
-		return status.Errorf(codes.Internal, "holdfast: a node sent %d bytes of a response of %d", f.received, f.total)
+	if t.received == 0 || t.received != t.total {
+		return status.Errorf(codes.Internal, "holdfast: a node sent %d bytes of a response of %d", t.received, t.total)
 	}
 	return nil
 }
 
 // take is a calls.Sink.
-func (f *fetch) take(part *consensusv1.StreamPart) error {
+func (t *transfer) take(part *consensusv1.StreamPart) error {
 	data := part.GetResponse()
-	if f.begun = true; len(data) == 0 {
+	if t.begun = true; len(data) == 0 {
 		return nil
 	}
-	if f.received == 0 {
-		data = f.withCurrentTerm(data)
-		f.revision = part.GetRevision()
-		f.total = part.GetTotalBytes()
-		if f.total > wire.MessageBytesMax {
+	if t.received == 0 {
+		data = t.withCurrentTerm(data)
+		t.revision = part.GetRevision()
+		t.total = part.GetTotalBytes()
+		if t.total > wire.MessageBytesMax {
 			return status.Error(codes.ResourceExhausted, "holdfast: the response exceeds the maximum message size: request less data at a time")
 		}
-		if err := memory.FitsEver(f.memory, f.total); err != nil {
+		if err := memory.FitsEver(t.memory, t.total); err != nil {
 			return err
 		}
-		if !f.into.Resize(f.total) {
+		if !t.into.Resize(t.total) {
 			return errUnderestimated
 		}
-		if err := memory.FitsNow(f.memory, f.total); err != nil {
+		if err := memory.FitsNow(t.memory, t.total); err != nil {
 			return err
 		}
 	}
-	f.received += int64(len(part.GetResponse()))
-	f.into.Append(data)
+	t.received += int64(len(part.GetResponse()))
+	t.into.Append(data)
 	return nil
 }

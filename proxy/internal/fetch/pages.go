@@ -26,8 +26,8 @@ type PageSink = func(frame *wire.Frame, revision int64) error
 //
 // A node sends all pages in one call if they are not in key order. The
 // stream then reserves the memory that the node expects it to hold at a time.
-func (r *Reader) Pages(ctx context.Context, call *calls.Call, conn *unsent.Conn, send PageSink) error {
-	s := pageStream{reader: r, call: *call, conn: conn, send: send}
+func (f *Fetcher) Pages(ctx context.Context, call *calls.Call, conn *unsent.Conn, send PageSink) error {
+	s := pageStream{fetcher: f, call: *call, conn: conn, send: send}
 	s.call.PageKeys = firstPageKeys
 	s.call.ResponseBytesMax = SmallBytesMax
 	for !s.done {
@@ -40,9 +40,9 @@ func (r *Reader) Pages(ctx context.Context, call *calls.Call, conn *unsent.Conn,
 
 // pageStream is the state of one RangeStream.
 type pageStream struct {
-	reader *Reader
-	conn   *unsent.Conn
-	send   PageSink
+	fetcher *Fetcher
+	conn    *unsent.Conn
+	send    PageSink
 	// call asks for the next page.
 	call calls.Call
 	done bool
@@ -52,10 +52,10 @@ type pageStream struct {
 
 // fetch makes one call within its reservation, sends the result and prepares the next call.
 func (s *pageStream) fetch(ctx context.Context) (err error) {
-	config := &s.reader.config
+	config := &s.fetcher.config
 	var reserved *Response
 	if bytes := s.call.ResponseBytesMax; bytes > SmallBytesMax {
-		if reserved, err = config.Responses.Reserve(ctx, s.reader.claim(ctx, &s.call, bytes)); err != nil {
+		if reserved, err = config.Responses.Reserve(ctx, s.fetcher.claim(ctx, &s.call, bytes)); err != nil {
 			return err
 		}
 		defer reserved.Release()
@@ -118,7 +118,7 @@ func (s *pageStream) sendPage(part *consensusv1.StreamPart, reserved *Response) 
 	case len(page) <= SmallBytesMax:
 		return s.send(&wire.Frame{Data: page}, revision)
 	}
-	adopted := s.reader.config.Responses.Adopt(page) // a page that exceeds its estimate is charged too
+	adopted := s.fetcher.config.Responses.Adopt(page) // a page that exceeds its estimate is charged too
 	defer adopted.Release()
 	return s.send(&wire.Frame{Pooled: adopted.Send(s.conn)}, revision)
 }

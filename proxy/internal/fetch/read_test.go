@@ -16,15 +16,15 @@ import (
 	"github.com/holdfastdb/holdfast/services/testutil"
 )
 
-// newReader returns the Reader of a process with a memory limit of 80 MiB. It cannot identify clients.
-func newReader() *Reader { return New(Config{Responses: NewBudget(memory.NewBudget(80<<20), nil)}) }
+// newFetcher returns the Fetcher of a process with a memory limit of 80 MiB. It cannot identify clients.
+func newFetcher() *Fetcher { return New(Config{Responses: NewBudget(memory.NewBudget(80<<20), nil)}) }
 
 func get() *calls.Call { return &calls.Call{Class: routing.Linearizable, Work: routing.Key} }
 
 // All reads of a burst are sent before the first response shows that they are large.
 func TestABurstOfReadsAsksForEstimates(t *testing.T) {
 	testutil.Simulate(t, func(t *testing.T) {
-		r := newReader()
+		r := newFetcher()
 		for range 2 {
 			const burst = 100
 			limits, answered := make(chan int64, burst), make(chan struct{})
@@ -52,7 +52,7 @@ func TestABurstOfReadsAsksForEstimates(t *testing.T) {
 }
 
 func TestASmallResponseAllocatesNothing(t *testing.T) {
-	r, ctx, answer := newReader(), t.Context(), &consensusv1.Answer{Response: make([]byte, SmallBytesMax)}
+	r, ctx, answer := newFetcher(), t.Context(), &consensusv1.Answer{Response: make([]byte, SmallBytesMax)}
 	do := func(context.Context, *calls.Call) (*consensusv1.Answer, error) { return answer, nil }
 	for _, call := range []*calls.Call{get(), {Class: routing.Write}} {
 		require.Zero(t, testing.AllocsPerRun(100, func() {

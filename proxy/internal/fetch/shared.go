@@ -25,20 +25,20 @@ const (
 
 // Begin counts a read as in progress until the caller passes the returned hash of its request to End. duplicate
 // reports whether an equal read is already in progress.
-func (r *Reader) Begin(request []byte) (hash uint64, duplicate bool) {
-	hash = r.reading.Hash(request)
-	return hash, r.reading.Add(hash, 1) > 1
+func (f *Fetcher) Begin(request []byte) (hash uint64, duplicate bool) {
+	hash = f.reading.Hash(request)
+	return hash, f.reading.Add(hash, 1) > 1
 }
 
 // End stops counting a read that Begin has counted.
-func (r *Reader) End(hash uint64) { r.reading.Add(hash, -1) }
+func (f *Fetcher) End(hash uint64) { f.reading.Add(hash, -1) }
 
 // Shared makes a read with a fetch that calls with the same request and credentials may use too, and passes the reply
 // to use. The node checks the credentials as for any read.
 //
 // No caller raises the requirements of another. The fetch therefore asks for no minimum revision, and the callers for
 // which its result is too old try again, each with those that need the same revision.
-func (r *Reader) Shared(ctx context.Context, call calls.Call, use func(Reply)) error {
+func (f *Fetcher) Shared(ctx context.Context, call calls.Call, use func(Reply)) error {
 	credentials, err := call.Credentials.MarshalVT()
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (r *Reader) Shared(ctx context.Context, call calls.Call, use func(Reply)) e
 		key := fmt.Sprintf("%t %d %d %s%s", call.RequireLeader, minRevision, len(credentials), credentials, call.Request)
 		s := &sharer{Call: call, record: stage.From(ctx), joined: stage.Now()}
 		defer s.recordFetch(ctx)
-		return r.shared.Do(ctx, key, s, delayMax, func(reply Reply) {
+		return f.shared.Do(ctx, key, s, delayMax, func(reply Reply) {
 			if used = reply.Revision >= needed || minRevision == needed; used {
 				use(reply)
 			}
@@ -69,7 +69,7 @@ func (r *Reader) Shared(ctx context.Context, call calls.Call, use func(Reply)) e
 }
 
 // fetchShared makes one read for calls that have the same requirements.
-func (r *Reader) fetchShared(ctx context.Context, all []*sharer) (Reply, error) {
+func (f *Fetcher) fetchShared(ctx context.Context, all []*sharer) (Reply, error) {
 	call := all[0].Call
 	for _, other := range all[1:] {
 		if telemetry.DecodeSpanContext(other.SpanContext).IsSampled() {
@@ -77,10 +77,10 @@ func (r *Reader) fetchShared(ctx context.Context, all []*sharer) (Reply, error) 
 		}
 		// The backlog of one client must not delay the others. The client of a read of one key is not known yet.
 		if other.Client != call.Client || other.Client == (memory.Client{}) {
-			call.Client = memory.Client{Connection: r.reading.Hash(call.Request)}
+			call.Client = memory.Client{Connection: f.reading.Hash(call.Request)}
 		}
 	}
-	r.config.Shared.Add(float64(len(all) - 1))
+	f.config.Shared.Add(float64(len(all) - 1))
 	fetch := &stage.Record{Context: ctx, DetailFrom: math.MaxInt64}
 	for _, s := range all {
 		if s.record != nil {
@@ -88,7 +88,7 @@ func (r *Reader) fetchShared(ctx context.Context, all []*sharer) (Reply, error) 
 			s.fetch.Store(fetch)
 		}
 	}
-	return r.Alone(fetch, &call) //nolint:contextcheck // fetch wraps ctx
+	return f.Alone(fetch, &call) //nolint:contextcheck // fetch wraps ctx
 }
 
 // sharer is one call that waits for a shared fetch.
