@@ -51,9 +51,10 @@ type answer struct {
 	theirs *peerv1.InspectResponse
 	// incomplete is set if a process that was asked neither answered nor refused the connection.
 	incomplete bool
-	// removedUs means that their cluster has removed the members of this one; see beganAgain. defers means
-	// the reverse, and that they report themselves as outnumbered.
-	removedUs, defers bool
+	// removedUs is set if their cluster has removed the members of this one; see beganAgain.
+	removedUs bool
+	// defers is set if this cluster has removed their members, and they report themselves as outnumbered.
+	defers bool
 }
 
 func (p *Prober) ask(ctx context.Context, to target) answer {

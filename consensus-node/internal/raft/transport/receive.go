@@ -116,7 +116,7 @@ func receiveChunks(stream snapshotStream) <-chan chunkOrError {
 
 // nextChunk waits for the next chunk. It fails if the stream stalls or ctx is done.
 func (s *Server) nextChunk(ctx context.Context, chunks <-chan chunkOrError) (*peerv1.SnapshotChunk, error) {
-	// The thinnest supported link carries a chunk in that time.
+	// Allow the time that one chunk needs at the lowest supported bandwidth.
 	late := time.NewTimer(chunkBytes / progressBytesMin * s.cfg.StallTimeout)
 	defer late.Stop()
 	select {

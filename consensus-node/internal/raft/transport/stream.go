@@ -119,7 +119,7 @@ func (s *sender) watch(over <-chan struct{}, cancel context.CancelCauseFunc) {
 	}
 }
 
-// progressBytesMin is what the thinnest supported link carries in one stall timeout.
+// progressBytesMin is the lowest supported bandwidth, in bytes per stall timeout.
 const progressBytesMin = 256 << 10
 
 // extraTimeouts returns how many more stall timeouts the data before the next acknowledgement gets. It shows no

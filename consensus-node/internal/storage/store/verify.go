@@ -13,6 +13,9 @@ import (
 	"github.com/holdfastdb/holdfast/services/data/schema"
 )
 
+// This file checks a database while it is in use. It works with three types: a base is a read transaction on the
+// committed data, a seal is the checksum that each commit stores, and an audit recomputes that checksum from the rows.
+
 // Rows calls fn for each row of a bucket in key order. A missing bucket has no rows. The key and
 // value are valid only during the call.
 type Rows func(bucket string, fn func(key, value []byte) error) error
@@ -81,7 +84,7 @@ func (i *DBSnapshot) Verify(ctx context.Context) error {
 	return f.markDamaged(err)
 }
 
-// compare returns errChanged unless the audit of b's transaction found what the Store has written.
+// compare returns errChanged if the rows on disk, which a has read, do not match the recorded checksum.
 func (b *base) compare(a *audit) error {
 	if b.sealed || a.malformed {
 		if err := a.check(writerStore, false); err != nil {
