@@ -169,6 +169,10 @@ func TestBadInput(t *testing.T) {
 			"a password like an alias", withFile, nil, file("discovery-password: *SECRET"),
 			"the configuration file c.yml is not valid YAML: a value starts with *, but names no anchor: put it in quotes",
 		},
+		{
+			"an open quote", withFile, nil, file("name: a\ndiscovery-password: 'SECRET\ndata-dir: b\n"),
+			"the configuration file c.yml is not valid YAML: line 2: found unexpected end of stream",
+		},
 		{"no mapping", withFile, nil, file("- a"), "the configuration file c.yml is not valid YAML: the top level must be a mapping from keys to values"},
 	}
 	for _, c := range cases {

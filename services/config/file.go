@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // fileReader converts a configuration file to settings. It takes the text of each value as written and
@@ -49,9 +49,13 @@ func (p *parser) fromFile(name string, read func(string) ([]byte, error)) []sett
 
 // decode returns the top-level mapping of a YAML file, or nil if the file has no content.
 func decode(data []byte) (root *yaml.Node, _ error) {
-	for decoder := yaml.NewDecoder(bytes.NewReader(data)); ; {
+	loader, err := yaml.NewLoader(bytes.NewReader(data))
+	if err != nil {
+		return nil, err
+	}
+	for {
 		var document yaml.Node
-		switch err := decoder.Decode(&document); {
+		switch err := loader.Load(&document); {
 		case errors.Is(err, io.EOF):
 			return root, nil
 		case err != nil && strings.Contains(err.Error(), "unknown anchor"): // it quotes what may be a password
@@ -70,7 +74,18 @@ func decode(data []byte) (root *yaml.Node, _ error) {
 }
 
 func (r *fileReader) malformed(err error) {
-	r.problem("the configuration file %s is not valid YAML: %s", r.name, flatten(err.Error()))
+	text := err.Error()
+	if fault, ok := errors.AsType[*yaml.LoadError](err); ok {
+		text = fault.Message
+		line := fault.Mark.Line
+		if fault.Stage == yaml.ScannerStage { // the token, such as an open quote, may have begun earlier
+			line = cmp.Or(fault.ContextMark.Line, line)
+		}
+		if line > 0 {
+			text = "line " + strconv.Itoa(line) + ": " + text
+		}
+	}
+	r.problem("the configuration file %s is not valid YAML: %s", r.name, flatten(text))
 }
 
 // mapping reads the keys of the top level or of a section. As in etcd, their letter case does not matter.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // withDefault matches a variable in a Compose file. Its group is the default value.
